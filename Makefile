@@ -30,7 +30,7 @@ ARGS ?=
 KILLS ?= 200
 FAULTS ?= 6
 SEED ?= 1
-MODULES ?= $(addprefix consensus/,validation.py work.py base/merkle.py chain.py)
+MODULES ?= $(addprefix consensus/,validation.py proof_of_work.py base/merkle.py chain.py)
 BENCHES = $(if $(BENCH),printf '%s\n' $(BENCH:%='% $(ARGS)'),grep '^[a-z]' tests/bench/manual.txt)
 # Without its dependencies: its opencv-python would overwrite our opencv-python-headless.
 install_watermark_peer = $(BIN)/python -c 'import importlib.util as u, sys; sys.exit(not u.find_spec("imwatermark"))' \

@@ -1,6 +1,6 @@
 """Turns any exception that ends a command into one line on stderr and an exit code.
 
-facechain's own errors declare their `exit_code`. Those of the operating system are listed in `KNOWN`.
+facechain's own errors declare their `exit_code`. Those of the operating system are listed in `EXIT_CODES_BY_CLASS`.
 """
 
 import errno
@@ -21,13 +21,13 @@ from ..node.client.base.errors import (
     UnreachableError,
     UsageError,
 )
-from .escapes import for_stderr
+from .terminal_text import for_stderr
 
 __all__ = (
-    "ADVICE",
+    "ADVICE_BY_ERRNO",
+    "EXIT_CODES_BY_CLASS",
     "EXTRAS",
     "GOT_CHARACTERS_MAX",
-    "KNOWN",
     "CheckFailedError",
     "CommandError",
     "ExitCode",
@@ -64,7 +64,7 @@ EXTRAS: Final = {
 }
 """Maps an optional top-level module to the pip extra that installs it."""
 
-KNOWN: Final[dict[type, ExitCode]] = {
+EXIT_CODES_BY_CLASS: Final[dict[type, ExitCode]] = {
     ConnectionError: ExitCode.UNREACHABLE,
     TimeoutError: ExitCode.UNREACHABLE,
     FileNotFoundError: ExitCode.USAGE,
@@ -74,7 +74,7 @@ KNOWN: Final[dict[type, ExitCode]] = {
 }
 """Exit codes of built-in exceptions. The first class that matches decides."""
 
-ADVICE: Final = {
+ADVICE_BY_ERRNO: Final = {
     errno.ENOENT: "check the path",
     errno.ENOTDIR: "check the path",
     errno.EISDIR: "name a file, not a folder",
@@ -137,7 +137,7 @@ def _known_code(error: BaseException) -> ExitCode | None:
     aiohttp = sys.modules.get("aiohttp")  # slow to import, and it cannot have raised unless it is loaded
     if aiohttp and isinstance(error, aiohttp.ClientConnectionError):
         return ExitCode.UNREACHABLE
-    for cls, code in KNOWN.items():
+    for cls, code in EXIT_CODES_BY_CLASS.items():
         if isinstance(error, cls):
             return code
     return ExitCode.REFUSED if callable(getattr(error, "diagnostics", None)) else None
@@ -169,7 +169,7 @@ def _describe_os(error: OSError) -> str:
     named = ": ".join(str(name) for name in (error.filename, error.filename2) if name is not None)
     text = _one_line(error.strerror or str(error) or type(error).__name__)
     line = f"{named}: {text}" if named else text
-    advice = ADVICE.get(error.errno or 0)
+    advice = ADVICE_BY_ERRNO.get(error.errno or 0)
     return f"{line}; {advice}" if advice else line
 
 

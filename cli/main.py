@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Entry:
+class CommandEntry:
     """A subcommand's section and summary on the help page, and its import path as `module:attribute`."""
 
     section: str
@@ -39,169 +39,171 @@ _PRODUCER: Final = "Make synthetic faces (needs the extra 'producer')"
 _TRIAL: Final = "Get started"
 
 COMMANDS: Final = {
-    "demo": Entry(
+    "demo": CommandEntry(
         section=_TRIAL,
         target="cli.demo.commands:demo",
         summary="Run a network, register synthetic faces and audit them, in one go.",
     ),
-    "testnet": Entry(
+    "testnet": CommandEntry(
         section=_TRIAL,
         target="cli.testnet.commands:testnet",
         summary="Run a test network of several nodes on this machine.",
     ),
-    "completion": Entry(
+    "completion": CommandEntry(
         section=_TRIAL,
         target="cli.completion:completion",
         summary="Print a shell completion script.",
     ),
-    "detect": Entry(
+    "detect": CommandEntry(
         section=_PROOF,
         target="cli.registry.detect:detect",
         summary="Check whether an image is marked or registered as AI-generated.",
     ),
-    "audit": Entry(
+    "audit": CommandEntry(
         section=_PROOF,
         target="cli.registry.audit:audit",
         summary="Find out who registered an image, when, and from which model.",
     ),
-    "verify": Entry(
+    "verify": CommandEntry(
         section=_PROOF, target="cli.registry.verify:verify", summary="Check a proof file offline."
     ),
-    "submit": Entry(
+    "submit": CommandEntry(
         section=_PROOF,
         target="cli.registry.submit:submit",
         summary="Register a batch of images on the chain.",
     ),
-    "retract": Entry(
+    "retract": CommandEntry(
         section=_PROOF,
         target="cli.registry.retract:retract",
         summary="Withdraw the registration of an image, a batch or a stage.",
     ),
-    "erase": Entry(
+    "erase": CommandEntry(
         section=_PROOF,
         target="cli.registry.erase:erase",
         summary="Delete the files of registered images from all nodes.",
     ),
-    "outbox": Entry(
+    "outbox": CommandEntry(
         section=_PROOF,
-        target="cli.registry.submitted:outbox",
+        target="cli.registry.outbox:outbox",
         summary="List and drop the batches that you submitted.",
     ),
-    "attest": Entry(
+    "attest": CommandEntry(
         section=_PROOF,
         target="cli.registry.attest:attest",
         summary="Generate an image again, and confirm the match on the chain.",
     ),
-    "headers": Entry(
+    "headers": CommandEntry(
         section=_PROOF,
         target="cli.registry.headers:headers",
         summary="Download block headers to verify proofs offline.",
     ),
-    "mark": Entry(
+    "mark": CommandEntry(
         section=_MARKS,
         target="cli.marks.mark:mark",
         summary="Mark images as AI-generated, with Content Credentials.",
     ),
-    "read": Entry(
+    "read": CommandEntry(
         section=_MARKS,
         target="cli.marks.read:read",
         summary="Show the marks in an image file, without asking a node.",
     ),
-    "certificate": Entry(
+    "certificate": CommandEntry(
         section=_MARKS,
         target="cli.marks.certificate:certificate",
         summary="Create and check certificates for Content Credentials.",
     ),
-    "compliance": Entry(
+    "compliance": CommandEntry(
         section=_MARKS,
         target="cli.marks.compliance:compliance",
         summary="Check a batch against the EU's Code of Practice on marking.",
     ),
-    "anonymize": Entry(
+    "anonymize": CommandEntry(
         section=_PHOTOGRAPHS,
-        target="cli.photographs.anonymize:anonymize",
+        target="cli.anonymize.anonymize:anonymize",
         summary="Replace the faces in photographs with synthetic ones.",
     ),
-    "node": Entry(
+    "node": CommandEntry(
         section=_NETWORK, target="cli.operate.node:node", summary="Start, inspect and stop a node."
     ),
-    "peers": Entry(
+    "peers": CommandEntry(
         section=_NETWORK,
         target="cli.operate.peers:peers",
         summary="List, add, remove and ban the peers of a running node.",
     ),
-    "network": Entry(
+    "network": CommandEntry(
         section=_NETWORK,
         target="cli.operate.network:network",
         summary="Create a network, or upgrade its protocol.",
     ),
-    "db": Entry(
+    "db": CommandEntry(
         section=_NETWORK,
         target="cli.operate.db:db",
         summary="Check, repair, back up and prune a node's store.",
     ),
-    "doctor": Entry(
+    "doctor": CommandEntry(
         section=_NETWORK,
         target="cli.operate.doctor:doctor",
         summary="Find problems with a node, and say how to fix them.",
     ),
-    "mine": Entry(
+    "mine": CommandEntry(
         section=_NETWORK, target="cli.operate.mine:mine", summary="Measure how fast this machine mines."
     ),
-    "key": Entry(section=_RIGHTS, target="cli.rights.key:key", summary="Create and manage signing keys."),
-    "role": Entry(section=_RIGHTS, target="cli.rights.role:role", summary="Grant and revoke roles."),
-    "view": Entry(
-        section=_RIGHTS, target="cli.rights.view:view", summary="Share encrypted batches with viewers."
+    "key": CommandEntry(
+        section=_RIGHTS, target="cli.access.key:key", summary="Create and manage signing keys."
     ),
-    "checkpoint": Entry(
+    "role": CommandEntry(section=_RIGHTS, target="cli.access.role:role", summary="Grant and revoke roles."),
+    "view": CommandEntry(
+        section=_RIGHTS, target="cli.access.viewers:view", summary="Share encrypted batches with viewers."
+    ),
+    "checkpoint": CommandEntry(
         section=_RIGHTS,
-        target="cli.rights.checkpoint:checkpoint",
+        target="cli.access.checkpoint:checkpoint",
         summary="Sign checkpoints, which make blocks final.",
     ),
-    "train": Entry(
+    "train": CommandEntry(
         section=_PRODUCER, target="cli.production.train:train", summary="Train a generator on real faces."
     ),
-    "train-anonymizer": Entry(
+    "train-anonymizer": CommandEntry(
         section=_PRODUCER,
         target="cli.production.train_anonymizer:train_anonymizer",
         summary="Train the networks that replace faces in photographs.",
     ),
-    "evaluate": Entry(
+    "evaluate": CommandEntry(
         section=_PRODUCER,
         target="cli.production.evaluate:evaluate",
         summary="Measure the quality of a generator against held-out people.",
     ),
-    "generate": Entry(
+    "generate": CommandEntry(
         section=_PRODUCER,
         target="cli.production.generate:generate",
         summary="Generate synthetic faces as PNG files.",
     ),
-    "cluster": Entry(
+    "cluster": CommandEntry(
         section=_PRODUCER,
         target="cli.production.cluster:cluster",
         summary="Sort faces into clusters by mini-batch k-means.",
     ),
-    "produce": Entry(
+    "produce": CommandEntry(
         section=_PRODUCER,
         target="cli.production.produce:produce",
         summary="Generate, filter, cluster and register a batch of faces.",
     ),
-    "privacy-report": Entry(
+    "privacy-report": CommandEntry(
         section=_PRODUCER,
         target="cli.production.privacy_report:privacy_report",
         summary="Test what a generator reveals about its training faces.",
     ),
-    "expression": Entry(
+    "expression": CommandEntry(
         section=_PRODUCER,
         target="cli.production.expression:expression",
         summary="Recognise facial expressions.",
     ),
-    "ablation": Entry(
+    "ablation": CommandEntry(
         section=_PRODUCER,
         target="cli.production.ablation:ablation",
         summary="Repeat the paper's ablation study on a small budget.",
     ),
-    "report": Entry(
+    "report": CommandEntry(
         section=_PRODUCER,
         target="cli.production.report:report",
         summary="Write a page with the paper's tables and figures for a run.",
@@ -250,7 +252,7 @@ class LazyGroup(click.Group):
                 formatter.write_dl(rows)
 
 
-def load(entry: Entry) -> click.Command:
+def load(entry: CommandEntry) -> click.Command:
     """Import and return the click command that `entry` names."""
     module, _, attribute = entry.target.partition(":")
     command = getattr(import_module(f"{__package__.rpartition('.')[0]}.{module}"), attribute)

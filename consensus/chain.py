@@ -31,17 +31,17 @@ from .block import SealedHeader, unpack_header
 from .header_node import (
     ActiveChain,
     HeaderNode,
-    Past,
-    PastNode,
+    StoredHeaderNode,
+    StoredHeaders,
     context_headers,
     header_context,
-    past_node,
-    read_line,
+    load_header_range,
+    stored_header_node,
 )
 from .params import Params
+from .proof_of_work import block_work
 from .upgrade import SUPPORTED_VERSIONS
 from .validation import HeaderContext, check_header
-from .work import block_work
 
 __all__ = (
     "UNLIMITED_REORG",
@@ -219,12 +219,12 @@ class BlockTree:
             self.best_header = node
         return node
 
-    def begin_at(self, past: Past, height: int) -> None:
+    def begin_at(self, past: StoredHeaders, height: int) -> None:
         """Start the header tree at block ``height``. Older headers are read on demand from the store ``past``."""
         self.active.past = past
         if height == 0:
             return
-        (node,) = read_line(past, height, height + 1)
+        (node,) = load_header_range(past, height, height + 1)
         self.active = ActiveChain(node)
         self.active.past = past
         self.nodes = {node.hash: node}
@@ -254,7 +254,7 @@ class BlockTree:
             return ()
         dropped = [node for node, height in fork_of.items() if height < first]
         bottom = self.active[first]
-        bottom.parent, bottom.older_sibling = past_node(past, first - 1), None
+        bottom.parent, bottom.older_sibling = stored_header_node(past, first - 1), None
         old = self.active.recent[: first - self.active.first]
         for node in (*dropped, *old):
             del self.nodes[node.hash]
@@ -263,7 +263,7 @@ class BlockTree:
             )
         for node in old:
             if node.parent is not None:  # or its ancestors
-                node.parent = PastNode(past, height=node.height - 1, block_hash=node.parent.hash)
+                node.parent = StoredHeaderNode(past, height=node.height - 1, block_hash=node.parent.hash)
         del self.active.recent[: len(old)]
         self.active.first = first
         self._candidates.difference_update(dropped)
@@ -279,7 +279,7 @@ class BlockTree:
         fork = None if past is None else past.find(block_hash, below=bottom.height)
         if past is None or fork is None or fork.invalid:
             raise KeyError(block_hash)
-        line = read_line(past, fork.height, bottom.height)
+        line = load_header_range(past, fork.height, bottom.height)
         bottom.parent, line[-1].newest_child = line[-1], bottom
         self.nodes.update({node.hash: node for node in line})
         self.active.recent[:0] = line

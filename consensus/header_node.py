@@ -1,7 +1,7 @@
 """The nodes of the header tree, and the active chain as a sequence of them indexed by height.
 
 A :class:`HeaderNode` has only the header fields that fork choice and header checks need. Recent headers are
-kept in memory. Headers far below the tip are read on demand through the :class:`Past` interface, which the
+kept in memory. Headers far below the tip are read on demand through the :class:`StoredHeaders` interface, which the
 node's store implements.
 """
 
@@ -13,8 +13,8 @@ from typing import Protocol, overload
 
 from .block import SealedHeader, unpack_header
 from .params import MEDIAN_TIME_SPAN, Params
+from .proof_of_work import block_work
 from .validation import HeaderContext, median_time_past, next_bits
-from .work import block_work
 
 
 class HeaderNode:
@@ -138,10 +138,10 @@ def header_context(parent: HeaderNode, params: Params) -> HeaderContext:
     )
 
 
-class Past(Protocol):
+class StoredHeaders(Protocol):
     """Read access to the older headers of the active chain, which are stored but not kept in memory."""
 
-    def find(self, block_hash: bytes, *, below: int) -> PastNode | None:
+    def find(self, block_hash: bytes, *, below: int) -> StoredHeaderNode | None:
         """Return the header with this hash if it is marked invalid, or on the active chain under height ``below``.
 
         Return None for any other hash.
@@ -161,7 +161,7 @@ class Past(Protocol):
         ...
 
 
-class PastNode(HeaderNode):
+class StoredHeaderNode(HeaderNode):
     """A lazy proxy for a stored header. It has a hash and a height, and reads its other fields on first use.
 
     It is not in any parent's list of children. Two proxies for the same header are different objects, so
@@ -170,7 +170,7 @@ class PastNode(HeaderNode):
 
     __slots__ = ("_past",)
 
-    def __init__(self, past: Past, *, height: int, block_hash: bytes, invalid: bool = False) -> None:
+    def __init__(self, past: StoredHeaders, *, height: int, block_hash: bytes, invalid: bool = False) -> None:
         """Create the proxy. `invalid` marks a rejected block, which is not on the active chain."""
         self._past = past
         self.height = height
@@ -184,11 +184,11 @@ class PastNode(HeaderNode):
     def __getattr__(self, name: str) -> object:
         """Load a field from the store. The parent is not cached, or walking the chain would fill the memory."""
         if name == "parent":
-            return past_node(self._past, self.height - 1) if self.height else None
+            return stored_header_node(self._past, self.height - 1) if self.height else None
         if name == "chainwork":
             self.chainwork = self._past.chainwork(self.height)
         elif name == "anchor_time_ms":
-            self.anchor_time_ms = past_node(self._past, 1).time_ms if self.height else None
+            self.anchor_time_ms = stored_header_node(self._past, 1).time_ms if self.height else None
         elif name in {"time_ms", "producer"}:
             ((_, data),) = self._past.encoded(self.height, self.height + 1)
             _, _, _, _, _, self.time_ms, _, self.producer, _ = unpack_header(data)
@@ -198,16 +198,16 @@ class PastNode(HeaderNode):
         return found
 
 
-def past_node(past: Past, height: int) -> PastNode:
+def stored_header_node(past: StoredHeaders, height: int) -> StoredHeaderNode:
     """Return a lazy proxy for the stored active header at a height."""
     (block_hash,) = past.hashes(height, height + 1)
-    return PastNode(past, height=height, block_hash=block_hash)
+    return StoredHeaderNode(past, height=height, block_hash=block_hash)
 
 
-def read_line(past: Past, start: int, stop: int) -> list[HeaderNode]:
+def load_header_range(past: StoredHeaders, start: int, stop: int) -> list[HeaderNode]:
     """Load the active headers with `start <= height < stop` into memory, linked as parents and children."""
     line: list[HeaderNode] = []
-    parent: HeaderNode | None = past_node(past, start - 1) if start else None
+    parent: HeaderNode | None = stored_header_node(past, start - 1) if start else None
     work = past.chainwork(start)
     for block_hash, data in past.encoded(start, stop):
         _, height, _, _, _, time_ms, bits, producer, _ = unpack_header(data)
@@ -236,7 +236,7 @@ class ActiveChain(Sequence[HeaderNode]):
         self.first = root.height
         """Height of the lowest header in memory."""
         self.recent = [root]
-        self.past: Past | None = None
+        self.past: StoredHeaders | None = None
 
     def __len__(self) -> int:
         """Return the tip's height plus one."""
@@ -258,12 +258,12 @@ class ActiveChain(Sequence[HeaderNode]):
             raise IndexError(f"active chain: expected a height below {len(self)}, got {index}")
         return self.recent[height - self.first] if height >= self.first else self._old(height, height + 1)[0]
 
-    def _old(self, start: int, stop: int) -> list[PastNode]:
+    def _old(self, start: int, stop: int) -> list[StoredHeaderNode]:
         if start >= stop or self.past is None:
             return []
         hashes = self.past.hashes(start, stop)
         return [
-            PastNode(self.past, height=height, block_hash=block_hash)
+            StoredHeaderNode(self.past, height=height, block_hash=block_hash)
             for height, block_hash in enumerate(hashes, start=start)
         ]
 

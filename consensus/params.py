@@ -22,8 +22,8 @@ from .base.errors import DecodeError
 from .base.hashing import sha256
 from .base.signing import LedgerKey, Purpose, verify_signature
 from .kinds import Role
-from .upgrade import FIRST_VERSION, SECOND_VERSION, has_second_rules
-from .work import bits_to_target
+from .proof_of_work import bits_to_target
+from .upgrade import FIRST_VERSION, SECOND_VERSION, has_v2_rules
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -323,7 +323,7 @@ def version_of_draft(draft: int) -> int:
 
 def _read_params(value: object, version: int) -> Params:
     size = len(_WIDTHS) - len(ADDED_PARAMS)
-    if has_second_rules(version) and isinstance(value, list) and len(value) == len(_WIDTHS) and value[-1]:
+    if has_v2_rules(version) and isinstance(value, list) and len(value) == len(_WIDTHS) and value[-1]:
         size = len(_WIDTHS)
     names = zip(_WIDTHS.items(), as_array(value, "parameters", size), strict=False)
     numbers = {name: as_uint(number, name, width) for (name, width), number in names}
@@ -358,7 +358,7 @@ def check_genesis(genesis: Genesis) -> None:
             )
         check_public_key(grant.subject)
     check_params_of_version(genesis)
-    if has_second_rules(genesis.version):
+    if has_v2_rules(genesis.version):
         _check_second_rules(genesis)
     if len(administrators) < genesis.params.quorum:
         raise DecodeError(
@@ -378,7 +378,7 @@ def check_params_of_version(genesis: Genesis) -> None:
     """Raise DecodeError if the genesis sets a parameter that its initial protocol version does not have."""
     for name in ADDED_PARAMS:
         value = getattr(genesis.params, name)
-        if value and not has_second_rules(genesis.version):
+        if value and not has_v2_rules(genesis.version):
             raise DecodeError(
                 name, expected="none in a network that begins with protocol version 1", got=value
             )

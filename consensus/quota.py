@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from .params import Params
     from .statement import Statement
 
-BULKY: Final = frozenset({Kind.IMAGE_BATCH, Kind.STAGE})
+BULK_KINDS: Final = frozenset({Kind.IMAGE_BATCH, Kind.STAGE})
 """Kinds of statement that are rejected as soon as the author's daily quota is used up."""
 
 SPARE_BYTES: Final = 2**20
@@ -64,7 +64,7 @@ def count_statement(day: AuthorDay | None, statement: Statement, height: int, pa
         day = AuthorDay(height, 0)
     used, free = day.size_bytes + statement.size_bytes, day.first_height + blocks
     quota = params.max_author_day_bytes
-    if used > quota + (0 if statement.kind in BULKY else SPARE_BYTES):
+    if used > quota + (0 if statement.kind in BULK_KINDS else SPARE_BYTES):
         raise RuleViolation(
             "author-quota",
             expected=f"at most {quota} bytes a day",

@@ -21,7 +21,7 @@ from .base.errors import DecodeError
 from .base.hashing import HASH_BYTES, tagged_hash
 from .base.kv import MissingNode, Nodes
 
-FAN: Final = 8
+MERGE_FAN_IN: Final = 8
 """Number of equal-level runs (sorted lists of pixel hashes) that are merged into one run of the next level."""
 
 MAX_RUN_ROWS: Final = 3 << 18
@@ -76,13 +76,13 @@ class Run:
         return f"run of heights {self.first} to {self.last}"
 
 
-def is_due(group: Sequence[Run]) -> bool:
+def is_merge_due(group: Sequence[Run]) -> bool:
     """Return whether these runs (sorted lists of pixel hashes) must be merged into one.
 
-    They must if there are `FAN` of them, all of one level, with at most `MAX_RUN_ROWS` hashes in total.
+    They must if there are `MERGE_FAN_IN` of them, all of one level, with at most `MAX_RUN_ROWS` hashes in total.
     """
     return (
-        len(group) == FAN
+        len(group) == MERGE_FAN_IN
         and all(run.level == group[0].level for run in group)
         and sum(run.rows for run in group) <= MAX_RUN_ROWS
     )
@@ -226,12 +226,12 @@ class RunStack:
         position = self.size
         tail: list[Run] = []
         while True:
-            while position and len(tail) < FAN:
+            while position and len(tail) < MERGE_FAN_IN:
                 position -= 1
                 tail.insert(0, self._at(position).run)
-            if not is_due(tail[-FAN:]):
+            if not is_merge_due(tail[-MERGE_FAN_IN:]):
                 break
-            tail[-FAN:] = [Run.over(tail[-FAN:])]
+            tail[-MERGE_FAN_IN:] = [Run.over(tail[-MERGE_FAN_IN:])]
         own = RootedRun(Run.of_block(height, len(hashes) // HASH_BYTES), run_root(hashes))
         kept = position + len(tail)
         if kept == self.size:

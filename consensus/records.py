@@ -31,7 +31,7 @@ class Record:
     """One registered image."""
 
     pixel_hash: bytes
-    """SHA-256 of the image's size and pixels; see :func:`facechain.media.pixels.image.pixel_hash`."""
+    """SHA-256 of the image's size and pixels; see :func:`facechain.media.pixels.pixel_hashing.pixel_hash`."""
     file_hash: bytes
     """SHA-256 of the registered file's bytes."""
     generator_index: int

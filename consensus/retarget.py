@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from .work import bits_to_target, target_to_bits
+from .proof_of_work import bits_to_target, target_to_bits
 
 RADIX_BITS: Final = 16
 """Fractional bits of the fixed-point exponent in the ASERT formula."""

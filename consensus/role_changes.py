@@ -16,7 +16,7 @@ from .base.errors import RuleViolation
 from .kinds import SEALING_ROLE, Role, RoleAction
 from .payloads import KeyRotate, RoleApproval, RoleProposal
 from .state import MAX_INTERVALS, FixedView, ProposalEntry, State, StateView
-from .upgrade import blocks_of_days, has_second_rules
+from .upgrade import blocks_of_days, has_v2_rules
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -76,7 +76,7 @@ class RoleChanges:
             self._change_role(payload)
             entry = replace(entry, effective_height=self.height)
         self.state.put_proposal(proposal, entry)
-        if payload.action is RoleAction.REVOKE and has_second_rules(self.version):
+        if payload.action is RoleAction.REVOKE and has_v2_rules(self.version):
             self.state.put_revocation(payload.subject, self.height)
 
     def _has_quorum(self, keys: Iterable[bytes]) -> bool:
@@ -121,11 +121,7 @@ class RoleChanges:
                 )
             self.state.open_role(payload.role, payload.subject, following, payload.encryption_key)
             return
-        if (
-            payload.role is SEALING_ROLE
-            and payload.subject == self._sealer
-            and has_second_rules(self.version)
-        ):
+        if payload.role is SEALING_ROLE and payload.subject == self._sealer and has_v2_rules(self.version):
             raise RuleViolation(
                 "own-sealer",
                 expected=f"role {SEALING_ROLE.label} to stay with this block's producer",
@@ -148,7 +144,7 @@ class RoleChanges:
             raise RuleViolation(
                 "state-conflict", expected="a new key that never held a role", got=payload.new_key.hex()
             )
-        if has_second_rules(self.version):
+        if has_v2_rules(self.version):
             self._check_no_revocation(statement.author)
         self._check_new_key(payload.new_key)
         following = self.height + 1
@@ -167,7 +163,7 @@ class RoleChanges:
 
     def _check_new_key(self, key: bytes) -> None:
         """Reject an Ed25519 key of mixed order, because libraries disagree about whether its signatures are valid."""
-        if has_second_rules(self.version) and not has_prime_order(key):
+        if has_v2_rules(self.version) and not has_prime_order(key):
             raise RuleViolation("state-conflict", expected="a key of prime order", got=key.hex())
 
     def _check_no_revocation(self, key: bytes) -> None:

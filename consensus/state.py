@@ -16,7 +16,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING
 
 from . import record_runs
-from .base import history, merkle, sparse
+from .base import history_tree, merkle, sparse_merkle
 from .base.encoding import U8, U64, as_array, as_bytes, as_list, as_uint, pack, unpack
 from .base.errors import DecodeError
 from .base.hashing import sha256
@@ -423,7 +423,7 @@ class State(StateView):
     def append_history(self, block_hash: bytes) -> None:
         """Append `block_hash`, the hash of the parent block, to the Merkle tree over all earlier blocks."""
         size = self.history_size()
-        history.append(self.overlay.bucket(Bucket.HISTORY), size, merkle.leaf_hash(block_hash))
+        history_tree.append(self.overlay.bucket(Bucket.HISTORY), size, merkle.leaf_hash(block_hash))
         self.overlay.put(Bucket.META_STATE, _HISTORY_SIZE, (size + 1).to_bytes(8, "big"))
 
     def root(self) -> bytes:
@@ -432,7 +432,7 @@ class State(StateView):
         for bucket, key, value in self.overlay.changed():
             if bucket in touched:
                 touched[bucket][tree_key(key)] = value
-        mapped = [sparse.update(self.overlay.bucket(TREES[name]), touched[name]) for name in TREES]
+        mapped = [sparse_merkle.update(self.overlay.bucket(TREES[name]), touched[name]) for name in TREES]
         return state_root((*mapped, *_list_roots(self.overlay)))
 
 
@@ -460,14 +460,14 @@ def record_index(reader: StateReader) -> record_runs.RunStack:
 
 def sub_roots(reader: StateReader) -> tuple[bytes, ...]:
     """Return the six Merkle roots that are hashed into the state root, in the order of :data:`SUB_ROOTS`."""
-    mapped = [sparse.root(_BucketReader(reader, tree)) for tree in TREES.values()]
+    mapped = [sparse_merkle.root(_BucketReader(reader, tree)) for tree in TREES.values()]
     return (*mapped, *_list_roots(reader))
 
 
 def _list_roots(reader: StateReader) -> tuple[bytes, bytes]:
     """Return the Merkle roots over all earlier block hashes and over all registered pixel hashes."""
     size = StateView(reader).history_size()
-    return history.root(_BucketReader(reader, Bucket.HISTORY), size), record_index(reader).root()
+    return history_tree.root(_BucketReader(reader, Bucket.HISTORY), size), record_index(reader).root()
 
 
 @lru_cache(maxsize=64)
@@ -481,9 +481,9 @@ def state_root(roots: tuple[bytes, ...]) -> bytes:
     return merkle.root([sub_root_leaf(name, root) for name, root in zip(SUB_ROOTS, roots, strict=True)])
 
 
-def prove_entry(reader: StateReader, bucket: Bucket, key: bytes) -> sparse.SparseProof:
+def prove_entry(reader: StateReader, bucket: Bucket, key: bytes) -> sparse_merkle.SparseProof:
     """Return a Merkle proof of the value under ``key`` in the state table ``bucket``, or that there is none."""
-    return sparse.prove(_BucketReader(reader, TREES[bucket]), tree_key(key))
+    return sparse_merkle.prove(_BucketReader(reader, TREES[bucket]), tree_key(key))
 
 
 def prove_history(reader: StateReader, height: int) -> tuple[bytes, ...]:
@@ -491,4 +491,4 @@ def prove_history(reader: StateReader, height: int) -> tuple[bytes, ...]:
     size = StateView(reader).history_size()
     if not 0 <= height < size:
         raise DecodeError("height", expected=f"0 to {size - 1}", got=str(height))
-    return history.prove(_BucketReader(reader, Bucket.HISTORY), size, height)
+    return history_tree.prove(_BucketReader(reader, Bucket.HISTORY), size, height)

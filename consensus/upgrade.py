@@ -1,7 +1,7 @@
 """Protocol versions: those that this software supports, and the upgrade schedule in the chain state.
 
 A node stops at the first block of a version that it does not support. The rules that differ between versions
-are in the modules that check them, behind :func:`has_second_rules`.
+are in the modules that check them, behind :func:`has_v2_rules`.
 
 Source: ``docs/protocol.md``, sections "State" and "State transition".
 """
@@ -30,7 +30,7 @@ _DAY_MS: Final = 86_400_000
 _LAYOUT: Final = struct.Struct(">IIIQ")
 
 
-def has_second_rules(version: int) -> bool:
+def has_v2_rules(version: int) -> bool:
     """Return whether the rules introduced in protocol version 2 apply to a block of ``version``.
 
     Callers that have a state pass ``Transition.version``. Others pass the header's version, which is checked

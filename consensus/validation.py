@@ -14,7 +14,6 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Protocol
 
-from .apply import Checked, Transition
 from .base.ed25519 import check_public_key, has_prime_order
 from .base.errors import DecodeError, RuleViolation, Temporary
 from .base.hashing import sha256
@@ -23,10 +22,11 @@ from .block import Body, Header, SealedHeader
 from .kinds import SEALING_ROLE, RoleAction
 from .params import MEDIAN_TIME_SPAN, Params, Retarget
 from .payloads import AnyPayload, ImageBatch, KeyRotate, RoleProposal
+from .proof_of_work import meets_target
 from .retarget import asert_bits, fixed_bits
+from .state_transition import CheckedStatement, Transition
 from .statement import ABSENT, BatchHeader, Statement, seed_commitment
-from .upgrade import SUPPORTED_VERSIONS, has_second_rules
-from .work import meets_target
+from .upgrade import SUPPORTED_VERSIONS, has_v2_rules
 
 if TYPE_CHECKING:
     from collections.abc import Container, Sequence
@@ -107,7 +107,7 @@ def check_header(
         )
     if header.time_ms <= context.median_time_ms:
         raise RuleViolation("time-too-old", expected=f"after {context.median_time_ms}", got=header.time_ms)
-    if has_second_rules(header.version) and not has_prime_order(header.producer):
+    if has_v2_rules(header.version) and not has_prime_order(header.producer):
         raise RuleViolation(
             "unauthorized-producer", expected="a key of prime order", got=header.producer.hex()
         )
@@ -131,7 +131,7 @@ def earliest_time(context: HeaderContext, params: Params, *, producer: bytes, ve
     """
     if not params.producer_share or context.recent_producers.count(producer) < params.producer_share:
         return 0
-    if not has_second_rules(version):
+    if not has_v2_rules(version):
         return None
     return context.newest_time_ms + params.producer_window * params.spacing_ms + params.future_limit_ms
 
@@ -214,24 +214,24 @@ def check_payload_hash(statement: Statement) -> None:
         )
 
 
-class Verified(Protocol):
+class VerifiedCache(Protocol):
     """A cache of statements that were already verified, keyed by the hash of header and signature. A dict will do."""
 
     def __contains__(self, leaf: object, /) -> bool:
         """Return whether a statement's signature was already verified. `leaf` is the hash of its header and signature."""
         ...
 
-    def get(self, leaf: bytes, /) -> Checked | None:
+    def get(self, leaf: bytes, /) -> CheckedStatement | None:
         """Return the cached result of :func:`check_statement` for the statement with the hash `leaf`, or None."""
         ...
 
 
-NOTHING_VERIFIED: Verified = MappingProxyType({})
+NOTHING_VERIFIED: VerifiedCache = MappingProxyType({})
 
 
 def check_statement(
-    statement: Statement, params: Params, network_id: bytes, *, verified: Verified = NOTHING_VERIFIED
-) -> Checked:
+    statement: Statement, params: Params, network_id: bytes, *, verified: VerifiedCache = NOTHING_VERIFIED
+) -> CheckedStatement:
     """Run all stateless checks on a statement, or return the cached result from ``verified``.
 
     Raises:
@@ -260,7 +260,7 @@ def check_statement(
             "bad-payload", expected=f"{error.what}: {error.expected}", got=error.got
         ) from error
     _check_payload(statement, payload, network_id)
-    return Checked(statement, payload)
+    return CheckedStatement(statement, payload)
 
 
 def _check_payload(statement: Statement, payload: AnyPayload, network_id: bytes) -> None:
@@ -353,10 +353,10 @@ def connect_block(
     params: Params,
     network_id: bytes,
     *,
-    verified: Verified = NOTHING_VERIFIED,
+    verified: VerifiedCache = NOTHING_VERIFIED,
     versions: Container[int] = SUPPORTED_VERSIONS,
     records: RunSource | None = None,
-) -> tuple[Delta, tuple[Checked, ...]]:
+) -> tuple[Delta, tuple[CheckedStatement, ...]]:
     """Validate a block against its parent's state, and return the state changes and the checked statements.
 
     The caller must already have run :func:`check_header`, :func:`check_seal`, :func:`check_time` and

@@ -14,16 +14,16 @@ from typing import Final
 
 import numpy as np
 
-from ..media.files.writing import write_atomically
+from ..media.files.atomic_write import write_atomically
 from .clusters.clustering import Clustering, ClusteringOptions, cluster_images
 from .clusters.feature_space import Floats
-from .clusters.kmeans import Backend, find_centroids, nearest_centroids
+from .clusters.kmeans import KMeansBackend, find_centroids, nearest_centroids
 from .clusters.quality import measure_quality
 from .data.datasets import FaceSet, Pixels, split_by_identity
 from .device import Device
-from .documents import canonical_json
 from .errors import ConfigError
 from .faces.generation import Renderer
+from .json_files import canonical_json
 from .metrics.extractors import FeatureNetwork
 from .metrics.frechet import frechet_distance
 from .model.checkpoints import load_generator, newest_state
@@ -161,7 +161,7 @@ def compare_spaces(images: Pixels, network: FeatureNetwork, *, clusters: int) ->
     for name, points in spaces.items():
         with threadpool_limits(limits=1):
             state = derive_seed(RENDER_SEED, "facechain/ablation")
-            centroids = find_centroids(points, clusters, backend=Backend.SKLEARN, random_state=state)
+            centroids = find_centroids(points, clusters, backend=KMeansBackend.SKLEARN, random_state=state)
             labels = nearest_centroids(points, centroids)
         here = replace(base, labels=labels, centroids=centroids, points=points)
         rows.append(

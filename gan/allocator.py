@@ -1,7 +1,7 @@
 """Make glibc's allocator keep freed memory, which speeds up networks that run on a CPU.
 
 Each layer needs some MiB for a moment. By default glibc returns them to the kernel, which zeroes them again
-for the next layer; that takes up to a tenth of the time. A node needs the opposite (`node/allocator.py`).
+for the next layer; that takes up to a tenth of the time. A node needs the opposite (`node/malloc_tuning.py`).
 """
 
 from __future__ import annotations

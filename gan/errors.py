@@ -41,7 +41,7 @@ class StageError(ProducerError):
     """A stage record breaks a limit or refers to a step that is not there."""
 
 
-class StoreError(ProducerError):
+class ImageStoreError(ProducerError):
     """An image store refused, lost or altered an object."""
 
     exit_code = REFUSED

@@ -23,9 +23,9 @@ from ..consensus.payloads import (
     MAX_VALUE_BYTES,
     Stage,
 )
-from ..media.files.writing import write_atomically
-from .documents import DOCUMENT_BYTES_MAX, canonical_json, read_bounded
+from ..media.files.atomic_write import write_atomically
 from .errors import StageError
+from .json_files import DOCUMENT_BYTES_MAX, canonical_json, read_bounded
 
 STAGE_FILE = "stage.json"
 FORMAT = "facechain-stages-1"

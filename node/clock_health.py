@@ -13,7 +13,7 @@ from typing import Final
 SETTLE_MS: Final = 60_000
 """How long after a jump of the system clock the new time is accepted."""
 
-MEND: Final = "correct this machine's clock, for example with: timedatectl set-ntp true"
+CLOCK_ADVICE: Final = "correct this machine's clock, for example with: timedatectl set-ntp true"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,21 +58,21 @@ class ClockHealth:
                 "have to wait",
                 cure="the peers agree with this clock, so the clock of those blocks' producer is wrong"
                 if alone
-                else MEND,
+                else CLOCK_ADVICE,
                 pauses_mining=peers_ahead_ms is not None and not alone,
             )
         if jump := self._jump_ms():
             way = "forward" if jump > 0 else "back"
             return ClockTrouble(
                 reason=f"this machine's clock was set {way} by {_seconds(abs(jump))}",
-                cure=f"if that was wrong, {MEND}; otherwise the node accepts the new time after a minute",
+                cure=f"if that was wrong, {CLOCK_ADVICE}; otherwise the node accepts the new time after a minute",
                 pauses_mining=True,
             )
         ahead = tip_ms - self._wall_ms()
         if ahead > self._limit_ms:
             return ClockTrouble(
                 reason=f"the tip of the chain is {_seconds(ahead)} ahead of this machine's clock",
-                cure=f"{MEND}; if the clock is right, the block has a future time and other nodes refuse it: "
+                cure=f"{CLOCK_ADVICE}; if the clock is right, the block has a future time and other nodes refuse it: "
                 "stop the node and remove the block with: facechain db rollback",
                 pauses_mining=True,
             )

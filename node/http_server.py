@@ -15,25 +15,25 @@ from typing import Final, Self, cast
 from aiohttp import web
 
 from ..consensus.base.exit_codes import CodedError
+from .api.base.chain_snapshot import SnapshotReader
+from .api.base.image_files import ObjectFolder
+from .api.base.interface import NodePort
 from .api.base.limits import SHUTDOWN_SECONDS
 from .api.base.manifest_index import ManifestIndex
-from .api.base.objects import ObjectFolder
-from .api.base.port import NodePort
-from .api.base.snapshot import SnapshotReader
+from .api.bucket_maintenance import maintain_bucket
 from .api.handlers.context import CONTEXT, ApiConfig, ApiContext, context_of
 from .api.handlers.metrics import Metrics
 from .api.middleware import answer
 from .api.openapi import PATH as OPENAPI_PATH
 from .api.openapi import openapi_document
 from .api.routes import ROUTES
-from .api.storage_upkeep import maintain_bucket
 from .api.stray_uploads import sweep_uploads
-from .explorer.frame import lost_as_page
+from .explorer.page_layout import not_found_as_page
 from .explorer.pages import add_pages
 from .explorer.thumbnails import THUMBNAILS
-from .pictures.withheld import WithheldFiles
+from .image_store.withheld import WithheldFiles
 from .proofs.absence import AbsenceProver
-from .proofs.links import LinkProver
+from .proofs.checkpoint_chain import LinkProver
 from .proofs.proof_files import ProofFiles
 from .wire.limits import (
     MAX_HTTP_BODY_BYTES,
@@ -57,7 +57,7 @@ class ApiListenError(CodedError):
 
 def create_application(context: ApiContext) -> web.Application:
     """Build the aiohttp application with the API's routes and the explorer's pages, without starting it."""
-    app = web.Application(middlewares=[answer, lost_as_page], client_max_size=MAX_HTTP_BODY_BYTES)
+    app = web.Application(middlewares=[answer, not_found_as_page], client_max_size=MAX_HTTP_BODY_BYTES)
     app[CONTEXT] = context
     is_whole = not context.config.detect_only
     for route in ROUTES:

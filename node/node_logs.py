@@ -51,7 +51,7 @@ class JsonFormatter(LineFormatter):
         return json.dumps(row, ensure_ascii=False)
 
 
-class PatientFileHandler(RotatingFileHandler):
+class TolerantFileHandler(RotatingFileHandler):
     """A rotating log file that silently drops lines while the disk fails. They still go to standard error."""
 
     def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802 - the name is logging's
@@ -67,7 +67,7 @@ class PatientFileHandler(RotatingFileHandler):
                 self.stream = None  # the next line opens the new file
 
 
-def tells_of_this_node(record: logging.LogRecord) -> bool:
+def drop_malformed_requests(record: logging.LogRecord) -> bool:
     """A log filter that drops aiohttp's reports of malformed HTTP requests.
 
     aiohttp logs a traceback for each one, which would let anyone fill the log.
@@ -76,7 +76,7 @@ def tells_of_this_node(record: logging.LogRecord) -> bool:
     return not (isinstance(info, tuple) and isinstance(info[1], HttpProcessingError))
 
 
-class Repeats(logging.Filter):
+class RepeatFilter(logging.Filter):
     """A log filter that passes each distinct warning or error at most once a minute, and counts the repeats."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
@@ -116,7 +116,7 @@ class Repeats(logging.Filter):
 def reopen_log_files() -> None:
     """Reopen the node's log file. This is the handler for SIGHUP."""
     for handler in logging.getLogger("facechain").handlers:
-        if isinstance(handler, PatientFileHandler):
+        if isinstance(handler, TolerantFileHandler):
             handler.reopen()
 
 
@@ -124,13 +124,13 @@ def start_logging(path: Path, *, level: str, as_json: bool) -> None:
     """Send this process's log to the file `path` and to standard error."""
     formatter = JsonFormatter() if as_json else LineFormatter(_LINE)
     handlers: tuple[logging.Handler, ...] = (
-        PatientFileHandler(path, maxBytes=LOG_FILE_BYTES_MAX, backupCount=LOG_FILES_KEPT, encoding="utf-8"),
+        TolerantFileHandler(path, maxBytes=LOG_FILE_BYTES_MAX, backupCount=LOG_FILES_KEPT, encoding="utf-8"),
         logging.StreamHandler(sys.stderr),
     )
-    logging.getLogger("aiohttp.server").addFilter(tells_of_this_node)
+    logging.getLogger("aiohttp.server").addFilter(drop_malformed_requests)
     root = logging.getLogger("facechain")
     root.setLevel(level.upper())
-    repeats = Repeats()
+    repeats = RepeatFilter()
     for handler in handlers:
         handler.setFormatter(formatter)
         handler.addFilter(repeats)

@@ -16,14 +16,14 @@ from functools import partial
 from pathlib import Path
 
 from ..consensus.params import Genesis
-from ..media.files.writing import Durability, write_file
-from .allocator import give_memory_back
-from .api.base.marking import MarkingPort
-from .api.base.port import Registrar
-from .descriptors import raise_limit
-from .interpreter import settle_interpreter
+from ..media.files.atomic_write import Durability, write_file
+from .api.base.interface import Registrar
+from .api.base.marking_interface import MarkingPort
+from .interpreter_tuning import tune_interpreter
+from .malloc_tuning import tune_malloc
 from .node_logs import reopen_log_files
-from .service import Addresses, Node, NodeKeys
+from .open_file_limit import raise_limit
+from .service import ListenAddresses, Node, NodeKeys
 from .settings.config import NodeConfig
 
 RUN_FILE = "node.json"
@@ -40,9 +40,9 @@ def run_node(
     marking: MarkingPort | None = None,
 ) -> None:
     """Run a node until SIGTERM or SIGINT; arguments and errors are those of `Node.open` and `Node.run`."""
-    give_memory_back()
+    tune_malloc()
     raise_limit()
-    settle_interpreter()
+    tune_interpreter()
     signal.signal(signal.SIGHUP, lambda *_: reopen_log_files())  # also while a large store is being opened
     with Node.open(config, genesis, keys, register=register, marking=marking) as node:
         asyncio.run(_serve(node))
@@ -55,7 +55,7 @@ async def _serve(node: Node) -> None:
         loop.add_signal_handler(number, stop.set)
     loop.add_signal_handler(signal.SIGHUP, reopen_log_files)
     path = node.config.data_dir / RUN_FILE
-    started: asyncio.Future[Addresses] = loop.create_future()
+    started: asyncio.Future[ListenAddresses] = loop.create_future()
     started.add_done_callback(partial(_write_run_file, path, node))
     try:
         await node.run(stop, started)
@@ -65,7 +65,7 @@ async def _serve(node: Node) -> None:
             path.unlink()
 
 
-def _write_run_file(path: Path, node: Node, started: asyncio.Future[Addresses]) -> None:
+def _write_run_file(path: Path, node: Node, started: asyncio.Future[ListenAddresses]) -> None:
     if started.cancelled():
         return
     addresses = started.result()

@@ -23,16 +23,14 @@ from ..consensus.kinds import SEALING_ROLE
 from ..consensus.params import Genesis
 from ..consensus.statement import Statement
 from ..consensus.upgrade import SUPPORTED_VERSIONS
-from ..media.marks.facts.trust import load_trust_lists
+from ..media.marks.facts.trust_lists import load_trust_lists
 from ..version import find_version
-from .api.auth.access import AdminAccess
-from .api.auth.tokens import Tokens
+from .api.auth.admin_access import AdminAccess
+from .api.auth.named_tokens import Tokens
 from .api.base.events import EventHub, ReceiptChanged, StoreChanged, TipChanged
-from .api.base.marking import MarkingPort
-from .api.base.port import NodeStatus, PeerInfo, Registrar, StoreTrouble
+from .api.base.interface import PeerInfo, Registrar, RuntimeStatus, StoreTrouble
+from .api.base.marking_interface import MarkingPort
 from .api.handlers.context import ApiConfig
-from .blocks.roles import producers_at
-from .blocks.stored_block import whole
 from .chain.reorg_watch import ReorgWatch
 from .chain.runner import ChainRunner
 from .chain.state import ChainPolicy, ChainState
@@ -40,21 +38,23 @@ from .chain.template import Template
 from .chain.update import ChainUpdate
 from .chain.version_watch import VersionWatch
 from .clock_health import ClockHealth, ClockTrouble
-from .descriptors import api_connections_max
 from .http_server import ApiServer
+from .index.lazy_block import blocks_in_memory
+from .index.roles import producers_at
 from .mempool import Drop, Mempool, Submission
-from .mining.backends import named
+from .mining.backends import backend_from_setting
 from .mining.controller import MinerController, MiningSituation, mining_situation
-from .mining.workers import HashlibWorkers
+from .mining.worker_pool import MiningWorkerPool
+from .open_file_limit import api_connections_max
 from .peers.admin import PeerAdmin
 from .peers.peering import Peering
-from .protocol.equivocation import Equivocations
-from .protocol.sync_progress import BlockRate
 from .settings.config import NodeConfig
-from .settings.kinds import Endpoint
+from .settings.value_types import Endpoint
 from .store.errors import StoreError
+from .store.interface import Store
 from .store.lmdb_store import LmdbStore
-from .store.port import Store
+from .sync.equivocation import Equivocations
+from .sync.sync_progress import BlockRate
 from .wire.handshake import PROTOCOL_VERSIONS, LocalNode
 
 RATE_WINDOW_SECONDS = 10.0
@@ -75,7 +75,7 @@ class NodeKeys:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Addresses:
+class ListenAddresses:
     """Where a running node can be reached, once its ports are open."""
 
     peer: Endpoint
@@ -87,7 +87,7 @@ def clock_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
-def steady_ms() -> int:
+def monotonic_ms() -> int:
     """Return the monotonic clock in milliseconds."""
     return int(time.monotonic() * 1_000)
 
@@ -130,14 +130,16 @@ class Node:
         self.events = EventHub()
         self.workers = None
         if config.mine and keys.mining:
-            self.workers = HashlibWorkers(config.mining_workers, named(config.mining_backend))
+            self.workers = MiningWorkerPool(
+                config.mining_workers, backend_from_setting(config.mining_backend)
+            )
         self.miner = self._build_miner()
         self._is_sole_producer = False
         """Whether the mining key was the only producer when the miner last checked the tip."""
         self._first_producers = frozenset(
             grant.subject for grant in chain.genesis.grants if grant.role is SEALING_ROLE
         )
-        self.clock = ClockHealth(chain.params.future_limit_ms, wall_ms=clock_ms, steady_ms=steady_ms)
+        self.clock = ClockHealth(chain.params.future_limit_ms, wall_ms=clock_ms, steady_ms=monotonic_ms)
         self._logged_clock_advice: str | None = None
         self._rate = BlockRate(RATE_WINDOW_SECONDS, time.monotonic())
         self.version_watch = VersionWatch(chain)
@@ -199,7 +201,7 @@ class Node:
             clock=SystemClock(),
         )
 
-    async def run(self, stop: asyncio.Event, started: asyncio.Future[Addresses] | None = None) -> None:
+    async def run(self, stop: asyncio.Event, started: asyncio.Future[ListenAddresses] | None = None) -> None:
         """Open the ports and run until ``stop`` is set. ``started`` receives the addresses once they are open.
 
         Raises:
@@ -214,7 +216,7 @@ class Node:
             listener = await stack.enter_async_context(self.peering.listener(local))
             api = await stack.enter_async_context(self._api())
             listen = Endpoint(host=self.config.listen.host, port=listener.port)
-            addresses = Addresses(peer=listen, api=Endpoint(host=self.config.api.host, port=api.port))
+            addresses = ListenAddresses(peer=listen, api=Endpoint(host=self.config.api.host, port=api.port))
             _log.info("network %s (%s)", self.chain.genesis.name, self.chain.network_id.hex())
             _log.info("peers at %s, API at http://%s", addresses.peer, addresses.api)
             if started is not None:
@@ -298,7 +300,7 @@ class Node:
                 disconnected=len(update.disconnected),
             )
         )
-        for block in whole(update.connected):
+        for block in blocks_in_memory(update.connected):
             for statement in block.body.statements:
                 self.events.publish(
                     ReceiptChanged(id=statement.id, receipt="sealed", height=block.header.height)
@@ -412,11 +414,11 @@ class Node:
         """Add consecutive blocks that this node mined to the chain."""
         return await self.hub.submit_blocks(blocks)
 
-    def status(self) -> NodeStatus:
+    def status(self) -> RuntimeStatus:
         """Return the node's runtime status: version, uptime, synchronisation progress and mining."""
         sync, now = self.hub.sync, time.monotonic()
         behind = sync.behind()
-        return NodeStatus(
+        return RuntimeStatus(
             version=find_version(),
             node_key=self._keys.identity.public,
             uptime_seconds=now - self._started,

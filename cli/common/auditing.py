@@ -7,13 +7,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ...node.client.auditing.audit import Audit, audit_hash, audit_image
-from ...node.client.auditing.trust_store import Keeper, trust_store
+from ...node.client.auditing.trust_store import TrustStore, trust_store
 from ..errors import UsageError
 from .hexadecimal import hash_unless_file
 from .trusted_network import node_client, trusted_network
 
 if TYPE_CHECKING:
-    from ...media.marks.trustmark_reader import TrustMarkReader
+    from ...media.watermark.trustmark_reader import TrustMarkReader
     from ...node.client.base.api import NodeApi
     from ...node.client.detecting import Detected
     from ...node.settings.data_dir import DataDir
@@ -26,9 +26,9 @@ def run_audit(subject: str, *, trust_network: str | None, api: str, data_dir: Da
         CommandError: the subject cannot be read, or the node cannot be reached.
     """
     from ...node.client.auditing.audited_image import open_image
-    from ...node.client.base.access import ask_node
+    from ...node.client.base.api_tokens import ask_node
 
-    trusted, keeper = trusted_and_kept(trust_network, data_dir)
+    trusted, keeper = network_and_trust_store(trust_network, data_dir)
     digest = hash_unless_file(subject)
     if digest is not None:
 
@@ -71,8 +71,8 @@ def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, 
 
     Return () if the audited hash is not the id of a batch or of a multi-statement submission.
     """
-    from ...node.client.auditing.batches import pixel_hashes
-    from ...node.client.base.access import ask_node
+    from ...node.client.auditing.batch_contents import pixel_hashes
+    from ...node.client.base.api_tokens import ask_node
     from ...node.client.submitting.outbox import Outbox
 
     if found.image is not None:
@@ -81,7 +81,9 @@ def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, 
     return tuple(digest.hex() for digest in hashes)
 
 
-def trusted_and_kept(trust_network: str | None, data_dir: DataDir) -> tuple[bytes | None, Keeper | None]:
+def network_and_trust_store(
+    trust_network: str | None, data_dir: DataDir
+) -> tuple[bytes | None, TrustStore | None]:
     """Return the id of the trusted network and its trust store. Both are None if no network is trusted."""
     trusted = trusted_network(trust_network, data_dir)
     return trusted, trust_store(trusted, data_dir)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from ...node.client.base.hashes import HASH_DIGITS, parse_hash
+from ...node.client.base.hash_parsing import HASH_DIGITS, parse_hash
 from ..errors import UsageError
 
 HASH_BYTES: Final = HASH_DIGITS // 2

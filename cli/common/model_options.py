@@ -10,15 +10,15 @@ import click
 
 from ..errors import UsageError
 from .hexadecimal import hash_unless_file
-from .options import gathered
+from .options import bundle_options
 
 if TYPE_CHECKING:
-    from ...media.marks.model import Model
+    from ...media.marks.generator_model import Model
 
 
 def model_options(command: Callable[..., object]) -> Callable[..., object]:
     """Add `--model`, `--model-version` and `--model-weights`, passed to the command as `model: Model | None`."""
-    command = gathered("model", _model, "model", "model_version", "model_weights")(command)
+    command = bundle_options("model", _model, "model", "model_version", "model_weights")(command)
     for option in (
         click.option(
             "--model-weights", metavar="FILE|HASH", help="The model's weights: their file, or its SHA-256."
@@ -48,7 +48,7 @@ def _model(*, model: str | None, model_version: str | None, model_weights: str |
         if model_version is not None or model_weights is not None:
             raise UsageError("--model-version and --model-weights need the model's name: add --model NAME")
         return None
-    from ...media.marks.model import Model
+    from ...media.marks.generator_model import Model
 
     weights = None if model_weights is None else weights_hash("--model-weights", model_weights)
     return Model(name=model, version=model_version, weights=weights)

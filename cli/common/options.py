@@ -32,7 +32,7 @@ class LongNameOption(click.Option):
         return super().resolve_envvar_value(ctx) or os.environ.get(f"{ctx.auto_envvar_prefix}_{long_name}")
 
 
-def gathered(
+def bundle_options(
     name: str, kind: Callable[..., object], *options: str
 ) -> Callable[[Callable[..., object]], Callable[..., object]]:
     """Return a decorator that replaces the keyword arguments `options` with one argument, `name=kind(**options)`.

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from ..escapes import escaped, escaped_json, for_stderr, wrapped
+from ..terminal_text import escaped, escaped_json, for_stderr, wrapped
 
 if TYPE_CHECKING:
-    from ...media.files.finder import LeftOut
+    from ...media.files.image_finder import LeftOut
 
 _GAP: Final = "  "
 
@@ -55,12 +55,12 @@ def note_at_end(line: str) -> None:
 
 def say_left_out(left_out: "LeftOut") -> None:
     """Report on stderr which files of a folder or archive were skipped."""
-    from ...media.files.finder import listed
+    from ...media.files.image_finder import join_names
 
     if left_out.others:
-        say(f"{left_out.path}: left out: {listed(left_out.others)}")
+        say(f"{left_out.path}: left out: {join_names(left_out.others)}")
     if left_out.litter:
-        say(f"{left_out.path}: left out hidden and system files: {listed(left_out.litter)}")
+        say(f"{left_out.path}: left out hidden and system files: {join_names(left_out.litter)}")
 
 
 def plain(value: object) -> object:

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from .options import file_option, gathered, path_option
+from .options import bundle_options, file_option, path_option
 from .output import emit, facts, plain, say
 from .progress import progress_bar
 
 if TYPE_CHECKING:
     from ...gan.clusters.clustering import ClusteringOptions
-    from ...gan.data.census import Census
     from ...gan.data.datasets import FaceSet
+    from ...gan.data.ingest_statistics import IngestStatistics
     from ...gan.model.checkpoints import LoadedGenerator
 
 DEVICES: Final = ("auto", "cpu", "cuda")
@@ -71,7 +71,7 @@ checkpoint_images_option = click.option(
 def clustering_options(command: Callable[..., object]) -> Callable[..., object]:
     """Add the clustering options, passed to the command as `clustering: ClusteringOptions`."""
     names = ("clusters", "k_min_cluster_size", "small_clusters", "cluster_backend")
-    command = gathered("clustering", _clustering, *names)(command)
+    command = bundle_options("clustering", _clustering, *names)(command)
     for option in reversed(
         (
             click.option(
@@ -108,13 +108,13 @@ def _clustering(
     *, clusters: int, k_min_cluster_size: int, small_clusters: str, cluster_backend: str
 ) -> "ClusteringOptions":
     from ...gan.clusters.clustering import ClusteringOptions, SmallClusters
-    from ...gan.clusters.kmeans import Backend
+    from ...gan.clusters.kmeans import KMeansBackend
 
     return ClusteringOptions(
         clusters=clusters,
         k_min_cluster_size=k_min_cluster_size,
         small=SmallClusters(small_clusters),
-        backend=Backend(cluster_backend),
+        backend=KMeansBackend(cluster_backend),
     )
 
 
@@ -134,16 +134,16 @@ def load_faces(path: Path, resolution: int | None, *, quiet: bool = False) -> "F
     with progress_bar(None, "decode", quiet=quiet) as advance:
         faces = open_dataset(path, resolution=resolution, progress=lambda _: advance(1))
     if not quiet:
-        tell_census(faces.source, faces.census)
+        report_ingest_statistics(faces.source, faces.census)
     return faces
 
 
-def tell_unfinished(loaded: "LoadedGenerator", checkpoint: Path | None) -> None:
+def warn_if_unfinished(loaded: "LoadedGenerator", checkpoint: Path | None) -> None:
     """Warn if the generator at `checkpoint` comes from a training run that was stopped early."""
     if checkpoint is None or not loaded.missing_images:
         return
     if loaded.config.privacy.active:
-        from ...gan.training.private.secret import SecretFolder
+        from ...gan.training.dp.secret_noise import SecretFolder
 
         if SecretFolder.of(checkpoint).read() is None:
             return  # the run cannot be resumed: its privacy budget is spent, or its folder is missing
@@ -154,7 +154,7 @@ def tell_unfinished(loaded: "LoadedGenerator", checkpoint: Path | None) -> None:
     )
 
 
-def tell_census(source: str, census: "Census") -> None:
+def report_ingest_statistics(source: str, census: "IngestStatistics") -> None:
     """Report on stderr how many images of a data set were used, and how many were skipped and why."""
     for line in census.lines():
         say(f"{source}: {line}")

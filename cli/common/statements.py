@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from ...node.client.submitting.authoring import Author, known_network
+from ...node.client.submitting.statement_signing import Author, known_network
 from .hexadecimal import hash_unless_file
 from .keyring import open_key
 from .output import emit, facts
@@ -15,17 +15,17 @@ if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
     from ...consensus.kinds import Kind
     from ...consensus.payloads import AnyPayload
-    from ...node.client.base.answers import StatementStatus
-    from ...node.client.submitting.targets import Target
+    from ...node.client.base.responses import StatementStatus
+    from ...node.client.submitting.withdrawal_targets import WithdrawalTarget
     from ...node.settings.data_dir import DataDir
     from .keyring import Passphrases
 
 
-def read_target(text: str) -> Target:
+def read_target(text: str) -> WithdrawalTarget:
     """Parse an argument that is a statement id, an image's hash or the path of an image."""
-    from ...node.client.auditing import asked
+    from ...node.client.auditing import inputs
 
-    return asked.read_target(hash_unless_file(text) or Path(text))
+    return inputs.read_target(hash_unless_file(text) or Path(text))
 
 
 def receipt_json(status: StatementStatus) -> dict[str, Any]:
@@ -46,7 +46,7 @@ def receipt_lines(what: str, status: StatementStatus) -> list[str]:
     return facts(rows)
 
 
-def say_and_report(
+def submit_statement_and_report(
     what: str,
     kind: Kind,
     payload: AnyPayload,
@@ -64,7 +64,7 @@ def say_and_report(
 
     `key` is the signing key's name or path. If that key is already decrypted, pass it as `author`.
     """
-    from ...node.client.base.access import ask_node
+    from ...node.client.base.api_tokens import ask_node
 
     opened = author or open_key(data_dir, key, passphrases)
     signer = Author(key=opened, network_id=known_network(data_dir))

@@ -9,23 +9,23 @@ from typing import TYPE_CHECKING
 
 from ..errors import CommandError, UsageError
 from .keyring import Passphrases, ledger_key_info, open_key
-from .options import gathered
+from .options import bundle_options
 from .output import say, say_left_out
 from .progress import Progress
 from .progress import bars as bars  # noqa: PLC0414 - exported
 
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
-    from ...media.marks.model import Model
+    from ...media.marks.generator_model import Model
     from ...node.client.batch.folder import BatchFolder
-    from ...node.client.submitting.outbox import Group, Outbox
-    from ...node.client.submitting.sequence import DeliveryOptions
-    from ...node.client.submitting.submission import SubmissionReceipt
+    from ...node.client.submitting.outbox import Outbox, OutboxBatch
+    from ...node.client.submitting.parts_and_receipts import SubmissionReceipt
+    from ...node.client.submitting.submitter import DeliveryOptions
     from ...node.settings.data_dir import DataDir
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Target:
+class SubmissionTarget:
     """The node, data directory, passphrase source and timeout (in seconds) with which a batch is submitted."""
 
     data_dir: DataDir
@@ -34,19 +34,23 @@ class Target:
     timeout: float
 
     @classmethod
-    def of(cls, *, data_dir: DataDir, api: str, passphrase_file: Path | None, timeout: float) -> Target:
+    def of(
+        cls, *, data_dir: DataDir, api: str, passphrase_file: Path | None, timeout: float
+    ) -> SubmissionTarget:
         """Build an instance from the values of the command-line options."""
         return cls(data_dir=data_dir, api=api, passphrases=Passphrases(file=passphrase_file), timeout=timeout)
 
 
-target_options = gathered("target", Target.of, "data_dir", "api", "passphrase_file", "timeout")
+target_options = bundle_options(
+    "target", SubmissionTarget.of, "data_dir", "api", "passphrase_file", "timeout"
+)
 
 
 def submit_batch_folder(
     path: Path,
     *,
     key: str,
-    target: Target,
+    target: SubmissionTarget,
     wait: int = 0,
     private: bool = False,
     encrypt: bool = False,
@@ -65,10 +69,10 @@ def submit_batch_folder(
         BatchRejected: the batch is invalid.
         CommandError: the submission failed. The batch stays in the outbox.
     """
-    from ...node.client.base.access import ask_node
-    from ...node.client.submitting.authoring import known_network
+    from ...node.client.base.api_tokens import ask_node
     from ...node.client.submitting.outbox import Outbox
-    from ...node.client.submitting.sequence import submit_batch
+    from ...node.client.submitting.statement_signing import known_network
+    from ...node.client.submitting.submitter import submit_batch
 
     with bars() as progress:
         folder = read_folder(path, progress, skip_damaged=skip_damaged)
@@ -100,7 +104,7 @@ def submit_batch_folder(
 
 def read_folder(path: Path, progress: Progress, *, skip_damaged: bool) -> BatchFolder:
     """Read a batch's images, and report on stderr which files were skipped."""
-    from ...media.files.finder import LeftOut
+    from ...media.files.image_finder import LeftOut
     from ...node.client.submitting.planning import load_batch
 
     folder = load_batch(path, progress, skip_damaged=skip_damaged)
@@ -111,9 +115,9 @@ def read_folder(path: Path, progress: Progress, *, skip_damaged: bool) -> BatchF
 
 
 def deliver(
-    target: Target,
+    target: SubmissionTarget,
     outbox: Outbox,
-    group: Group,
+    group: OutboxBatch,
     *,
     key: str,
     wait: int,
@@ -124,8 +128,8 @@ def deliver(
     author: LedgerKey | None = None,
 ) -> SubmissionReceipt:
     """Send one batch of the outbox to the node. No command uses this function; it is kept because it was released."""
-    from ...node.client.base.access import ask_node
-    from ...node.client.submitting.sequence import Submitter
+    from ...node.client.base.api_tokens import ask_node
+    from ...node.client.submitting.submitter import Submitter
 
     reporter = SubmissionReporter(target, progress, on_receipt)
     return reporter.finish(
@@ -142,7 +146,7 @@ def deliver(
     )
 
 
-def open_author(target: Target, name: str) -> LedgerKey:
+def open_author(target: SubmissionTarget, name: str) -> LedgerKey:
     """Decrypt the key `name` that signs a batch.
 
     Raise UsageError if `name` is empty, as it is for outbox batches that were submitted through the Python
@@ -160,7 +164,7 @@ class SubmissionReporter:
     """Prints the warnings of submissions, each once, and passes complete and partial receipts to `on_receipt`."""
 
     def __init__(
-        self, target: Target, progress: Progress, on_receipt: Callable[[SubmissionReceipt], object]
+        self, target: SubmissionTarget, progress: Progress, on_receipt: Callable[[SubmissionReceipt], object]
     ) -> None:
         self._progress, self._on_receipt = progress, on_receipt
         self._warned: set[str] = set()

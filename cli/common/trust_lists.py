@@ -19,7 +19,7 @@ def trust_lists_option(command: Callable[..., object]) -> Callable[..., object]:
 
     @wraps(command)
     def run(*, trust: Path | None, tsa_trust: Path | None, **given: Any) -> object:
-        from ...media.marks.facts.trust import load_trust_lists
+        from ...media.marks.facts.trust_lists import load_trust_lists
         from ...node.settings.config import trust_list_files
 
         signers, time_stamps = trust_list_files(given["data_dir"], os.environ)

@@ -13,10 +13,10 @@ import click
 
 from ..common.options import examples, file_option
 from ..errors import CheckFailedError
-from ..testnet.process import terminating, uninterrupted
+from ..testnet.process import interrupt_on_termination, uninterrupted
 
 if TYPE_CHECKING:
-    from .story import Demonstration
+    from .steps import Demonstration
 
 NEEDED: Final = ("torch", "sklearn", "fsspec")
 SHEET: Final = Path("demo-out/contact-sheet.png")
@@ -32,10 +32,10 @@ def demo(*, sheet: Path, keep: bool) -> None:
     kills a validator and lets it catch up. It takes about half a minute. The last line of its output is a
     JSON summary.
     """
-    from .story import Demonstration
+    from .steps import Demonstration
 
     _check_installed()
-    with terminating():
+    with interrupt_on_termination():
         demonstration = Demonstration(
             root=Path(tempfile.mkdtemp(prefix="facechain-demo-")), sheet=sheet.absolute()
         )

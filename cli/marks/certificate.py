@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...media.marks.marker_files import read_pem
+from ...media.marks.load_marker import read_pem
 from ...node.settings.data_dir import CHAIN_FILE, ROOT_FILE
-from ..common.marking import write_trial_certificate
+from ..common.certificate_options import write_trial_certificate
 from ..common.options import data_dir_option, examples, json_option
 from ..common.output import emit, facts, say
 
@@ -37,7 +37,7 @@ def new(*, name: str, days: int, data_dir: DataDir, as_json: bool) -> None:
     Other people's readers will find your manifests valid, but their signer unknown. For real use, get a
     certificate from an authority on the C2PA trust list.
     """
-    from ...media.marks.trial_chain import make_trial_chain
+    from ...media.marks.trial_certificates import make_trial_chain
 
     folder = data_dir.certificate
     if (folder / CHAIN_FILE).exists():

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...media.marks.trustmark_reader import TrustMarkReader
+from ...media.watermark.trustmark_reader import TrustMarkReader
 from ...node.client.compliance import SAMPLE_IMAGES
 from ..common.hexadecimal import read_hash
 from ..common.options import (
@@ -21,12 +21,12 @@ from ..common.options import (
 from ..common.output import emit, note_at_end
 from ..common.trust_lists import trust_lists_option
 from ..common.trusted_network import node_client
-from ..common.watermarking import trustmark_models_option
+from ..common.watermark_options import trustmark_models_option
 from ..errors import ExitCode
-from ..printed.compliance import compliance_lines
+from ..reports.compliance import compliance_lines
 
 if TYPE_CHECKING:
-    from ...media.marks.facts.trust import TrustLists
+    from ...media.marks.facts.trust_lists import TrustLists
     from ...node.settings.data_dir import DataDir
 
 

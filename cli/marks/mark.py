@@ -7,22 +7,22 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.failures import raise_failures
+from ..common.certificate_options import mark_signer_options, open_marker
+from ..common.failed_files import raise_failures
 from ..common.keyring import public_key
-from ..common.marking import mark_signer_options, open_marker
 from ..common.model_options import model_options, weights_hash
 from ..common.options import data_dir_option, examples, folder_option, json_option
 from ..common.output import emit, say, say_left_out
 from ..common.progress import bars
 from ..common.trusted_network import trusted_network
-from ..common.watermarking import WatermarkCommand, watermark_options
+from ..common.watermark_options import WatermarkCommand, watermark_options
 
 if TYPE_CHECKING:
-    from ...media.marks.marked_files import MarkReport
-    from ...media.marks.model import Model
+    from ...media.marks.generator_model import Model
+    from ...media.marks.mark_folder import MarkReport
     from ...node.settings.data_dir import DataDir
-    from ..common.marking import MarkSigner
-    from ..common.watermarking import WatermarkChoice
+    from ..common.certificate_options import MarkSigner
+    from ..common.watermark_options import WatermarkChoice
 
 
 @click.command(
@@ -96,9 +96,9 @@ def mark(
     ask for a watermark, and existing manifests are kept. If you run it again, it continues where it stopped.
     """
     from ...media.marks.manifest import Origin
-    from ...media.marks.marked_files import mark_files
+    from ...media.marks.mark_folder import mark_files
     from ...media.marks.marker import MarkOptions
-    from ...media.marks.source_field import SourceType
+    from ...media.marks.source_type_writer import SourceType
 
     origin = Origin(
         network=trusted_network(network, data_dir),

@@ -8,17 +8,17 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...media.marks.trustmark_reader import TrustMarkReader
+from ...media.watermark.trustmark_reader import TrustMarkReader
 from ..common.options import data_dir_option, examples, json_option
 from ..common.output import emit_report, note_at_end
 from ..common.trust_lists import trust_lists_option
-from ..common.watermarking import trustmark_models_option
+from ..common.watermark_options import trustmark_models_option
 from ..errors import ExitCode, NotFoundError
-from ..printed.marks import marks_lines
-from .read_many import Answer, read_many
+from ..reports.marks import marks_lines
+from .read_many import ReadResult, read_many
 
 if TYPE_CHECKING:
-    from ...media.marks.facts.trust import TrustLists
+    from ...media.marks.facts.trust_lists import TrustLists
     from ...node.settings.data_dir import DataDir
 
 
@@ -49,11 +49,11 @@ def read(
 
     Exit codes: 0 the marks are valid, 1 the file has none, 2 they are invalid or the image was changed.
     """
-    from ...media.files.finder import holds_many
-    from ...media.files.source import read_path
+    from ...media.files.file_sources import read_path
+    from ...media.files.image_finder import is_folder_or_archive
 
     answer = partial(_answer, trust=trust_lists, trustmarks=TrustMarkReader(trustmark_models, note_at_end))
-    if holds_many(image):
+    if is_folder_or_archive(image):
         return read_many(image, answer, as_json=as_json)
     result = answer(read_path(str(image)))
     if not result.content:
@@ -68,8 +68,8 @@ def read(
     return result.exit_code
 
 
-def _answer(data: bytes, *, trust: TrustLists, trustmarks: TrustMarkReader) -> Answer:
-    from ...media.marks.reading import read_marks, read_watermarks
+def _answer(data: bytes, *, trust: TrustLists, trustmarks: TrustMarkReader) -> ReadResult:
+    from ...media.marks.mark_summary import read_marks, read_watermarks
 
     metadata = read_marks(data, trust=trust)
     marks = metadata or {"manifest": None, "source_field": None, "labels": [], "manifests": {}}
@@ -79,4 +79,4 @@ def _answer(data: bytes, *, trust: TrustLists, trustmarks: TrustMarkReader) -> A
     if (metadata is None or state == "elsewhere") and not (marks["watermark"] or marks["trustmark"]):
         exit_code = ExitCode.NOT_FOUND
     lines = marks_lines(marks)
-    return Answer(exit_code=exit_code, content=marks if lines else {}, lines=lines)
+    return ReadResult(exit_code=exit_code, content=marks if lines else {}, lines=lines)

@@ -21,7 +21,7 @@ UNREADABLE: Final = "unreadable"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Answer:
+class ReadResult:
     """The result of `facechain read` for one image: its exit code, JSON content and text lines."""
 
     exit_code: ExitCode
@@ -29,10 +29,10 @@ class Answer:
     lines: list[str]
 
 
-def read_many(path: Path, answer: Callable[[bytes], Answer], *, as_json: bool) -> int:
+def read_many(path: Path, answer: Callable[[bytes], ReadResult], *, as_json: bool) -> int:
     """Print the result for each image in a folder or archive, and return the most severe exit code."""
-    from ...media.files.finder import each_image
-    from ..printed.audit_rows import Row, summary
+    from ...media.files.image_finder import each_image
+    from ..reports.audit_rows import ResultRow, summary
 
     rows = []
     for image in each_image([path], on_left_out=say_left_out):
@@ -40,8 +40,10 @@ def read_many(path: Path, answer: Callable[[bytes], Answer], *, as_json: bool) -
             result = answer(image.read())
         except ExplainedError as error:
             reason = error.diagnostics()
-            result = Answer(exit_code=ExitCode(error.exit_code), content={"error": reason}, lines=[reason])
-        row = Row(
+            result = ReadResult(
+                exit_code=ExitCode(error.exit_code), content={"error": reason}, lines=[reason]
+            )
+        row = ResultRow(
             subject=image.name, result=RESULTS.get(result.exit_code, UNREADABLE), exit_code=result.exit_code
         )
         rows.append(row)

@@ -18,7 +18,7 @@ from ..errors import UsageError
 
 if TYPE_CHECKING:
     from ...node.maintenance.backups.backup import Backup
-    from ...node.maintenance.verification import Check, Verification
+    from ...node.maintenance.verify_report import Check, VerifyReport
     from ...node.settings.data_dir import DataDir
 
 
@@ -42,7 +42,7 @@ def verify(*, level: int, data_dir: DataDir, as_json: bool) -> None:
 
     If there is damage, the command names the first place and exits with 2.
     """
-    from ...node.maintenance.damage import StoreDamage
+    from ...node.maintenance.errors import StoreDamage
     from ...node.maintenance.verify import Level, verify_store
     from ...node.store.errors import StoreCorrupt
 
@@ -56,7 +56,7 @@ def verify(*, level: int, data_dir: DataDir, as_json: bool) -> None:
     emit(_verified(report), as_json=as_json, lines=_verified_lines(report))
 
 
-def _verified(report: Verification) -> dict[str, object]:
+def _verified(report: VerifyReport) -> dict[str, object]:
     return {
         "level": int(report.level),
         "network": report.network.hex(),
@@ -73,12 +73,12 @@ def _verified(report: Verification) -> dict[str, object]:
     }
 
 
-def _in_order(report: Verification) -> list[Check]:
+def _in_order(report: VerifyReport) -> list[Check]:
     """Return the checks of `db verify` sorted by level, which is not the order in which they ran."""
     return sorted(report.checks, key=lambda item: item.level)
 
 
-def _verified_lines(report: Verification) -> list[str]:
+def _verified_lines(report: VerifyReport) -> list[str]:
     lines = columns(
         ("LEVEL", "CHECKED", "COUNT", "BYTES"),
         [
@@ -103,8 +103,8 @@ def _verified_lines(report: Verification) -> list[str]:
 @json_option
 def stats(*, data_dir: DataDir, as_json: bool) -> None:
     """Count rows and bytes by table, also while a node runs."""
-    from ...node.maintenance.process_id import take_free_id
     from ...node.maintenance.stats import read_stats
+    from ...node.maintenance.unique_reader_pid import take_free_id
 
     take_free_id(data_dir.store)
     store_stats = read_stats(data_dir.store)
@@ -145,7 +145,7 @@ def backup(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
     private keys. It lists what it took and what it left out.
     """
     from ...node.maintenance.backups.backup import back_up
-    from ...node.maintenance.process_id import take_free_id
+    from ...node.maintenance.unique_reader_pid import take_free_id
 
     take_free_id(data_dir.store)
     with bars() as progress:
@@ -306,8 +306,8 @@ def snapshot() -> None:
 @json_option
 def export_command(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
     """Write headers, state and bodies up to the tip, also while a node runs."""
-    from ...node.maintenance.process_id import take_free_id
     from ...node.maintenance.snapshot import export_snapshot
+    from ...node.maintenance.unique_reader_pid import take_free_id
 
     take_free_id(data_dir.store)
     with bars() as progress:
@@ -363,7 +363,7 @@ def import_command(*, file: Path, expect: str, data_dir: DataDir, as_json: bool)
 
 
 def _hash(text: str) -> bytes:
-    from ...node.client.base.hashes import parse_hash
+    from ...node.client.base.hash_parsing import parse_hash
 
     value = parse_hash(text)
     if value is None:

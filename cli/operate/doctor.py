@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from ...node.client.base.api import NodeApi
-    from ...node.maintenance.examination import Finding
+    from ...node.maintenance.doctor_checks import DoctorFinding
     from ...node.settings.config import NodeConfig
 
 _LOOPBACK_FOR_WILDCARD: Final = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}  # noqa: S104 - a node may listen on all addresses
@@ -33,7 +33,7 @@ def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
     The command reads the same settings as `node start`, and asks the node if it is running. It changes
     nothing. It exits with 2 if there is a problem.
     """
-    from ...node.maintenance.examination import State
+    from ...node.maintenance.doctor_checks import CheckSeverity
     from ...node.settings.config import load_config
 
     settings = load_config(overrides={"data_dir": data_dir}, environment=os.environ, config_file=config)
@@ -42,14 +42,14 @@ def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
     lines = columns(("CHECK", "RESULT", "FOUND"), rows)
     lines += [f"{item.name}: {item.cure}" for item in findings if item.cure]
     emit([asdict(item) for item in findings], as_json=as_json, lines=lines)
-    return ExitCode.FAILED if any(item.state is State.PROBLEM for item in findings) else ExitCode.OK
+    return ExitCode.FAILED if any(item.state is CheckSeverity.PROBLEM for item in findings) else ExitCode.OK
 
 
-def _examine(settings: NodeConfig) -> list[Finding]:
+def _examine(settings: NodeConfig) -> list[DoctorFinding]:
     import time
 
-    from ...node.maintenance.examination import examine_files, examine_start
-    from ...node.maintenance.running import user_of
+    from ...node.maintenance.doctor_checks import examine_files, examine_start
+    from ...node.maintenance.running_node import user_of
 
     findings = list(examine_files(settings))
     user = user_of(settings.layout.store)
@@ -58,12 +58,12 @@ def _examine(settings: NodeConfig) -> list[Finding]:
     return [*findings, *_examine_running_node(settings, user)]
 
 
-def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[Finding]:
+def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFinding]:
     """Yield findings from the API of the running node. `user` describes the process that has the store open."""
-    from ...node.client.base.access import ask_node
-    from ...node.maintenance.examination import examine_checkpoint, examine_uploads, good, problem, warning
-    from ...node.maintenance.running import api_address
-    from .node_control import troubles
+    from ...node.client.base.api_tokens import ask_node
+    from ...node.maintenance.doctor_checks import examine_checkpoint, examine_uploads, good, problem, warning
+    from ...node.maintenance.running_node import api_address
+    from .node_control import status_problems
 
     async def both(client: NodeApi) -> tuple[dict[str, Any], dict[str, Any]]:
         return dict((await client.status()).content), await client.get("/v1/peers")
@@ -76,7 +76,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[Finding]:
         yield problem("node", f"{user} uses the store, but {error.diagnostics()}", "see node.log")
         return
     yield good("node", f"{user} is running, at height {status['height']}")
-    for description, remedy in troubles(status):
+    for description, remedy in status_problems(status):
         yield problem("node", description, remedy)
     if status.get("uploads"):
         yield from examine_uploads(status["uploads"])

@@ -12,7 +12,7 @@ from ..common.options import examples, json_option
 from ..common.output import columns, emit
 
 if TYPE_CHECKING:
-    from ...node.mining.backends import Backend
+    from ...node.mining.backends import MiningBackend
 
 CHUNK_SECONDS = 0.05
 """The target duration of one search call, long enough that call overhead does not distort the measurement."""
@@ -38,11 +38,15 @@ def bench(*, seconds: float, as_json: bool) -> None:
     The setting `mining_backend` chooses a node's backend. Its default, `auto`, takes the fastest one that
     runs on the processor.
     """
-    from ...node.mining.backends import Backend, chosen, has_graphics_card
+    from ...node.mining.backends import MiningBackend, has_graphics_card, resolve_backend
 
-    backends = [Backend.HASHLIB, Backend.COMPILED, *([Backend.CUDA] if has_graphics_card() else [])]
+    backends = [
+        MiningBackend.HASHLIB,
+        MiningBackend.COMPILED,
+        *([MiningBackend.CUDA] if has_graphics_card() else []),
+    ]
     rows = [_measured(backend, seconds) for backend in backends]
-    content = {"backends": rows, "auto": chosen(Backend.AUTO).value, "cores": os.cpu_count()}
+    content = {"backends": rows, "auto": resolve_backend(MiningBackend.AUTO).value, "cores": os.cpu_count()}
     table = [
         (row["backend"], f"{row['hashes_per_second']:,}" if "missing" not in row else row["missing"])
         for row in rows
@@ -50,15 +54,15 @@ def bench(*, seconds: float, as_json: bool) -> None:
     emit(content, as_json=as_json, lines=columns(("BACKEND", "NONCES PER SECOND AND CORE"), table))
 
 
-def _measured(backend: Backend, seconds: float) -> dict[str, Any]:
+def _measured(backend: MiningBackend, seconds: float) -> dict[str, Any]:
     """Return a backend's hash rate, or an installation hint if its package is missing."""
-    from ...node.mining.backends import Backend, open_search
+    from ...node.mining.backends import MiningBackend, open_search
     from ...node.mining.search import PREFIX_BYTES
 
     try:
         search = open_search(backend)
     except ModuleNotFoundError:
-        extra = "producer" if backend is Backend.CUDA else "mining"
+        extra = "producer" if backend is MiningBackend.CUDA else "mining"
         return {
             "backend": backend.value,
             "missing": f"install it with: pip install 'facechain-node[{extra}]'",

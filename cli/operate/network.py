@@ -233,10 +233,10 @@ def _params(
     """Return a preset's parameters with the `--param` settings applied. Raises UsageError for an invalid one."""
     from ...consensus.base.errors import DecodeError
     from ...node.settings.genesis_file import parse_param
-    from ...node.settings.network_presets import check_new_params, found_params
+    from ...node.settings.network_presets import check_new_params, new_network_params
 
     named = {_field(setting.partition("=")[0]) for setting in settings}
-    params = found_params(
+    params = new_network_params(
         preset, administrators=administrators, producers=producers, version=version, named=named
     )
     majority = params.quorum

@@ -10,12 +10,12 @@ import click
 from ..common.keyring import Passphrases
 from ..common.options import api_option, data_dir_option, examples, json_option, signing_options
 from ..common.output import columns, emit, facts
-from ..common.statements import say_and_report
+from ..common.statements import submit_statement_and_report
 from ..errors import RefusedError
 
 if TYPE_CHECKING:
-    from ...node.client.base.answers import Upgrades
     from ...node.client.base.api import NodeApi
+    from ...node.client.base.responses import Upgrades
     from ...node.settings.data_dir import DataDir
 
 VERSIONS = click.IntRange(min=1, max=2**32 - 1)
@@ -53,7 +53,7 @@ def cancel(*, api: str, data_dir: DataDir, **sending: Any) -> None:
 
     It stays scheduled until a quorum of administrators has run this command.
     """
-    from ...node.client.base.access import ask_node
+    from ...node.client.base.api_tokens import ask_node
 
     upgrades = ask_node(api, data_dir, lambda client: client.upgrades())
     if upgrades.scheduled is None:
@@ -69,7 +69,7 @@ def cancel(*, api: str, data_dir: DataDir, **sending: Any) -> None:
 @json_option
 def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
     """Print the current version, the scheduled upgrade, and proposals that need more approvals."""
-    from ...node.client.base.access import ask_node
+    from ...node.client.base.api_tokens import ask_node
 
     async def ask(client: NodeApi) -> Upgrades:
         return await client.upgrades()
@@ -105,7 +105,7 @@ def _submit_request(
     from ...consensus.payloads import ProtocolUpgrade
 
     version, height = payload
-    say_and_report(
+    submit_statement_and_report(
         what,
         Kind.PROTOCOL_UPGRADE,
         ProtocolUpgrade(version=version, activation_height=height),

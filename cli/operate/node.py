@@ -14,8 +14,8 @@ import click
 from ..common.keyring import Passphrases, open_key
 from ..common.options import examples, file_option, node_settings_options, passphrase_file_option
 from ..errors import RefusedError, UsageError
+from .hidden_images import picture
 from .node_control import status, stop
-from .pictures import picture
 from .tokens import token
 
 if TYPE_CHECKING:
@@ -88,8 +88,8 @@ def start(*, config: Path | None, passphrase_file: Path | None, print_config: bo
 
 def _run(config: NodeConfig, passphrases: Passphrases) -> None:
     from ...node.node_logs import start_logging
-    from ...node.registrar import MarkingClients, register
     from ...node.run import run_node
+    from ...node.upload_registration import MarkingClients, register
 
     config.layout.create()
     genesis = _genesis(config)
@@ -120,16 +120,16 @@ def _genesis(config: NodeConfig) -> Genesis:
 
 
 def _keys(config: NodeConfig, passphrases: Passphrases) -> NodeKeys:
-    from ...node.api.auth.token import load_or_create_token
+    from ...node.api.auth.token_file import load_or_create_token
     from ...node.keys.node_key import open_node_key
-    from ...node.mining.backends import Backend, has_graphics_card
+    from ...node.mining.backends import MiningBackend, has_graphics_card
     from ...node.service import NodeKeys
 
     if config.mine and config.mining_key is None:
         raise UsageError(
             "--mine needs a key to sign the blocks with", advice="name it with --mining-key NAME"
         )
-    if config.mine and config.mining_backend == Backend.CUDA and not has_graphics_card():
+    if config.mine and config.mining_backend == MiningBackend.CUDA and not has_graphics_card():
         raise RefusedError(
             "mining_backend is cuda, but no NVIDIA graphics card with a driver was found",
             advice="set it to auto",

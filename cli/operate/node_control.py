@@ -28,10 +28,10 @@ def status(*, api: str, data_dir: DataDir, as_json: bool) -> int:
 
     If something is wrong, the command says what to do and exits with 2.
     """
-    from ...node.client.base.access import ask_node
+    from ...node.client.base.api_tokens import ask_node
 
     content = dict(ask_node(api, data_dir, lambda client: client.status()).content)
-    problems = troubles(content)
+    problems = status_problems(content)
     problems_json = [{"found": problem, "cure": remedy} for problem, remedy in problems]
     lines = [
         *facts(_status_rows(content)),
@@ -41,7 +41,7 @@ def status(*, api: str, data_dir: DataDir, as_json: bool) -> int:
     return ExitCode.FAILED if problems else ExitCode.OK
 
 
-def troubles(content: dict[str, Any]) -> list[tuple[str, str]]:
+def status_problems(content: dict[str, Any]) -> list[tuple[str, str]]:
     """Return a (problem, remedy) pair for each problem that a node's status reports."""
     problems = []
     store, clock, upgrade = content["store"], content.get("clock"), content.get("upgrade")
@@ -100,7 +100,7 @@ def _status_rows(content: dict[str, Any]) -> list[tuple[str, object]]:
 @data_dir_option
 def stop(*, timeout: float, data_dir: DataDir) -> None:
     """Stop the node that uses this data directory, and wait until it has ended."""
-    from ...node.maintenance.running import stop_node
+    from ...node.maintenance.running_node import stop_node
 
     ended = stop_node(data_dir.store, seconds=timeout)
     if ended is None:

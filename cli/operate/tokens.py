@@ -14,7 +14,7 @@ from ..errors import NotFoundError, RefusedError, UsageError
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from ...node.api.auth.tokens import Tokens
+    from ...node.api.auth.named_tokens import Tokens
     from ...node.settings.data_dir import DataDir
 
 
@@ -50,7 +50,7 @@ def new(*, name: str, scope: str, key: str | None, passphrase_file: Path | None,
 
     Only its hash is stored, so it cannot be shown again. A running node accepts it at once.
     """
-    from ...node.api.auth.tokens import Scope
+    from ...node.api.auth.named_tokens import Scope
 
     if key is not None and scope != Scope.SUBMIT:
         raise UsageError(f"--key works only with --scope submit, not with --scope {scope}")
@@ -92,6 +92,6 @@ def drop(*, name: str, data_dir: DataDir) -> None:
 
 
 def _tokens(data_dir: DataDir) -> Tokens:
-    from ...node.api.auth.tokens import Tokens
+    from ...node.api.auth.named_tokens import Tokens
 
     return Tokens(data_dir.tokens)

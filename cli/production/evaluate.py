@@ -106,8 +106,8 @@ def evaluate(
     from ...gan.device import open_device
     from ...gan.faces.embedded import open_generator
     from ...gan.metrics import evaluate as evaluation
-    from ...gan.metrics.earlier import join_earlier, read_earlier
     from ...gan.metrics.extractors import open_network
+    from ...gan.metrics.merge_evaluations import join_earlier, read_earlier
     from ...gan.stages import STAGE_FILE, extend, write_stages
 
     earlier = None if beside is None else read_earlier(beside)

@@ -11,14 +11,14 @@ from ..common.output import emit, say, show_json
 from ..common.producer_options import (
     checkpoint_images_option,
     device_option,
+    report_ingest_statistics,
     resnet_weights_option,
     show,
-    tell_census,
 )
 from ..common.progress import progress_bar
-from ..common.stopping import exit_code_of, stop_on_signals
+from ..common.stop_signals import exit_code_of, stop_on_signals
 from ..errors import ExitCode, UsageError
-from ..printed.expression import (
+from ..reports.expression import (
     distribution_content,
     distribution_lines,
     headline,
@@ -29,9 +29,9 @@ from ..printed.expression import (
 if TYPE_CHECKING:
     from ...gan.expression.checkpoints import LoadedClassifier
     from ...gan.expression.config import ExpressionConfig
-    from ...gan.expression.faces import LabelledFaces
+    from ...gan.expression.dataset import LabelledFaces
     from ...gan.expression.inference import Probabilities
-    from ...gan.expression.records import ExpressionTable
+    from ...gan.expression.predictions_file import ExpressionTable
     from ...gan.expression.runs import ExpressionRun
 
 PRESETS = ("fer-wide", "fer-resnet", "fer-resnet-64", "fer-compact", "tiny")
@@ -128,11 +128,11 @@ def train(
         return ExitCode.OK
     from ...gan.device import open_device
     from ...gan.expression.runs import ExpressionRun
-    from ...gan.training.run_lock import held
+    from ...gan.training.run_lock import lock_run_folder
 
     where = open_device(device, bf16=config.bf16)
     faces = _load(data, config.classifier.resolution, for_training=True)
-    with held(out):
+    with lock_run_folder(out):
         run = ExpressionRun(
             out,
             config=config,
@@ -179,7 +179,7 @@ def join(*, classifiers: tuple[Path, ...], out: Path, small: bool, as_json: bool
     CLASSIFIERS are files or run folders, trained on the same data. Networks of different presets complement
     each other best. The result is as slow as all of them together.
     """
-    from ...gan.expression.joining import join_classifiers
+    from ...gan.expression.ensemble import join_classifiers
 
     joined = join_classifiers(classifiers, out, small=small)
     networks = len(joined.module.members)
@@ -221,7 +221,7 @@ def evaluate(
     line. Folders of synthetic faces are refused: nobody labelled them.
     """
     from ...gan.expression.scores import score
-    from ...gan.expression.sources import is_produced
+    from ...gan.expression.unlabelled_images import is_produced
 
     if data.exists() and is_produced(data):
         raise UsageError(
@@ -248,7 +248,7 @@ def _without_copies(
 
     Return {} if none or all of them are copies, or if `chosen` includes the training set.
     """
-    from ...gan.expression.faces import TRAINING
+    from ...gan.expression.dataset import TRAINING
     from ...gan.expression.scores import score
 
     fresh = ~chosen.copies_of(faces.of_usage(TRAINING))
@@ -314,17 +314,17 @@ def predict(
     IMAGES are image files, folders, zip archives or batch folders. Labels are not needed or used. The command
     prints each class's share and confidence with 95% intervals.
     """
-    from ...gan.expression.annotation import check_whole
-    from ...gan.expression.records import make_table, write_table
-    from ...gan.expression.sources import open_images
+    from ...gan.expression.batch_predictions import check_matches_manifest
+    from ...gan.expression.predictions_file import make_table, write_table
+    from ...gan.expression.unlabelled_images import open_images
 
     target = _annotation_path(images) if annotate else None
     loaded = _open_classifier(classifier)
     with progress_bar(None, "decode") as advance:
         faces = open_images(images, resolution=loaded.config.classifier.resolution, progress=advance)
-    tell_census(faces.source, faces.census)
+    report_ingest_statistics(faces.source, faces.census)
     if target is not None:
-        check_whole(images[0], faces)
+        check_matches_manifest(images[0], faces)
     table = make_table(
         faces.names, faces.file_hashes, _predict(loaded, faces, device), classifier=loaded.digest
     )
@@ -345,16 +345,16 @@ def show_table(*, table: Path, as_json: bool) -> None:
     PATH is a file from `predict`, or a batch folder whose expressions.jsonl covers exactly the images of that
     batch.
     """
-    from ...gan.expression.annotation import read_annotation
-    from ...gan.expression.records import read_table
+    from ...gan.expression.batch_predictions import read_annotation
+    from ...gan.expression.predictions_file import read_table
 
     predictions = read_annotation(table) if table.is_dir() else read_table(table)
     _show_table(predictions, [], as_json=as_json)
 
 
 def _annotation_path(images: tuple[Path, ...]) -> Path:
-    from ...gan.expression.records import EXPRESSIONS_FILE
-    from ...gan.expression.sources import is_batch
+    from ...gan.expression.predictions_file import EXPRESSIONS_FILE
+    from ...gan.expression.unlabelled_images import is_batch
 
     if len(images) != 1 or not is_batch(images[0]):
         raise UsageError(f"--annotate needs exactly one batch folder, not {' '.join(map(str, images))}")
@@ -376,13 +376,13 @@ def _open_classifier(path: Path | None) -> "LoadedClassifier":
 
 
 def _load(path: Path, resolution: int, *, for_training: bool = False) -> "LabelledFaces":
-    from ...gan.expression.faces import open_faces, with_selection
+    from ...gan.expression.dataset import open_faces, with_selection
 
     with progress_bar(None, "decode") as advance:
         faces = open_faces(path, resolution=resolution, progress=lambda _: advance(1))
     if for_training:
         faces = with_selection(faces)
-    tell_census(path.name, faces.census)
+    report_ingest_statistics(path.name, faces.census)
     return faces
 
 

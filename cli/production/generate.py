@@ -12,7 +12,7 @@ from ..common.producer_options import (
     micro_batch_option,
     seed_option,
     show,
-    tell_unfinished,
+    warn_if_unfinished,
 )
 from ..common.progress import progress_bar
 
@@ -55,7 +55,7 @@ def generate(
 
     value = batch_seed(seed)
     loaded, stages = open_generator(checkpoint)
-    tell_unfinished(loaded, checkpoint)
+    warn_if_unfinished(loaded, checkpoint)
     where = open_device(device, bf16=False)
     renderer = Renderer(loaded, seed=value, device=where, micro_batch=micro_batch)
     with progress_bar(count, "generate") as advance:

@@ -8,15 +8,15 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...node.interpreter import settled_interpreter
+from ...node.interpreter_tuning import tuned_interpreter
+from ..common.certificate_options import mark_signer_options, open_marker
 from ..common.keyring import ledger_key_info
-from ..common.marking import mark_signer_options, open_marker
 from ..common.options import (
     LongNameOption,
     api_option,
+    bundle_options,
     data_dir_option,
     examples,
-    gathered,
     json_option,
     passphrase_file_option,
     path_option,
@@ -32,33 +32,33 @@ from ..common.producer_options import (
     load_faces,
     micro_batch_option,
     seed_option,
-    tell_unfinished,
+    warn_if_unfinished,
 )
 from ..common.progress import bars
-from ..common.submitting import Target, submit_batch_folder, target_options
-from ..common.watermarking import WatermarkCommand, watermark_options
+from ..common.submitting import SubmissionTarget, submit_batch_folder, target_options
+from ..common.watermark_options import WatermarkCommand, watermark_options
 from ..errors import UsageError
-from ..printed.submission import receipt_lines
+from ..reports.submission import receipt_lines
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from contextlib import AbstractContextManager
 
     from ...gan.batch.engine import Engine
-    from ...gan.batch.filter import ReleaseFilter
     from ...gan.batch.imagestore import ImageStore
     from ...gan.batch.produce import ProducedBatch
     from ...gan.batch.provenance import ProduceOptions
     from ...gan.batch.ray_engine import RayWork
+    from ...gan.batch.release_filter import ReleaseFilter
     from ...gan.clusters.clustering import ClusteringOptions
     from ...gan.device import Device
     from ...gan.model.checkpoints import LoadedGenerator
     from ...media.marks.marker import Marker
-    from ...media.marks.watermarking import Watermarks
-    from ...node.client.submitting.submission import SubmissionReceipt
+    from ...media.watermark.interface import Watermarks
+    from ...node.client.submitting.parts_and_receipts import SubmissionReceipt
     from ...node.settings.data_dir import DataDir
-    from ..common.marking import MarkSigner
-    from ..common.watermarking import WatermarkChoice
+    from ..common.certificate_options import MarkSigner
+    from ..common.watermark_options import WatermarkChoice
 
 STORE_FOLDER = "images"
 
@@ -212,7 +212,7 @@ class _EngineOptions:
 @micro_batch_option
 @device_option
 @json_option
-@gathered(
+@bundle_options(
     "asked",
     _BatchOptions,
     "count",
@@ -223,10 +223,10 @@ class _EngineOptions:
     "encrypt",
     "model_statement",
 )
-@gathered("cluster", _EngineOptions, "engine", "workers", "ray_address")
-@gathered("reference", _FilterOptions, "faces", "filter_kind", "false_match_rate", "holdout_share")
+@bundle_options("cluster", _EngineOptions, "engine", "workers", "ray_address")
+@bundle_options("reference", _FilterOptions, "faces", "filter_kind", "false_match_rate", "holdout_share")
 @target_options
-@settled_interpreter()  # tunes the interpreter for torch's and scikit-learn's many objects, and for two threads
+@tuned_interpreter()  # tunes the interpreter for torch's and scikit-learn's many objects, and for two threads
 def produce(
     *,
     asked: _BatchOptions,
@@ -240,7 +240,7 @@ def produce(
     mark_signer: "MarkSigner",
     submit: bool,
     key: str | None,
-    target: Target,
+    target: SubmissionTarget,
     wait: int,
     checkpoint: Path | None,
     device: str,
@@ -259,7 +259,7 @@ def produce(
     options = asked.options()
     watermarks = watermark.open()
     loaded, stages = open_generator(checkpoint)
-    tell_unfinished(loaded, checkpoint)
+    warn_if_unfinished(loaded, checkpoint)
     where = open_device(device, bf16=False)
     store = ImageStore(store_url or str(target.data_dir.root / STORE_FOLDER))
     work = _ray_work(loaded, options, store, reference) if cluster.engine == "ray" else None
@@ -298,7 +298,7 @@ def _marker(
 ) -> "AbstractContextManager[Marker]":
     """Open a `Marker` whose manifests name the network, the author's key and the generator."""
     from ...media.marks.manifest import Origin
-    from ...node.client.submitting.authoring import known_network
+    from ...node.client.submitting.statement_signing import known_network
 
     author = None if key is None else ledger_key_info(data_dir, key).public
     origin = Origin(network=known_network(data_dir), author=author, generator=loaded.digest)
@@ -310,7 +310,7 @@ def _annotator(device: "Device") -> "Callable[[Path], object]":
 
     The classifier is loaded now, so that a failure to load it comes before any image is generated.
     """
-    from ...gan.expression.annotation import annotate_batch
+    from ...gan.expression.batch_predictions import annotate_batch
     from ...gan.expression.checkpoints import load_classifier
 
     classifier = load_classifier(None)
@@ -369,7 +369,7 @@ def _release_filter(reference: _FilterOptions, loaded: "LoadedGenerator") -> "Re
             "release filter"
         )
         return None
-    from ...gan.batch.references import calibrate_filter
+    from ...gan.batch.open_filter import calibrate_filter
 
     faces = load_faces(reference.faces, loaded.config.generator.resolution)
     return calibrate_filter(
@@ -384,8 +384,8 @@ def _ray_work(
     loaded: "LoadedGenerator", options: "ProduceOptions", store: "ImageStore", reference: _FilterOptions
 ) -> "RayWork":
     """Return the job description for Ray workers. Each worker builds its own release filter from it."""
+    from ...gan.batch.open_filter import open_reference_filter
     from ...gan.batch.ray_engine import RayWork
-    from ...gan.batch.references import open_reference_filter
 
     make_filter = None
     if reference.faces is not None:

@@ -80,7 +80,7 @@ def report(
     """
     from ...gan.report.collect import Sources, gather
     from ...gan.report.page import render
-    from ...media.files.writing import write_atomically
+    from ...media.files.atomic_write import write_atomically
 
     sources = Sources(
         run=run,
@@ -103,9 +103,9 @@ def report(
 
 def _held_out_faces(run: Path, faces: Path) -> "Pixels":
     """Return photographs of the people who were held out from training, each of a different person if possible."""
-    from ...gan.report.unseen import unseen_faces
+    from ...gan.report.held_out_faces import pick_held_out_faces
 
-    return unseen_faces(run, lambda side: load_faces(faces, side))
+    return pick_held_out_faces(run, lambda side: load_faces(faces, side))
 
 
 def mine_blocks(count: int) -> "MinedBlocks":
@@ -115,9 +115,9 @@ def mine_blocks(count: int) -> "MinedBlocks":
     """
     from ...consensus.block import HEADER_VERSION, Header
     from ...consensus.params import Params
-    from ...consensus.work import target_to_bits
+    from ...consensus.proof_of_work import target_to_bits
     from ...gan.report.mining import HEX, PAPER_ZERO_DIGITS, MinedBlocks
-    from ...node.client.submitting.submission import records_per_part
+    from ...node.client.submitting.parts_and_receipts import records_per_part
 
     target = HEX ** (64 - PAPER_ZERO_DIGITS)
     previous, hashes, seconds, processor = bytes(32), 0, [], time.process_time()

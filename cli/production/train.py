@@ -19,7 +19,7 @@ from ..common.producer_options import (
     training_holdout_option,
 )
 from ..common.progress import progress_bar
-from ..common.stopping import exit_code_of, stop_on_signals
+from ..common.stop_signals import exit_code_of, stop_on_signals
 from ..errors import ExitCode
 from .privacy_report import dp_options, made_private, with_privacy
 
@@ -27,11 +27,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from ...gan.model.config import TrainingConfig
-    from ...gan.training.distributed import Group
+    from ...gan.training.distributed import ProcessGroup
     from ...gan.training.loop import Tick
-    from ...gan.training.own_settings import OwnSettings
+    from ...gan.training.resumed_settings import ResumedSettings
     from ...gan.training.runs import RunResult, TrainingRun
-    from ...gan.training.start import Start
+    from ...gan.training.starting_weights import StartingWeights
 
 SETTINGS = ("preset", "images", "seed", "holdout_share", "dp_epsilon", "dp_delta", "dp_unit")
 """The options that affect the trained weights. A resumed run keeps its original values for them."""
@@ -46,7 +46,7 @@ PRESETS = (
     "r3-attn-64",
     "tiny",
 )
-IMPROVES = ("ppsa-perceptual", "ppsa-matching", "ppsa-adapt")
+FINE_TUNING_PRESETS = ("ppsa-perceptual", "ppsa-matching", "ppsa-adapt")
 """The fine-tuning presets, which need --from: their learning rate is too low to train from random weights."""
 
 
@@ -176,12 +176,12 @@ def train(
 
 
 @contextmanager
-def _group(out: Path, device: str) -> "Iterator[Group]":
+def _group(out: Path, device: str) -> "Iterator[ProcessGroup]":
     """Join the process group for distributed training and yield it. The leading process locks the output folder `out`."""
     from ...gan.training.distributed import open_group
-    from ...gan.training.run_lock import held
+    from ...gan.training.run_lock import lock_run_folder
 
-    with open_group(cuda=device != "cpu") as group, held(out) if group.leads else nullcontext():
+    with open_group(cuda=device != "cpu") as group, lock_run_folder(out) if group.leads else nullcontext():
         yield group
 
 
@@ -197,14 +197,14 @@ def _finish(run: "TrainingRun", checkpoint_images: int, evaluate: int, *, as_jso
     return result.finished
 
 
-def _saved_settings(folder: Path) -> "OwnSettings | None":
-    from ...gan.training.own_settings import read_own_settings
+def _saved_settings(folder: Path) -> "ResumedSettings | None":
+    from ...gan.training.resumed_settings import read_resumed_settings
 
-    return read_own_settings(folder)
+    return read_resumed_settings(folder)
 
 
 def _report_ignored_options(
-    own: "OwnSettings", weights: "Start | None", assignments: tuple[str, ...]
+    own: "ResumedSettings", weights: "StartingWeights | None", assignments: tuple[str, ...]
 ) -> None:
     """Report which of the given options a resumed run ignores in favour of its saved settings. Only rank 0 prints."""
     if int(os.environ.get("RANK", "0")):
@@ -242,14 +242,14 @@ def _preset(preset: str, images: int | None, seed: int) -> "TrainingConfig":
     return chosen if images is None else dataclasses.replace(chosen, total_images=images)
 
 
-def _open_start(names: tuple[str, ...]) -> "Start | None":
-    from ...gan.training.start import open_start
+def _open_start(names: tuple[str, ...]) -> "StartingWeights | None":
+    from ...gan.training.starting_weights import open_start
 
     return open_start(*names) if names else None
 
 
 def _check_weights(config: "TrainingConfig") -> None:
-    if config.preset in IMPROVES and not config.start_sha256:
+    if config.preset in FINE_TUNING_PRESETS and not config.start_sha256:
         raise click.UsageError(
             f"{config.preset} improves a trained generator. Name one: --from RUN, or --from embedded for the built-in one."
         )
@@ -305,7 +305,7 @@ def _run(run: "TrainingRun", checkpoint_images: int) -> "RunResult":
 
 
 def _evaluate(run: "TrainingRun", count: int) -> dict[str, object]:
-    from ...gan.metrics.assessment import assess_run
+    from ...gan.metrics.run_frechet_distance import assess_run
 
     with progress_bar(None, "evaluate") as advance:
         return assess_run(run, count=count, on_images=advance)

@@ -67,7 +67,7 @@ def train_anonymizer(
     The default run takes about two and a half hours on one core and needs the extra 'onnx'. Every 500 steps it writes a
     checkpoint, and samples.png shows the progress.
     """
-    from ...gan.anonymizer import runs
+    from ...gan.anonymizer_training import train_and_export
     from ...media.anonymization import open_detector
 
     def progress(done: int, losses: Mapping[str, float]) -> None:
@@ -75,7 +75,7 @@ def train_anonymizer(
         say(f"step {done:,} of {probe_steps + steps + (enlarger_steps or steps):,}; losses: {figures}")
 
     network = open_detector(detector).network
-    record = runs.train_anonymizer(
+    record = train_and_export.train_anonymizer(
         data,
         out,
         network,

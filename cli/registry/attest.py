@@ -10,13 +10,13 @@ import click
 from ..common.auditing import run_audit
 from ..common.keyring import Passphrases
 from ..common.options import LongNameOption, examples, signing_options
-from ..common.rendering import render_again, rendering_options
-from ..common.statements import say_and_report
+from ..common.regeneration import regenerates_identically, regeneration_options
+from ..common.statements import submit_statement_and_report
 from ..errors import CheckFailedError
 
 if TYPE_CHECKING:
     from ...node.settings.data_dir import DataDir
-    from ..common.rendering import Means
+    from ..common.regeneration import RegenerationOptions
 
 
 @click.command(
@@ -35,14 +35,14 @@ if TYPE_CHECKING:
     help="Which registration to attest, if there are several. The oldest is 0.",
 )
 @click.option("--note", default="", help="A note on how you reproduced it. It is public on the chain.")
-@rendering_options
+@regeneration_options
 @signing_options
 def attest(
     *,
     image: Path,
     claim: int,
     note: str,
-    means: Means,
+    means: RegenerationOptions,
     key: str,
     passphrase_file: Path | None,
     data_dir: DataDir,
@@ -60,7 +60,7 @@ def attest(
 
     audit = run_audit(str(image), trust_network=None, api=api, data_dir=data_dir)
     provenance, payload = draft_attestation(audit, claim=claim, note=note)
-    if not render_again(provenance, means, api=api, data_dir=data_dir):
+    if not regenerates_identically(provenance, means, api=api, data_dir=data_dir):
         raise CheckFailedError(
             "generating the image again did not give the registered pixels",
             advice=(
@@ -68,7 +68,7 @@ def attest(
                 "generation stage names"
             ),
         )
-    say_and_report(
+    submit_statement_and_report(
         "attestation",
         Kind.ATTESTATION,
         payload,

@@ -18,17 +18,17 @@ from ..common.options import (
     network_option,
 )
 from ..common.output import emit_report
-from ..common.rendering import render_again, rendering_options
+from ..common.regeneration import regenerates_identically, regeneration_options
 from ..common.saved_proof import write_proof
 from ..common.trusted_network import trusted_network
 from ..errors import ExitCode, UsageError
-from ..printed.audit import audit_json, audit_lines
+from ..reports.audit import audit_json, audit_lines
 from .audit_many import audit_many, is_many
 from .verify import verify
 
 if TYPE_CHECKING:
     from ...node.settings.data_dir import DataDir
-    from ..common.rendering import Means
+    from ..common.regeneration import RegenerationOptions
 
 __all__ = ("audit", "run_audit", "trusted_network", "verify")
 """All names but `audit` are re-exported because release 0.1.0 defined them in this module."""
@@ -67,7 +67,7 @@ _RENDERED: Final = {
     is_flag=True,
     help="Generate the image again and compare the pixels. Needs the extra 'producer'.",
 )
-@rendering_options
+@regeneration_options
 @network_option("--trust-network", "--network", "trust_network", cls=LongNameOption)
 @api_option
 @data_dir_option
@@ -79,7 +79,7 @@ def audit(
     proof: Path | None,
     out: Path | None,
     regenerate: bool,
-    means: Means,
+    means: RegenerationOptions,
     trust_network: str | None,
     api: str,
     data_dir: DataDir,
@@ -120,7 +120,11 @@ def audit(
     provenance = None if result.primary is None else result.primary.story
     is_same = None
     if regenerate:
-        is_same = None if provenance is None else render_again(provenance, means, api=api, data_dir=data_dir)
+        is_same = (
+            None
+            if provenance is None
+            else regenerates_identically(provenance, means, api=api, data_dir=data_dir)
+        )
         content["regenerated"] = is_same
         lines.insert(1, f"Generated again: {_RENDERED[is_same]}")
     emit_report(content, as_json=as_json, lines=lines)

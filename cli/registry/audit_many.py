@@ -9,19 +9,19 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from ..common.auditing import trusted_and_kept
+from ..common.auditing import network_and_trust_store
 from ..common.hexadecimal import hash_unless_file
 from ..common.output import emit, say, say_left_out, show
 from ..errors import UsageError
 
 if TYPE_CHECKING:
-    from ...media.files.finder import LeftOut
-    from ...node.client.auditing.asked import Asked
-    from ...node.client.auditing.many import Audited
+    from ...media.files.image_finder import LeftOut
+    from ...node.client.auditing.bulk import Audited
+    from ...node.client.auditing.inputs import AuditInput
     from ...node.client.base.api import NodeApi
     from ...node.settings.data_dir import DataDir
-    from ..printed.audit_file import AuditFile
-    from ..printed.audit_rows import Row
+    from ..reports.audit_file import AuditFile
+    from ..reports.audit_rows import ResultRow
 
 STANDARD_INPUT: Final = "-"
 LIST_BYTES_MAX: Final = 2**27
@@ -30,9 +30,9 @@ LIST_BYTES_MAX: Final = 2**27
 
 def is_many(subjects: Sequence[str]) -> bool:
     """Return whether the arguments can name several images: more than one argument, `-`, a folder or an archive."""
-    from ...media.files.finder import holds_many
+    from ...media.files.image_finder import is_folder_or_archive
 
-    return len(subjects) > 1 or subjects[0] == STANDARD_INPUT or holds_many(Path(subjects[0]))
+    return len(subjects) > 1 or subjects[0] == STANDARD_INPUT or is_folder_or_archive(Path(subjects[0]))
 
 
 def audit_many(
@@ -49,18 +49,18 @@ def audit_many(
     Raises:
         CommandError: a request failed, or `out` has unrelated content. Results already written are kept.
     """
-    from ...node.client.auditing.many import audit_each
-    from ...node.client.base.access import ask_node
+    from ...node.client.auditing.bulk import audit_each
+    from ...node.client.base.api_tokens import ask_node
     from ..common.progress import bars
-    from ..printed.audit_file import open_audit_file
-    from ..printed.audit_rows import json_line, row_of, summary, summary_line, text_line
+    from ..reports.audit_file import open_audit_file
+    from ..reports.audit_rows import json_line, row_of, summary, summary_line, text_line
 
-    trusted, store = trusted_and_kept(trust_network, data_dir)
+    trusted, store = network_and_trust_store(trust_network, data_dir)
     given = [item for subject in subjects for item in _parse_subject(subject)]
     line: Callable[[Audited], str] = json_line if as_json else text_line
     with ExitStack() as stack:
         file = None if out is None else stack.enter_context(open_audit_file(out))
-        rows: list[Row] = [] if file is None else file.rows
+        rows: list[ResultRow] = [] if file is None else file.rows
         total = sum(1 for _ in _remaining(given, file, say_left_out))
         # Results that are printed to a terminal already show the progress.
         progress = None if file is None and sys.stdout.isatty() else stack.enter_context(bars())
@@ -113,12 +113,12 @@ def _read_list() -> list[str]:
 
 def _remaining(
     given: Sequence[Path | str], file: AuditFile | None, on_left_out: Callable[[LeftOut], None] | None = None
-) -> Iterator[Asked]:
+) -> Iterator[AuditInput]:
     """Yield each image that has no result in `file` yet, skipping repeated names."""
-    from ...node.client.auditing.asked import each_asked
+    from ...node.client.auditing.inputs import each_input
 
     seen: set[str] = set()
-    for item in each_asked(given, on_left_out=on_left_out):
+    for item in each_input(given, on_left_out=on_left_out):
         if item.name not in seen and (file is None or not file.has(item.name)):
             seen.add(item.name)
             yield item

@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...media.marks.trustmark_reader import TrustMarkReader
+from ...media.watermark.trustmark_reader import TrustMarkReader
 from ..common.options import api_option, data_dir_option, examples, json_option, trust_network_option
 from ..common.output import emit_report, note_at_end, say, say_left_out, show
 from ..common.trust_lists import trust_lists_option
 from ..common.trusted_network import node_client
-from ..common.watermarking import trustmark_models_option
+from ..common.watermark_options import trustmark_models_option
 
 if TYPE_CHECKING:
-    from ...media.marks.facts.trust import TrustLists
+    from ...media.marks.facts.trust_lists import TrustLists
     from ...node.settings.data_dir import DataDir
 
 
@@ -60,10 +60,10 @@ def detect(
     a copy of such an image or one that resembles it, 3 wrong usage, 4 the file has no mark and no node
     answers, 7 withdrawn or disputed, 8 inconclusive.
     """
-    from ...media.files.finder import holds_many
-    from ..printed.detection import detection_json, detection_lines, detection_row, detection_summary
+    from ...media.files.image_finder import is_folder_or_archive
+    from ..reports.detection import detection_json, detection_lines, detection_row, detection_summary
 
-    is_one = len(pictures) == 1 and not holds_many(pictures[0])
+    is_one = len(pictures) == 1 and not is_folder_or_archive(pictures[0])
     results = []
     with node_client(api, data_dir, trust_network) as node:
         for item in node.detect_many(

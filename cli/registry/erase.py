@@ -38,10 +38,10 @@ def erase(
     and its reference, and never accept or fetch it again. The registration stays valid, and audits say that
     the file was erased. The key must have registered the file first, or be an administrator's.
     """
-    from ...node.client.base.access import ask_node
+    from ...node.client.base.api_tokens import ask_node
     from ...node.client.submitting import erasure
-    from ...node.client.submitting.authoring import Author, known_network
     from ...node.client.submitting.outbox import Outbox
+    from ...node.client.submitting.statement_signing import Author, known_network
 
     wanted, outbox = read_target(target), Outbox.of(data_dir)
     opened = open_key(data_dir, key, Passphrases(file=passphrase_file))

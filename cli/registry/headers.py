@@ -53,7 +53,7 @@ def sync(*, out: Path, network: str | None, api: str, data_dir: DataDir, as_json
     Each header must be signed by a producer, or the command exits with 2. Of two competing chains, the one
     with more work is kept.
     """
-    from ...node.client.base.access import ask_node
+    from ...node.client.base.api_tokens import ask_node
 
     trusted = trusted_network(network, data_dir)
     chain = ask_node(

@@ -9,7 +9,7 @@ import click
 
 from ..common.keyring import Passphrases, ledger_key_info
 from ..common.options import LongNameOption, examples, signing_options
-from ..common.statements import read_target, say_and_report
+from ..common.statements import read_target, submit_statement_and_report
 
 if TYPE_CHECKING:
     from ...consensus.payloads import Retract
@@ -51,7 +51,7 @@ def retract(
     stop serving the file. To delete a file and keep its registration valid, use `facechain erase`.
     """
     from ...consensus.kinds import Kind
-    from ...node.client.base.access import ask_node
+    from ...node.client.base.api_tokens import ask_node
     from ...node.client.submitting.outbox import Outbox
     from ...node.client.submitting.retraction import draft_retraction, find_retracted
 
@@ -62,7 +62,7 @@ def retract(
         return await draft_retraction(client, Outbox.of(data_dir), named, record=number, reason=reason)
 
     payload = ask_node(api, data_dir, draft)
-    say_and_report(
+    submit_statement_and_report(
         "withdrawal",
         Kind.RETRACT,
         payload,

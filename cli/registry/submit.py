@@ -22,25 +22,25 @@ from ..common.output import emit, facts, plain, say
 from ..common.progress import Progress, bars
 from ..common.submitting import (
     SubmissionReporter,
-    Target,
+    SubmissionTarget,
     open_author,
     read_folder,
     submit_batch_folder,
     target_options,
 )
 from ..errors import CommandError, UsageError
-from ..printed.submission import receipt_lines
+from ..reports.submission import receipt_lines
 
 if TYPE_CHECKING:
     from ...consensus.params import Genesis
-    from ...media.marks.model import Model
+    from ...media.marks.generator_model import Model
     from ...node.client.base.api import NodeApi
+    from ...node.client.submitting.parts_and_receipts import SubmissionReceipt
     from ...node.client.submitting.planning import BatchPlan
-    from ...node.client.submitting.submission import SubmissionReceipt
 
 __all__ = (
     "Progress",
-    "Target",
+    "SubmissionTarget",
     "bars",
     "receipt_lines",
     "submit",
@@ -115,7 +115,7 @@ def submit(
     no_objects: bool,
     dry_run: bool,
     model: Model | None,
-    target: Target,
+    target: SubmissionTarget,
     wait: int,
     as_json: bool,
 ) -> None:
@@ -170,11 +170,11 @@ def submit(
     )
 
 
-def _resume_all(target: Target, *, wait: int, key: str | None, as_json: bool) -> None:
+def _resume_all(target: SubmissionTarget, *, wait: int, key: str | None, as_json: bool) -> None:
     """Send every unfinished batch in the outbox. If any fails, try the rest and then raise the first error."""
-    from ...node.client.base.access import ask_node
+    from ...node.client.base.api_tokens import ask_node
     from ...node.client.submitting.outbox import Outbox
-    from ...node.client.submitting.sequence import resume_batches
+    from ...node.client.submitting.submitter import resume_batches
 
     receipts: list[SubmissionReceipt] = []
     failures: list[CommandError] = []
@@ -215,8 +215,8 @@ def _emit_plan(plan: BatchPlan, *, as_json: bool) -> None:
     emit(content, as_json=as_json, lines=facts((name, plain(value)) for name, value in shown.items()))
 
 
-def _genesis(target: Target) -> Genesis:
-    from ...node.client.base.access import ask_node
+def _genesis(target: SubmissionTarget) -> Genesis:
+    from ...node.client.base.api_tokens import ask_node
     from ...node.settings.genesis_file import read_genesis
 
     try:

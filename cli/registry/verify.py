@@ -20,8 +20,8 @@ from ..common.options import (
 from ..common.output import emit_report
 from ..common.trusted_network import trusted_network
 from ..errors import UsageError
-from ..printed.absence import absence_json, absence_lines
-from ..printed.audit import audit_lines, claim_json, judgement_json
+from ..reports.absence_proof import absence_json, absence_lines
+from ..reports.audit import audit_lines, claim_json, judgement_json
 
 if TYPE_CHECKING:
     from ...node.settings.data_dir import DataDir
@@ -74,12 +74,12 @@ def verify(
     """
     from ...node.client.auditing.proofs import verify_proof
     from ...node.client.auditing.role_proof import verify_role_proof
-    from ..printed.role_proof import RoleAnswer
+    from ..reports.role_proof import RoleProofReport
 
     trusted = trusted_network(network, data_dir)
     if proof is None:
         store = trust_store(trusted, data_dir)
-        answer = RoleAnswer.of(
+        answer = RoleProofReport.of(
             verify_role_proof(image, height=height, trusted=trusted, headers=headers, keeper=store)
         )
         emit_report(answer.json(), as_json=as_json, lines=answer.lines())

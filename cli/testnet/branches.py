@@ -16,7 +16,7 @@ from ..errors import CommandError, NotFoundError
 
 if TYPE_CHECKING:
     from ...node.client.base.api import NodeApi
-    from .node_view import NodeView
+    from .node_snapshot import NodeSnapshot
 
 ASK_SECONDS: Final = 5.0
 
@@ -40,7 +40,7 @@ class Branch:
         """The number of blocks above the fork point, which a switch to the main branch would undo."""
         return None if self.fork_height is None else self.height - self.fork_height
 
-    def joined_by(self, tip: Tip) -> Branch:
+    def joined_by(self, tip: SharedTip) -> Branch:
         """Return a copy of this branch with the nodes of `tip` added. `tip` must be a block of this branch."""
         behind = self.height - tip.height
         return replace(self, nodes={**self.nodes, **dict.fromkeys(tip.nodes, behind)})
@@ -58,7 +58,7 @@ class Branch:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Tip:
+class SharedTip:
     """A block, and the names of the nodes whose chains end in it."""
 
     height: int
@@ -70,7 +70,7 @@ class Tip:
         return Branch(height=self.height, tip=self.hash, nodes=dict.fromkeys(self.nodes, 0))
 
 
-def branches_of(views: Sequence[NodeView]) -> tuple[Branch, ...]:
+def branches_of(views: Sequence[NodeSnapshot]) -> tuple[Branch, ...]:
     """Group the responding nodes into branches. The first is the main branch, which has the most work."""
     tips = _tips(views)
     if len(tips) < 2:
@@ -78,7 +78,7 @@ def branches_of(views: Sequence[NodeView]) -> tuple[Branch, ...]:
     return asyncio.run(_branches(tips, {view.node.name: view.node.url or "" for view in views}))
 
 
-def _tips(views: Sequence[NodeView]) -> tuple[Tip, ...]:
+def _tips(views: Sequence[NodeSnapshot]) -> tuple[SharedTip, ...]:
     """Return the nodes' distinct tips, sorted by chain work and then by number of nodes, highest first."""
     nodes: defaultdict[tuple[int, int, bytes], list[str]] = defaultdict(list)
     for view in views:
@@ -86,10 +86,10 @@ def _tips(views: Sequence[NodeView]) -> tuple[Tip, ...]:
             work = int(str(view.status.content.get("chainwork", "0")), 16)
             nodes[work, view.status.height, view.status.tip].append(view.node.name)
     order = sorted(nodes.items(), key=lambda item: (item[0][0], len(item[1]), item[0][1:]), reverse=True)
-    return tuple(Tip(height=height, hash=tip, nodes=tuple(names)) for (_, height, tip), names in order)
+    return tuple(SharedTip(height=height, hash=tip, nodes=tuple(names)) for (_, height, tip), names in order)
 
 
-async def _branches(tips: Sequence[Tip], urls: Mapping[str, str]) -> tuple[Branch, ...]:
+async def _branches(tips: Sequence[SharedTip], urls: Mapping[str, str]) -> tuple[Branch, ...]:
     """Add each tip to the first branch that contains its block, or start a new branch. `tips` are sorted by work."""
     from ...node.client.base.api import NodeApi
 
@@ -108,7 +108,7 @@ async def _branches(tips: Sequence[Tip], urls: Mapping[str, str]) -> tuple[Branc
     return tuple(branches)
 
 
-async def _branch_index(tip: Tip, clients: Sequence[NodeApi]) -> int | None:
+async def _branch_index(tip: SharedTip, clients: Sequence[NodeApi]) -> int | None:
     """Return the index of the first client whose node has `tip` in its chain, or None."""
     for index, client in enumerate(clients):
         with suppress(CommandError):
@@ -141,9 +141,9 @@ class Agreement:
     """
 
     def __init__(self) -> None:
-        self._goal: Tip | None = None
+        self._goal: SharedTip | None = None
 
-    async def reached(self, views: Sequence[NodeView]) -> bool:
+    async def reached(self, views: Sequence[NodeSnapshot]) -> bool:
         """Return whether all nodes answer and have the goal block, which was the best tip at an earlier poll.
 
         If no node has that block any more, the next call chooses a new goal.
@@ -162,7 +162,7 @@ class Agreement:
         return all(holds)
 
 
-async def _has_block(url: str, goal: Tip) -> bool:
+async def _has_block(url: str, goal: SharedTip) -> bool:
     from ...node.client.base.api import NodeApi
 
     async with NodeApi(url, request_seconds=ASK_SECONDS) as client:

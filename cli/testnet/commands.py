@@ -16,15 +16,15 @@ import click
 from ..common.options import LongNameOption, examples, file_option, folder_option, json_option
 from ..common.output import columns, emit, say
 from ..errors import CheckFailedError, CommandError, NotFoundError, UsageError
-from .founding import WALLET_KEYS
-from .process import ProcessId, otherwise, own_command, terminating, uninterrupted
-from .record import NODE_PREFIX, node_names
+from .create import WALLET_KEYS
+from .process import ProcessId, facechain_command, interrupt_on_termination, run_if_killed, uninterrupted
+from .state_file import NODE_PREFIX, node_names
 from .topology import DEFAULT_DEGREE, Topology
 
 if TYPE_CHECKING:
     from .network import TrialNetwork
-    from .node_view import NodeView
-    from .scenario import Step
+    from .node_snapshot import NodeSnapshot
+    from .scenario import ScenarioStep
 
 MAX_NODES: Final = 64
 FOLDER: Final = "facechain-testnet"
@@ -133,7 +133,7 @@ def up(
         raise UsageError(f"--miners {miners} is more than --nodes {nodes}")
     steps = () if scenario is None else read_scenario(scenario, node_names(nodes))
     own = ProcessId.of(os.getpid())
-    with terminating():
+    with interrupt_on_termination():
         _take_down_if_owned(root, lambda owner: not owner.is_running())
         try:
             network = TrialNetwork.found(
@@ -147,14 +147,14 @@ def up(
                 namespaces=namespaces,
                 owner=own,
             )
-            with otherwise(own_command("testnet", "down", "--dir", str(root))):
+            with run_if_killed(facechain_command("testnet", "down", "--dir", str(root))):
                 _run(network, steps, keep=keep, as_json=as_json)
         except BaseException:
             _take_down_if_owned(root, lambda owner: owner == own)
             raise
 
 
-def _run(network: TrialNetwork, steps: Sequence[Step], *, keep: bool, as_json: bool) -> None:
+def _run(network: TrialNetwork, steps: Sequence[ScenarioStep], *, keep: bool, as_json: bool) -> None:
     """Start the nodes and play the scenario. Unless `keep` is set, wait for Ctrl-C and then take the network down."""
     live = sys.stdout.isatty() and not as_json and not keep
     say(f"starting {_nodes(network)} in {network.record.root}")
@@ -178,7 +178,10 @@ def _run(network: TrialNetwork, steps: Sequence[Step], *, keep: bool, as_json: b
 
 
 def _play(
-    network: TrialNetwork, steps: Sequence[Step], refresh: Callable[[], None], report: Callable[[str], None]
+    network: TrialNetwork,
+    steps: Sequence[ScenarioStep],
+    refresh: Callable[[], None],
+    report: Callable[[str], None],
 ) -> None:
     """Run each step of a scenario after its delay, refreshing the network's status while waiting."""
     for step in steps:
@@ -190,20 +193,24 @@ def _play(
         _run_step(network, step)
 
 
-def _run_step(network: TrialNetwork, step: Step) -> None:
+def _run_step(network: TrialNetwork, step: ScenarioStep) -> None:
     """Run one step of a scenario. Raises CheckFailedError if a step that waits times out."""
-    from .scenario import Deed
+    from .scenario import ScenarioAction
 
-    if step.deed is Deed.PARTITION:
+    if step.deed is ScenarioAction.PARTITION:
         network.partition(step.groups)
-    elif step.deed is Deed.HEAL:
+    elif step.deed is ScenarioAction.HEAL:
         network.heal()
-    elif step.deed is Deed.RESTART:
+    elif step.deed is ScenarioAction.RESTART:
         network.restart(step.nodes)
-    elif step.deed is Deed.ONE_TIP:
+    elif step.deed is ScenarioAction.ONE_TIP:
         network.wait_agreed(seconds=step.within_seconds)
     else:
-        change = {Deed.KILL: network.kill, Deed.FREEZE: network.freeze, Deed.THAW: network.thaw}[step.deed]
+        change = {
+            ScenarioAction.KILL: network.kill,
+            ScenarioAction.FREEZE: network.freeze,
+            ScenarioAction.THAW: network.thaw,
+        }[step.deed]
         for name in step.nodes:
             change(name)
 
@@ -353,9 +360,9 @@ def _watch(network: TrialNetwork, refresh: Callable[[], None], report: Callable[
         time.sleep(REDRAW_SECONDS)
 
 
-def _show(network: TrialNetwork, *, as_json: bool) -> tuple[NodeView, ...]:
+def _show(network: TrialNetwork, *, as_json: bool) -> tuple[NodeSnapshot, ...]:
     """Poll the nodes, print their status and return it. The format is JSON, a terminal table or plain columns."""
-    from . import view as testnet_view
+    from . import status_tables as testnet_view
     from .branches import branches_of
 
     views = network.look()
@@ -368,7 +375,9 @@ def _show(network: TrialNetwork, *, as_json: bool) -> tuple[NodeView, ...]:
         console = Console()
         everything = len(views) + len(branches) + testnet_view.OTHER_LINES + 1
         console.print(
-            testnet_view.drawn(network.record, views, branches, width=console.width, height=everything)
+            testnet_view.status_tables_for_terminal(
+                network.record, views, branches, width=console.width, height=everything
+            )
         )
     else:
         for line in columns(testnet_view.HEADINGS, testnet_view.rows(views, branches)):
@@ -384,14 +393,14 @@ def _live_display(network: TrialNetwork) -> Iterator[tuple[Callable[[], None], C
     from rich.text import Text
 
     from .branches import branches_of
-    from .view import drawn
+    from .status_tables import status_tables_for_terminal
 
     with Live(auto_refresh=False) as screen:
 
         def redraw() -> None:
             views = network.look()
             size = screen.console.size
-            tables = drawn(
+            tables = status_tables_for_terminal(
                 network.record, views, branches_of(views), width=size.width, height=size.height - 1
             )
             screen.update(tables, refresh=True)

@@ -1,6 +1,6 @@
 """Runs each node of a test network in its own network namespace, where a partition drops packets.
 
-This module assigns nodes to the simulated hosts of `hosts`, and removes hosts that earlier networks left
+This module assigns nodes to the hosts that `simulated_hosts` creates, and removes hosts that earlier networks left
 behind.
 """
 
@@ -14,9 +14,9 @@ from typing import Final
 
 from ..common.output import say
 from ..errors import CommandError
-from .hosts import Host, Lan, numbers_in_use, only_one_at_work, require
 from .process import uninterrupted
-from .record import NetworkRecord
+from .simulated_hosts import Host, Lan, lan_lock, numbers_in_use, require
+from .state_file import NetworkRecord
 
 PEER_PORT: Final = 7440
 API_PORT: Final = 7441
@@ -53,19 +53,19 @@ class Namespaces:
 
     def remove(self) -> None:
         """Delete the network's namespaces and bridge."""
-        with only_one_at_work():
+        with lan_lock():
             self._lan.remove()
 
 
 @contextmanager
-def made_hosts(record: NetworkRecord) -> Iterator[NetworkRecord]:
+def create_hosts(record: NetworkRecord) -> Iterator[NetworkRecord]:
     """Create a host for each node, and yield the record with the LAN's number. An exception removes the hosts.
 
     Namespaces left behind by earlier networks are removed first. Each node is configured to accept admin
     requests from the real machine's address. Raises RefusedError if namespaces cannot be created here.
     """
     require()
-    with only_one_at_work():
+    with lan_lock():
         _clear_leftovers()
         lan = Lan.claim(str(record.root))
         try:

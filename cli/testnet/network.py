@@ -20,11 +20,11 @@ from typing import Any, Final
 
 from ..errors import CheckFailedError, CommandError, NotFoundError, RefusedError
 from .branches import Agreement
-from .founding import ADMINISTRATOR, PRODUCER, found_testnet
-from .node_view import NodeView
-from .process import ProcessId, own_command, send, spawn, uninterrupted, wait_for_end
-from .record import FolderLock, NetworkRecord, NodeRecord
-from .site import LOOPBACK, site_of
+from .create import ADMINISTRATOR, PRODUCER, create_testnet
+from .node_placement import LOOPBACK, site_of
+from .node_snapshot import NodeSnapshot
+from .process import ProcessId, facechain_command, send, spawn, uninterrupted, wait_for_end
+from .state_file import FolderLock, NetworkRecord, NodeRecord
 
 START_SECONDS: Final = 60.0
 """How long a starting node may take to open its ports."""
@@ -46,7 +46,7 @@ WITNESS_PACE: Final = ("--every", "4", "--depth", "2")
 """Options that make the checkpoint witness sign often, so that a registration is final within seconds."""
 
 
-Until = Callable[[tuple[NodeView, ...]], bool | Awaitable[bool]]
+Until = Callable[[tuple[NodeSnapshot, ...]], bool | Awaitable[bool]]
 
 
 class TrialNetwork:
@@ -62,20 +62,20 @@ class TrialNetwork:
     def found(
         cls, root: Path, *, count: int, mines: bool, namespaces: bool = False, **shape: Any
     ) -> TrialNetwork:
-        """Create a network in a new or empty folder. `shape` is passed on to `found_testnet`.
+        """Create a network in a new or empty folder. `shape` is passed on to `create_testnet`.
 
         With `namespaces`, each node gets its own network namespace. Raises RefusedError if that is not
         possible.
         """
         if not namespaces:
-            return cls(found_testnet(root.absolute(), count=count, mines=mines, **shape))
-        from .hosts import require
-        from .namespaces import made_hosts
+            return cls(create_testnet(root.absolute(), count=count, mines=mines, **shape))
+        from .namespaces import create_hosts
+        from .simulated_hosts import require
 
         require()
-        network = cls(found_testnet(root.absolute(), count=count, mines=mines, **shape))
+        network = cls(create_testnet(root.absolute(), count=count, mines=mines, **shape))
         try:
-            with made_hosts(network.record) as record:
+            with create_hosts(network.record) as record:
                 record.save()
         except BaseException:
             with uninterrupted():
@@ -116,7 +116,9 @@ class TrialNetwork:
         wallet, node = self.record.wallet.root, self.nodes[0]
         arguments = ["--key", ADMINISTRATOR, "--data-dir", str(wallet), "--api", str(node.url), *WITNESS_PACE]
         with uninterrupted():
-            child = spawn(own_command("checkpoint", "witness", *arguments), output=self.record.witness_file)
+            child = spawn(
+                facechain_command("checkpoint", "witness", *arguments), output=self.record.witness_file
+            )
             self._children[WITNESS] = child
             self._update(witness=ProcessId.of(child.pid))
 
@@ -143,7 +145,7 @@ class TrialNetwork:
         if node.mines:
             arguments += ["--mine", "--mining-key", PRODUCER]
         with uninterrupted():
-            command = self._site.command(name, own_command("node", "start", *arguments))
+            command = self._site.command(name, facechain_command("node", "start", *arguments))
             child = spawn(command, output=self.record.output_file(name))
             self._children[name] = child
             self._change(name, process=ProcessId.of(child.pid))
@@ -222,15 +224,15 @@ class TrialNetwork:
             child.poll()  # reap the child if it has exited
         return process is not None and process.runs(str(self.record.data_dir(name).root))
 
-    def look(self) -> tuple[NodeView, ...]:
+    def look(self) -> tuple[NodeSnapshot, ...]:
         """Poll all nodes for their status concurrently. Raises NotFoundError if the network was taken down."""
         self.reload()
         return asyncio.run(self._poll())
 
-    async def _poll(self) -> tuple[NodeView, ...]:
+    async def _poll(self) -> tuple[NodeSnapshot, ...]:
         return tuple(await asyncio.gather(*(self._poll_node(node) for node in self.nodes)))
 
-    async def _poll_node(self, node: NodeRecord) -> NodeView:
+    async def _poll_node(self, node: NodeRecord) -> NodeSnapshot:
         from ...node.client.base.api import NodeApi
 
         is_running, status = self.runs(node.name), None
@@ -238,13 +240,13 @@ class TrialNetwork:
             with suppress(CommandError):
                 async with NodeApi(node.url, request_seconds=STATUS_SECONDS) as client:
                     status = await client.status()
-        return NodeView(node=node, is_running=is_running, status=status)
+        return NodeSnapshot(node=node, is_running=is_running, status=status)
 
-    def wait(self, until: Until, *, seconds: float, what: str) -> tuple[NodeView, ...]:
+    def wait(self, until: Until, *, seconds: float, what: str) -> tuple[NodeSnapshot, ...]:
         """Poll the nodes until the predicate `until` is true. After `seconds`, raise a CheckFailedError naming `what`."""
         return asyncio.run(self._wait(until, seconds=seconds, what=what))
 
-    async def _wait(self, until: Until, *, seconds: float, what: str) -> tuple[NodeView, ...]:
+    async def _wait(self, until: Until, *, seconds: float, what: str) -> tuple[NodeSnapshot, ...]:
         began = time.monotonic()
         while True:
             views = await self._poll()
@@ -257,22 +259,22 @@ class TrialNetwork:
                 raise CheckFailedError(f"test network: waited {seconds:g} s in vain for {what}: {states}")
             await asyncio.sleep(min(POLL_SECONDS_MAX, max(POLL_SECONDS, waited / 10)))
 
-    def wait_connected(self) -> tuple[NodeView, ...]:
+    def wait_connected(self) -> tuple[NodeSnapshot, ...]:
         """Wait until every node has a peer and all nodes agree on a recent block (see `Agreement`)."""
         agreement, is_single_node = Agreement(), len(self.nodes) == 1
 
-        async def are_connected(views: Sequence[NodeView]) -> bool:
+        async def are_connected(views: Sequence[NodeSnapshot]) -> bool:
             return (is_single_node or all(view.peers for view in views)) and await agreement.reached(views)
 
         return self.wait(
             are_connected, seconds=CONNECT_SECONDS, what="nodes with peers that agree on a block"
         )
 
-    def wait_agreed(self, *, seconds: float) -> tuple[NodeView, ...]:
+    def wait_agreed(self, *, seconds: float) -> tuple[NodeSnapshot, ...]:
         """Wait until all running nodes agree on a recent block (see `Agreement`)."""
         agreement = Agreement()
 
-        async def agree(views: Sequence[NodeView]) -> bool:
+        async def agree(views: Sequence[NodeSnapshot]) -> bool:
             return await agreement.reached([view for view in views if view.is_running])
 
         return self.wait(agree, seconds=seconds, what="running nodes that agree on a block")
@@ -375,12 +377,12 @@ class TrialNetwork:
         return True
 
 
-def have_one_tip(views: Sequence[NodeView]) -> bool:
+def have_one_tip(views: Sequence[NodeSnapshot]) -> bool:
     """Return whether all nodes answered and have the same tip."""
     return None not in (tips := {view.tip for view in views}) and len(tips) == 1
 
 
-def _describe_node(view: NodeView) -> str:
+def _describe_node(view: NodeSnapshot) -> str:
     if view.status is None:
         return "silent" if view.is_running else "ended"
     return f"at {view.status.height} {view.status.tip.hex()[:12]} with {view.peers} peers"

@@ -64,7 +64,7 @@ class ProcessId:
         return os.fsencode(argument) in words and self.is_running()
 
 
-def own_command(*arguments: str) -> list[str]:
+def facechain_command(*arguments: str) -> list[str]:
     """Return the command line that runs `facechain` with the current interpreter, regardless of PATH."""
     return [sys.executable, "-P", "-m", "facechain.cli", *arguments]
 
@@ -77,7 +77,7 @@ def clean_environment(extra: Mapping[str, str] | None = None) -> dict[str, str]:
 
 
 @contextmanager
-def otherwise(command: Sequence[str]) -> Iterator[None]:
+def run_if_killed(command: Sequence[str]) -> Iterator[None]:
     """Run `command` if this process is killed inside the `with` block, as by SIGKILL or the OOM killer.
 
     A guard shell reads from a pipe, and runs the command if the pipe closes before we have written to it.
@@ -137,7 +137,7 @@ def uninterrupted() -> Iterator[None]:
 
 
 @contextmanager
-def terminating() -> Iterator[None]:
+def interrupt_on_termination() -> Iterator[None]:
     """Raise KeyboardInterrupt on SIGINT, SIGTERM and SIGHUP inside the `with` block, so that clean-up code runs.
 
     This includes SIGINT even if the shell started the command in the background with that signal ignored.

@@ -34,7 +34,7 @@ MAX_SECONDS: Final = 86_400.0
 DEFAULT_WITHIN_SECONDS: Final = 20.0
 
 
-class Deed(StrEnum):
+class ScenarioAction(StrEnum):
     """The action of a scenario step, given by its `do` field."""
 
     PARTITION = "partition"
@@ -46,23 +46,23 @@ class Deed(StrEnum):
     ONE_TIP = "one-tip"
 
 
-_FIELDS: Final[Mapping[Deed, frozenset[str]]] = {
-    Deed.PARTITION: frozenset({"groups"}),
-    Deed.HEAL: frozenset(),
-    Deed.KILL: frozenset({"nodes"}),
-    Deed.RESTART: frozenset({"nodes"}),
-    Deed.FREEZE: frozenset({"nodes"}),
-    Deed.THAW: frozenset({"nodes"}),
-    Deed.ONE_TIP: frozenset({"within"}),
+_FIELDS: Final[Mapping[ScenarioAction, frozenset[str]]] = {
+    ScenarioAction.PARTITION: frozenset({"groups"}),
+    ScenarioAction.HEAL: frozenset(),
+    ScenarioAction.KILL: frozenset({"nodes"}),
+    ScenarioAction.RESTART: frozenset({"nodes"}),
+    ScenarioAction.FREEZE: frozenset({"nodes"}),
+    ScenarioAction.THAW: frozenset({"nodes"}),
+    ScenarioAction.ONE_TIP: frozenset({"within"}),
 }
 """The fields that each action takes besides `do` and `after`. All but `within` are required."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Step:
+class ScenarioStep:
     """One step of a scenario: an action, its delay and the nodes that it applies to."""
 
-    deed: Deed
+    deed: ScenarioAction
     after_seconds: float = 0.0
     """The delay between the end of the previous step and this one."""
     nodes: tuple[str, ...] = ()
@@ -74,7 +74,7 @@ class Step:
         return f"{self.deed} {names}".rstrip()
 
 
-def read_scenario(path: Path, known: Sequence[str]) -> tuple[Step, ...]:
+def read_scenario(path: Path, known: Sequence[str]) -> tuple[ScenarioStep, ...]:
     """Parse a scenario file for a network with the node names `known`. Raises UsageError if it is invalid."""
     try:
         with path.open("rb") as file:
@@ -97,14 +97,14 @@ def read_scenario(path: Path, known: Sequence[str]) -> tuple[Step, ...]:
     return tuple(_step(f"{path}: step {number}", item, known) for number, item in enumerate(steps, 1))
 
 
-def _step(where: str, item: object, known: Sequence[str]) -> Step:
+def _step(where: str, item: object, known: Sequence[str]) -> ScenarioStep:
     if not isinstance(item, dict):
         raise UsageError(f"{where} must be a table, not {item!r:.80}")
     try:
-        deed = Deed(item.get("do", ""))
+        deed = ScenarioAction(item.get("do", ""))
     except ValueError:
         raise UsageError(
-            f"{where}: do must be one of {', '.join(Deed)}, not {item.get('do')!r:.80}"
+            f"{where}: do must be one of {', '.join(ScenarioAction)}, not {item.get('do')!r:.80}"
         ) from None
     given, allowed = set(item) - {"do", "after"}, _FIELDS[deed]
     if given - allowed or allowed - given - {"within"}:
@@ -112,7 +112,7 @@ def _step(where: str, item: object, known: Sequence[str]) -> Step:
         raise UsageError(
             f"{where}: {deed} takes {wanted} besides after, but has {', '.join(sorted(given)) or 'none'}"
         )
-    return Step(
+    return ScenarioStep(
         deed=deed,
         after_seconds=_seconds(where, item, "after", 0.0),
         nodes=_names(where, item.get("nodes", []), known) if "nodes" in allowed else (),

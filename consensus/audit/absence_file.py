@@ -16,7 +16,7 @@ from ..base.hashing import HASH_BYTES
 from ..block import SEALED_HEADER_BYTES, SealedHeader
 from ..params import MAX_GENESIS_BYTES
 from .absence import MAX_RUNS, AbsenceProof
-from .checkpoint_chain import MAX_LINK_BYTES, MAX_LINKS, Link
+from .checkpoint_chain import MAX_LINK_BYTES, MAX_LINKS, CheckpointLink
 from .state_proof import EntryProof, read_path, read_sub_roots
 
 MAGIC: Final = b"FCABSENT"
@@ -45,7 +45,7 @@ class AbsenceFile:
     """Proof that the key that signed the `anchor` block had the producer role."""
     pixel_hash: bytes
     proof: AbsenceProof
-    links: tuple[Link, ...] = ()
+    links: tuple[CheckpointLink, ...] = ()
     """The checkpoint chain from the genesis to the `anchor` block. Empty if that block has no checkpoint."""
 
     def encode(self) -> bytes:
@@ -81,7 +81,7 @@ class AbsenceFile:
             pixel_hash=as_bytes(fields[5], "pixel hash", size=HASH_BYTES),
             proof=AbsenceProof.of(fields[6]),
             links=tuple(
-                Link.decode(as_bytes(item, "link", max_size=MAX_LINK_BYTES))
+                CheckpointLink.decode(as_bytes(item, "link", max_size=MAX_LINK_BYTES))
                 for item in as_list(fields[7], "links", max_items=MAX_LINKS)
             ),
         )

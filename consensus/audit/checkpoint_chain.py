@@ -54,7 +54,7 @@ MAX_SEEN_BYTES: Final = 16_384
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Board:
+class AdministratorSet:
     """The set of administrators as of some block, and the quorum of them that must agree."""
 
     keys: frozenset[bytes]
@@ -83,7 +83,7 @@ class Board:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Link:
+class CheckpointLink:
     """One step of a checkpoint chain: a block, the votes that made it final, and the administrators after it."""
 
     sealed: SealedHeader
@@ -125,12 +125,12 @@ class Link:
         return self.board_after.keys
 
     @property
-    def board_after(self) -> Board:
+    def board_after(self) -> AdministratorSet:
         """The administrators and their quorum after the checkpointed block.
 
         They are unverified until `check` passes. Raises DecodeError if the list is malformed.
         """
-        return Board.decode(self.administrators.value or b"")
+        return AdministratorSet.decode(self.administrators.value or b"")
 
     def check(self, genesis: Genesis, known: frozenset[bytes], quorum: int | None = None) -> None:
         """Check that a quorum of the ``known`` administrators signed this checkpoint, and verify their successors.
@@ -189,13 +189,13 @@ def _vote(value: Value, payload: bytes) -> Statement:
     )
 
 
-def check_links(genesis: Genesis, links: Sequence[Link]) -> frozenset[bytes]:
+def check_links(genesis: Genesis, links: Sequence[CheckpointLink]) -> frozenset[bytes]:
     """Verify a checkpoint chain from the genesis, and return the administrators after its last block.
 
     Raises:
         ProofError, RuleViolation, DecodeError: a link is invalid, or not higher than the previous one.
     """
-    known, height = Board.of(genesis), 0
+    known, height = AdministratorSet.of(genesis), 0
     for link in links:
         if link.sealed.height <= height:
             raise ProofError("link", expected=f"a block above {height}", got=link.sealed.height)
@@ -227,7 +227,7 @@ class SeenLink:
     """Number of administrators who must agree, or None if the quorum of the genesis still applies."""
 
     @classmethod
-    def of(cls, genesis: Genesis, link: Link) -> Self:
+    def of(cls, genesis: Genesis, link: CheckpointLink) -> Self:
         """Return what an auditor stores about a verified checkpoint. :func:`check_links` must have accepted `link`."""
         after = link.board_after
         return cls(
@@ -240,11 +240,11 @@ class SeenLink:
         )
 
     @property
-    def board(self) -> Board:
+    def board(self) -> AdministratorSet:
         """The administrators as of the checkpointed block, with their quorum."""
-        return Board(keys=self.administrators, quorum=self.quorum)
+        return AdministratorSet(keys=self.administrators, quorum=self.quorum)
 
-    def accept(self, genesis: Genesis, links: Sequence[Link]) -> Self:
+    def accept(self, genesis: Genesis, links: Sequence[CheckpointLink]) -> Self:
         """Return the newest trusted checkpoint: this one, or a later one from the checkpoint chain `links`.
 
         :func:`check_links` must already have accepted `links`.
@@ -295,7 +295,7 @@ class SeenLink:
         if version != SEEN_VERSION:
             raise DecodeError("link file version", expected=SEEN_VERSION, got=version)
         fields = as_array(unpack(data[start:], max_bytes=MAX_SEEN_BYTES), "link file", 5)
-        board = Board.decode(as_bytes(fields[4], "administrators"))
+        board = AdministratorSet.decode(as_bytes(fields[4], "administrators"))
         seen = cls(
             network_id=as_bytes(fields[0], "network id", size=HASH_BYTES),
             height=as_uint(fields[1], "height", U64),

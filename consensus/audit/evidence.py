@@ -23,7 +23,7 @@ from ..block import HEADER_BYTES, SEALED_HEADER_BYTES, Header, SealedHeader
 from ..params import MAX_GENESIS_BYTES, MEDIAN_TIME_SPAN
 from ..records import RECORD_BYTES
 from ..statement import MAX_HEADER_BYTES, SIGNATURE_BYTES, Statement
-from .checkpoint_chain import MAX_LINK_BYTES, MAX_LINKS, Link
+from .checkpoint_chain import MAX_LINK_BYTES, MAX_LINKS, CheckpointLink
 from .state_proof import EntryProof, read_path, read_sub_roots
 
 MAGIC: Final = b"FCPROOF\x00"
@@ -244,7 +244,7 @@ class Evidence:
     statements: tuple[StatementProof, ...]
     """Statements related to the image, with inclusion proofs: provenance stages, withdrawals and attestations."""
     checkpoint: CheckpointProof
-    links: tuple[Link, ...] = ()
+    links: tuple[CheckpointLink, ...] = ()
     """The checkpoint chain from the genesis to the `anchor` block. Empty if that block has no checkpoint."""
     later: tuple[Statement, ...] = ()
     """Withdrawals that are newer than the evidence's newest block (`anchor`).
@@ -349,9 +349,9 @@ def read_version(data: bytes) -> int:
     return version
 
 
-def _read_links(value: Value, *, least: int) -> tuple[Link, ...]:
+def _read_links(value: Value, *, least: int) -> tuple[CheckpointLink, ...]:
     items = as_list(value, "links", max_items=MAX_LINKS, min_items=least)
-    return tuple(Link.decode(as_bytes(item, "link", max_size=MAX_LINK_BYTES)) for item in items)
+    return tuple(CheckpointLink.decode(as_bytes(item, "link", max_size=MAX_LINK_BYTES)) for item in items)
 
 
 def _read_later(value: Value) -> tuple[Statement, ...]:

@@ -1,7 +1,7 @@
 """Turns evidence into the result of an audit, which the CLI, the explorer and the Python API all show.
 
 Evidence can come from anyone, and a proof from an attacker's own chain passes every check too. An image is
-therefore *verified* only if one of the auditor's trust anchors (:class:`Own`) covers the evidence.
+therefore *verified* only if one of the auditor's trust anchors (:class:`TrustAnchors`) covers the evidence.
 Withdrawals and disputed keys are then taken into account.
 
 Source: ``docs/audit.md``.
@@ -16,21 +16,30 @@ from typing import Final, Protocol
 
 from ..block import SealedHeader
 from ..params import read_known_genesis
-from .checkpoint_chain import Link, MissingLinks, SeenLink
+from .checkpoint_chain import CheckpointLink, MissingLinks, SeenLink
 from .evidence import Evidence
-from .light import LightClient
-from .outcome import Result, author_label, deciding, gathered, gravest, objections, registered, result_of
-from .proofs import Status, Subject, Verdict, verify_evidence
-from .provenance import Story, tell_story
+from .evidence_verification import Status, Subject, Verdict, verify_evidence
+from .light_client import LightClient
+from .outcome import (
+    Result,
+    author_label,
+    combined_reasons,
+    deciding_registration,
+    highest_severity,
+    objections,
+    registration_headline,
+    result_of,
+)
+from .provenance import Provenance, read_provenance
 from .revocation import Cause, Reason, Severity, reasons_of
-from .search import Search
+from .search_coverage import Search
 
 __all__ = [
     "JudgedClaim",
     "Judgement",
-    "Own",
     "Result",
-    "Voucher",
+    "TrustAnchorKind",
+    "TrustAnchors",
     "judge",
     "judge_claim",
     "judge_copy",
@@ -40,7 +49,7 @@ __all__ = [
 UNVOUCHED_TEXT: Final = "you have no trust anchor for this chain"
 
 
-class Voucher(StrEnum):
+class TrustAnchorKind(StrEnum):
     """The kind of trust anchor that covers a proof: a known block, the auditor's headers, or a checkpoint chain."""
 
     BLOCK = "block"
@@ -49,7 +58,7 @@ class Voucher(StrEnum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Own:
+class TrustAnchors:
     """The auditor's trust anchors, obtained independently of the evidence. Verification needs at least one."""
 
     network_id: bytes | None = None
@@ -76,7 +85,7 @@ class Anchored(Protocol):
         ...
 
     @property
-    def links(self) -> Sequence[Link]:
+    def links(self) -> Sequence[CheckpointLink]:
         """The checkpoint chain from the genesis to the `anchor` block. Empty if that block has no checkpoint."""
         ...
 
@@ -87,9 +96,9 @@ class JudgedClaim:
 
     result: Result
     verdict: Verdict
-    story: Story | None
+    story: Provenance | None
     """The image's provenance according to the evidence, or None if a check failed."""
-    voucher: Voucher | None
+    voucher: TrustAnchorKind | None
     as_of_ms: int
     """Timestamp of the newest block in the evidence. The evidence shows no later events, except withdrawals."""
     reasons: tuple[Reason, ...]
@@ -133,7 +142,7 @@ class Judgement:
 def judge(
     claims: Sequence[Evidence],
     subject: Subject,
-    own: Own,
+    own: TrustAnchors,
     *,
     distance: int | None = None,
     change: str = "",
@@ -149,21 +158,21 @@ def judge(
     registrations, the result is *cannot tell* instead of *not found* or *altered*.
 
     Registrations that fail a check or lack a trust anchor are ignored if there are better ones. Of the rest,
-    the oldest decides (`outcome.deciding`).
+    the oldest decides (`outcome.deciding_registration`).
     """
     judged = tuple(judge_claim(evidence, subject, own) for evidence in claims)
     gaps = () if search is None else search.gaps(own.network_id)
     if not judged:
         return not_found(search, gaps)
     counting = _best_claims(judged)
-    primary = deciding(counting)
+    primary = deciding_registration(counting)
     if primary.result is Result.VERIFIED:
         own_file = (claim for claim in counting if claim.is_of_the_file and claim.result is Result.VERIFIED)
         primary = next(own_file, primary)
-    reasons = primary.reasons if primary.story is None else gathered(counting, primary)
+    reasons = primary.reasons if primary.story is None else combined_reasons(counting, primary)
     found = Judgement(
         result=primary.result,
-        severity=gravest(reasons),
+        severity=highest_severity(reasons),
         headline=_headline(primary, reasons),
         reasons=reasons,
         claims=judged,
@@ -241,7 +250,7 @@ def not_found(search: Search | None, gaps: tuple[Reason, ...]) -> Judgement:
     )
 
 
-def judge_claim(evidence: Evidence, subject: Subject, own: Own) -> JudgedClaim:
+def judge_claim(evidence: Evidence, subject: Subject, own: TrustAnchors) -> JudgedClaim:
     """Audit one registration of the image with the hashes `subject`, using the auditor's trust anchors `own`.
 
     Bad evidence gives the result FAILED, not an exception.
@@ -263,12 +272,12 @@ def judge_claim(evidence: Evidence, subject: Subject, own: Own) -> JudgedClaim:
             reasons=(Reason(cause=Cause.LAYER_FAILED, severity=Severity.BAD, text=text),),
             seen=seen,
         )
-    story, voucher = tell_story(evidence), voucher_of(evidence, own, headers)
+    story, voucher = read_provenance(evidence), covering_trust_anchor(evidence, own, headers)
     reasons = reasons_of(story)
     result = result_of(reasons)
     if voucher is None:
         result, reasons = Result.UNVOUCHED, (*reasons, _no_anchor_reason(evidence, own))
-    elif links_vouch(evidence, own):
+    elif has_trusted_checkpoints(evidence, own):
         seen = newest_link(evidence, own)
     return JudgedClaim(
         result=result,
@@ -281,20 +290,22 @@ def judge_claim(evidence: Evidence, subject: Subject, own: Own) -> JudgedClaim:
     )
 
 
-def voucher_of(evidence: Anchored, own: Own, headers: LightClient | None) -> Voucher | None:
+def covering_trust_anchor(
+    evidence: Anchored, own: TrustAnchors, headers: LightClient | None
+) -> TrustAnchorKind | None:
     """Return the kind of trust anchor that covers the newest block of verified evidence, or None if none does.
 
     `own` has the auditor's trust anchors. Pass `headers` only if the evidence was checked against that light
     client.
     """
     if own.block == evidence.anchor.hash:
-        return Voucher.BLOCK
+        return TrustAnchorKind.BLOCK
     if headers is not None:
-        return Voucher.HEADERS
-    return Voucher.LINKS if links_vouch(evidence, own) else None
+        return TrustAnchorKind.HEADERS
+    return TrustAnchorKind.LINKS if has_trusted_checkpoints(evidence, own) else None
 
 
-def links_vouch(evidence: Anchored, own: Own) -> bool:
+def has_trusted_checkpoints(evidence: Anchored, own: TrustAnchors) -> bool:
     """Return whether verified evidence has a checkpoint chain that continues from the auditor's trust anchors."""
     if not evidence.links or own.network_id is None:
         return False
@@ -306,7 +317,7 @@ def links_vouch(evidence: Anchored, own: Own) -> bool:
     return True
 
 
-def newest_link(evidence: Anchored, own: Own) -> SeenLink:
+def newest_link(evidence: Anchored, own: TrustAnchors) -> SeenLink:
     """Return the newest checkpoint that the auditor can trust after seeing `evidence`.
 
     The evidence must have a checkpoint chain. Raises ProofError if that chain does not continue from
@@ -318,7 +329,7 @@ def newest_link(evidence: Anchored, own: Own) -> SeenLink:
     return own.seen.accept(genesis, evidence.links)
 
 
-def _no_anchor_reason(evidence: Evidence, own: Own) -> Reason:
+def _no_anchor_reason(evidence: Evidence, own: TrustAnchors) -> Reason:
     """Explain why no trust anchor covers the evidence, and what the user can do about it."""
     why = "no checkpoint covers the proof's newest block, and you have no block headers to compare it with"
     remedy = "ask a node for a newer proof, or get block headers with `facechain headers sync`"
@@ -355,7 +366,7 @@ def _headline(primary: JudgedClaim, reasons: Sequence[Reason]) -> str:
         against = objections(reasons)
         return UNVOUCHED_TEXT + (f"; according to the proof, {against}" if against else "")
     is_reproduced = bool(primary.story.attestations)
-    return registered(
+    return registration_headline(
         primary.result,
         reasons,
         is_reproduced=is_reproduced,

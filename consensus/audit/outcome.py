@@ -12,7 +12,7 @@ from enum import StrEnum
 from typing import Final, Protocol, TypeVar
 
 from ..base.exit_codes import ExitCode
-from .content import REPLACED_FACES, claimed_as
+from .content_claims import REPLACED_FACES, claimed_as
 from .revocation import Cause, Reason, Severity
 
 KEY_DIGITS: Final = 16
@@ -52,7 +52,7 @@ _EXIT_CODES: Final = {
 }
 
 
-class Claim(Protocol):
+class AuthoredRegistration(Protocol):
     """One registration of an image on a trusted chain."""
 
     @property
@@ -66,11 +66,11 @@ class Claim(Protocol):
         ...
 
 
-AnyClaim = TypeVar("AnyClaim", bound=Claim)
+AnyClaim = TypeVar("AnyClaim", bound=AuthoredRegistration)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Registration:
+class LocalRegistration:
     """A registration that a node read from its own chain, and so needs no evidence."""
 
     reasons: tuple[Reason, ...]
@@ -92,14 +92,14 @@ class Outcome:
     """Problems such as a withdrawal or a disputed key, most severe first."""
 
 
-def outcome_of(registrations: Sequence[Registration]) -> Outcome:
+def outcome_of(registrations: Sequence[LocalRegistration]) -> Outcome:
     """Return an image's status from its registrations on the node's own chain (at least one, oldest first)."""
-    primary = deciding(registrations)
-    result, reasons = result_of(primary.reasons), gathered(registrations, primary)
+    primary = deciding_registration(registrations)
+    result, reasons = result_of(primary.reasons), combined_reasons(registrations, primary)
     return Outcome(
         result=result,
-        severity=gravest(reasons),
-        headline=registered(
+        severity=highest_severity(reasons),
+        headline=registration_headline(
             result,
             reasons,
             is_reproduced=primary.is_reproduced,
@@ -117,7 +117,7 @@ def result_of(reasons: Sequence[Reason]) -> Result:
     return Result.DISPUTED if grave else Result.VERIFIED
 
 
-def deciding(registrations: Sequence[AnyClaim]) -> AnyClaim:
+def deciding_registration(registrations: Sequence[AnyClaim]) -> AnyClaim:
     """Return the registration that decides an image's audit result: the oldest whose key is not disputed.
 
     Any submitter can register the same pixels again, so a later registration can neither withdraw an image
@@ -128,12 +128,14 @@ def deciding(registrations: Sequence[AnyClaim]) -> AnyClaim:
     return next((item for item in registrations if not _is_disputed(item)), registrations[0])
 
 
-def common_result(registrations: Sequence[Claim]) -> Result:
+def common_result(registrations: Sequence[AuthoredRegistration]) -> Result:
     """Return the overall result for an image's registrations on a trusted chain, given oldest first."""
-    return result_of(deciding(registrations).reasons)
+    return result_of(deciding_registration(registrations).reasons)
 
 
-def gathered(registrations: Sequence[Claim], primary: Claim) -> tuple[Reason, ...]:
+def combined_reasons(
+    registrations: Sequence[AuthoredRegistration], primary: AuthoredRegistration
+) -> tuple[Reason, ...]:
     """Return all problems to report for an image, given its registrations and the deciding one, `primary`.
 
     The problems of `primary` come first, most severe first. Notes on registrations that disagree with it
@@ -176,12 +178,12 @@ def author_label(key: bytes, name: str | None) -> str:
     return name or f"key {key.hex()[:KEY_DIGITS]}…"
 
 
-def gravest(reasons: Sequence[Reason]) -> Severity:
+def highest_severity(reasons: Sequence[Reason]) -> Severity:
     """Return the highest severity among these reasons, or GOOD if there are none."""
     return max((reason.severity for reason in reasons), default=Severity.GOOD)
 
 
-def registered(
+def registration_headline(
     result: Result,
     reasons: Sequence[Reason],
     *,
@@ -200,5 +202,5 @@ def registered(
     return f"{what}; {against}" if against else what
 
 
-def _is_disputed(registration: Claim) -> bool:
+def _is_disputed(registration: AuthoredRegistration) -> bool:
     return any(reason.cause is Cause.KEY_DISPUTED for reason in registration.reasons)

@@ -18,10 +18,10 @@ from ..records import Record
 from ..state import RoleEntry, StageEntry
 from ..statement import ABSENT, BatchHeader, Statement
 from ..validation import median_time_past
-from .content import claimed_as, has_replaced_faces
+from .content_claims import claimed_as, has_replaced_faces
 from .evidence import Evidence
-from .evidence_parts import read_checkpoint
-from .names import name_in
+from .evidence_checks import read_checkpoint
+from .key_names import name_in
 
 MEASUREMENTS: Final = frozenset({StageType.PRIVACY, StageType.EVALUATION})
 """Types of provenance stage that measure a trained model. They refer to its training; no batch refers to them."""
@@ -39,7 +39,7 @@ class StageFact:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Story:
+class Provenance:
     """The provenance of one registered image: everything that its verified evidence shows."""
 
     network_name: str
@@ -129,7 +129,7 @@ class Story:
         return tuple(fact for fact in self.stages if fact.stage.stage_type is stage_type)
 
 
-def tell_story(evidence: Evidence) -> Story:
+def read_provenance(evidence: Evidence) -> Provenance:
     """Extract the provenance from verified evidence. Unverified evidence may raise DecodeError or ValueError."""
     genesis = read_known_genesis(evidence.genesis)
     statement, block = evidence.batch.statement, evidence.blocks[0].sealed
@@ -143,7 +143,7 @@ def tell_story(evidence: Evidence) -> Story:
     retracted = 0 if entry is None else entry.retracted_height
     if batch_retractions and not retracted:
         retracted = evidence.anchor.height + 1
-    return Story(
+    return Provenance(
         network_name=genesis.name,
         network_id=genesis.network_id,
         record=Record.decode(evidence.record.record),
@@ -184,7 +184,7 @@ def _erasure_requests(evidence: Evidence) -> tuple[bytes, ...]:
     return tuple(item.author for item in found if Erasure.read(item.decode_payload()) in about)
 
 
-def erased_by(story: Story, claims: Iterable[Story | None]) -> bytes | None:
+def erased_by(story: Provenance, claims: Iterable[Provenance | None]) -> bytes | None:
     """Return the key at whose request an image's file was erased, or None if no valid request is shown.
 
     `claims` has the provenance of every registration of the image, oldest first. Only requests about

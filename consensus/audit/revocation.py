@@ -63,7 +63,7 @@ class Reason:
     """What the user can do about the problem. Empty if nothing can be done."""
 
 
-PICTURE_WITHDRAWN: Final = frozenset({Cause.IMAGE_WITHDRAWN, Cause.BATCH_WITHDRAWN})
+IMAGE_WITHDRAWAL_CAUSES: Final = frozenset({Cause.IMAGE_WITHDRAWN, Cause.BATCH_WITHDRAWN})
 """Causes that mean the image itself was withdrawn, as opposed to its model or training data."""
 
 _STAGES: Final = {
@@ -73,7 +73,7 @@ _STAGES: Final = {
 
 
 class RevocationSource(Protocol):
-    """The withdrawals and disputes that concern a registration. `Story` implements this interface."""
+    """The withdrawals and disputes that concern a registration. `Provenance` implements this interface."""
 
     @property
     def author(self) -> bytes:

@@ -11,12 +11,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final, Self
 
-from ..base import merkle, sparse
+from ..base import merkle, sparse_merkle
 from ..base.encoding import U8, Value, as_array, as_bytes, as_uint, pack, split_fixed, unpack
 from ..base.errors import DecodeError, ProofError
 from ..base.hashing import HASH_BYTES
 from ..base.kv import Bucket, StateReader
-from ..base.sparse import MAX_PROOF_BYTES, SparseProof
+from ..base.sparse_merkle import MAX_PROOF_BYTES, SparseProof
 from ..block import HEADER_BYTES, SEALED_HEADER_BYTES, Header, SealedHeader
 from ..kinds import Role
 from ..state import (
@@ -91,9 +91,9 @@ def check_entry(roots: tuple[bytes, ...], bucket: Bucket, key: bytes, proof: Ent
     """
     root = roots[_SUB_ROOT_OF[bucket]]
     if proof.value is None:
-        sparse.check_absence(root, tree_key(key), proof.proof)
+        sparse_merkle.check_absence(root, tree_key(key), proof.proof)
     else:
-        sparse.check_membership(root, tree_key(key), proof.value, proof.proof)
+        sparse_merkle.check_membership(root, tree_key(key), proof.value, proof.proof)
     return proof.value
 
 

@@ -16,9 +16,9 @@ from threadpoolctl import threadpool_limits
 
 from ..data.datasets import Pixels
 from ..faces.generation import Renderer
-from .filter import ReleaseFilter
 from .folder import EncodedImages, Mark, encode_images
 from .imagestore import ImageStore
+from .release_filter import ReleaseFilter
 
 OnDone = Callable[[int], object]
 
@@ -56,7 +56,7 @@ class LocalEngine:
 
     def candidates(self, blocks: range) -> Iterator[Candidates]:
         for block, images in zip(blocks, self._renderer.render_micro_batches(blocks), strict=True):
-            yield Candidates(block=block, images=images, accepted=judge(self._filter, images))
+            yield Candidates(block=block, images=images, accepted=apply_release_filter(self._filter, images))
 
     def encode(self, indices: Sequence[int], images: Pixels, on_done: OnDone) -> EncodedImages:
         encoded = encode_images(indices, images)
@@ -90,7 +90,7 @@ class MarkingEngine:
         return encoded
 
 
-def judge(release_filter: ReleaseFilter | None, images: Pixels) -> NDArray[np.bool_]:
+def apply_release_filter(release_filter: ReleaseFilter | None, images: Pixels) -> NDArray[np.bool_]:
     """Return which of the images (N, H, W, 3) pass the release filter. The result does not depend on the core count."""
     if release_filter is None:
         return np.ones(len(images), dtype=np.bool_)

@@ -10,7 +10,7 @@ import numpy as np
 from ..data.datasets import FaceSet, Pixels
 from ..errors import FilterError
 from ..model.face_embedding import CELEBA_CROP, SHA256, WHOLE_IMAGE, FaceEmbedding, Framing
-from .filter import Floats, ReferenceFilter
+from .release_filter import Floats, ReferenceFilter
 
 FRAMINGS = (CELEBA_CROP, WHOLE_IMAGE)
 FRAMING_PEOPLE = 48

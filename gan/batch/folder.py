@@ -13,12 +13,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ...consensus.records import Record, Records
-from ...media.files.writing import Durability, write_file
-from ...media.pixels.image import Pixels as DecodedImage
-from ...media.pixels.image import pixel_hash
-from ...media.pixels.perceptual import perceptual_hashes
+from ...media.files.atomic_write import Durability, write_file
+from ...media.pixels.perceptual_hashing import perceptual_hashes
+from ...media.pixels.pixel_hashing import Pixels as DecodedImage
+from ...media.pixels.pixel_hashing import pixel_hash
 from ..data.datasets import Pixels
-from ..documents import canonical_json
 from ..errors import BatchFolderError
 from ..faces.generation import (
     MANIFEST_FILE,
@@ -29,6 +28,7 @@ from ..faces.generation import (
     image_name,
     manifest_bytes,
 )
+from ..json_files import canonical_json
 from ..stages import StageRecord, extend
 
 FORMAT = "facechain-batch-1"

@@ -13,8 +13,8 @@ import os
 import secrets
 from typing import Any, Final
 
-from ...media.files.writing import Durability, write_file
-from ..errors import MissingPackageError, StoreError
+from ...media.files.atomic_write import Durability, write_file
+from ..errors import ImageStoreError, MissingPackageError
 
 HASH_BYTES = 32
 MAX_OBJECT_BYTES = 64 * 2**20
@@ -40,7 +40,7 @@ class ImageStore:
                 hint="pip install 'facechain-node[s3]' for S3",
             ) from error
         except ValueError as error:
-            raise StoreError(
+            raise ImageStoreError(
                 f"cannot open the image store {url}: {error}", hint="name a folder or an fsspec URL"
             ) from error
         self.url = url
@@ -54,7 +54,7 @@ class ImageStore:
     def path(self, name: bytes) -> str:
         """Return the path of the object with this SHA-256."""
         if len(name) != HASH_BYTES:
-            raise StoreError(f"an object name must have {HASH_BYTES} bytes, not {len(name)}")
+            raise ImageStoreError(f"an object name must have {HASH_BYTES} bytes, not {len(name)}")
         text = name.hex()
         return f"{self._root}/{text[:2]}/{text}"
 
@@ -70,7 +70,7 @@ class ImageStore:
         try:
             self._files.info(bucket)
         except FileNotFoundError as error:
-            raise StoreError(
+            raise ImageStoreError(
                 f"the image store has no bucket {bucket}", hint="check --store, or create the bucket"
             ) from error
         except OSError:
@@ -78,14 +78,14 @@ class ImageStore:
         except (
             Exception
         ) as error:  # storage libraries raise their own types for missing credentials or connections
-            raise StoreError(
+            raise ImageStoreError(
                 f"cannot reach the image store {self.url}: {error}", hint="check its address and credentials"
             ) from error
 
     def put(self, data: bytes) -> bytes:
         """Store bytes and return their SHA-256. Storing the same bytes again has no effect."""
         if len(data) > MAX_OBJECT_BYTES:
-            raise StoreError(
+            raise ImageStoreError(
                 f"an image of {len(data)} bytes is too large to store; the limit is {MAX_OBJECT_BYTES}"
             )
         name = hashlib.sha256(data).digest()
@@ -100,7 +100,7 @@ class ImageStore:
             else:
                 self._put_file(final, data)
         except Exception as error:  # see `check`
-            raise StoreError(f"cannot write to the image store {self.url}: {error}") from error
+            raise ImageStoreError(f"cannot write to the image store {self.url}: {error}") from error
         return name
 
     def _size(self, path: str) -> int | None:
@@ -135,12 +135,12 @@ class ImageStore:
         try:
             data: bytes = self._files.cat_file(path)
         except FileNotFoundError as error:
-            raise StoreError(f"image {name.hex()} is not available in the store {self.url}") from error
+            raise ImageStoreError(f"image {name.hex()} is not available in the store {self.url}") from error
         except Exception as error:  # see `check`
-            raise StoreError(f"cannot read the image store {self.url}: {error}") from error
+            raise ImageStoreError(f"cannot read the image store {self.url}: {error}") from error
         actual = hashlib.sha256(data).digest()
         if actual != name:
-            raise StoreError(f"the stored image {path} was altered: its SHA-256 is now {actual.hex()}")
+            raise ImageStoreError(f"the stored image {path} was altered: its SHA-256 is now {actual.hex()}")
         return data
 
 

@@ -15,8 +15,8 @@ from typing import TypeVar
 
 from ...consensus.kinds import StageType
 from ...media.errors import MarkError
-from ...media.marks.watermarking import Watermarks, embed_in
-from ...media.watermark_code import watermark_code
+from ...media.watermark.interface import Watermarks, embed_in
+from ...media.watermark.registration_code import watermark_code
 from ..clusters.clustering import WITHHELD, Clustering, SmallClusters, cluster_images
 from ..clusters.files import write_clustering
 from ..device import Device
@@ -24,13 +24,13 @@ from ..faces.generation import Renderer, image_name
 from ..model.checkpoints import LoadedGenerator
 from ..stages import StageRecord, find_label
 from .engine import Engine, LocalEngine, MarkingEngine
-from .filter import ReleaseFilter
 from .folder import BatchFacts, EncodedImages, Mark, check_new, write_batch
 from .imagestore import ImageStore
 from .provenance import ProduceOptions, describe_batch
+from .release_filter import ReleaseFilter
 from .selection import Progress, Selection, select_images
 
-Found = TypeVar("Found")
+ResultT = TypeVar("ResultT")
 
 NO_FILTER = "none"
 CLUSTERING_FOLDER = "clustering"
@@ -205,9 +205,9 @@ def _encode(engine: Engine, selection: Selection, on_progress: Progress) -> Enco
     return engine.encode(selection.indices, selection.images, advance)
 
 
-def _in_thread(work: Callable[[], Found]) -> Future[Found]:
+def _in_thread(work: Callable[[], ResultT]) -> Future[ResultT]:
     """Run `work` in a daemon thread. Unlike with an executor, Ctrl-C does not wait for it to finish."""
-    future: Future[Found] = Future()
+    future: Future[ResultT] = Future()
 
     def run() -> None:
         try:

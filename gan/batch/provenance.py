@@ -19,8 +19,8 @@ from ..device import Device
 from ..faces.generation import DEFAULT_MICRO_BATCH, Renderer, WrittenImages
 from ..model.checkpoints import LoadedGenerator
 from ..stages import StageRecord, extend, find_label, make_details
-from .filter import ReleaseFilter
 from .folder import EncodedImages
+from .release_filter import ReleaseFilter
 from .selection import Selection
 
 HISTOGRAM_BINS = 32

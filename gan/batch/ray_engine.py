@@ -23,10 +23,10 @@ from ..device import open_device
 from ..errors import CheckpointError, ConfigError, MissingPackageError
 from ..faces.generation import Renderer
 from ..model.checkpoints import load_generator
-from .engine import Candidates, OnDone, judge
-from .filter import ReleaseFilter
+from .engine import Candidates, OnDone, apply_release_filter
 from .folder import EncodedImages, encode_images, join_encoded
 from .imagestore import ImageStore
+from .release_filter import ReleaseFilter
 
 ENCODE_IMAGES = 512
 """Number of images that one Ray task encodes."""
@@ -122,7 +122,7 @@ class _RenderingWorker:
     def __call__(self, rows: Rows) -> Rows:
         """Render and filter the micro-batches whose numbers are in `rows["block"]`."""
         images = np.stack([self._renderer.render_micro_batch(int(block)) for block in rows["block"]])
-        accepted = np.stack([judge(self._filter, part) for part in images])
+        accepted = np.stack([apply_release_filter(self._filter, part) for part in images])
         return {"block": rows["block"], "images": images, "accepted": accepted}
 
 

@@ -16,7 +16,7 @@ from ..data.datasets import Pixels
 from ..errors import ConfigError
 from ..model.latents import derive_seed
 from .feature_space import Floats, principal_components, project
-from .kmeans import Backend, choose_clusters, find_centroids, nearest_centroids
+from .kmeans import KMeansBackend, choose_clusters, find_centroids, nearest_centroids
 
 DEFAULT_CLUSTERS = 125
 MAX_CLUSTERS = 65_534
@@ -43,7 +43,7 @@ class ClusteringOptions:
     """Clusters with fewer images are merged or withheld. This does not provide k-anonymity."""
     small: SmallClusters = SmallClusters.MERGE
     components: int = DEFAULT_COMPONENTS
-    backend: Backend = Backend.SKLEARN
+    backend: KMeansBackend = KMeansBackend.SKLEARN
 
     def __post_init__(self) -> None:
         if not 0 <= self.clusters <= MAX_CLUSTERS:

@@ -19,7 +19,7 @@ CHUNK_IMAGES = 8_192
 POINTS_IN_MEMORY_BYTES = 256 * 2**20
 """Size limit for keeping the images' PCA coordinates in memory. Larger arrays go to a temporary file."""
 
-FEW = 4
+MIN_ROWS_PER_COMPONENT = 4
 """The sparse eigensolver is used if the matrix has at least this many rows for each wanted component."""
 
 Floats = NDArray[np.float32]
@@ -78,7 +78,7 @@ def _leading_eigenvectors(
 
     If they are few, computing only these takes a fifth of the time of a full decomposition.
     """
-    if count * FEW > len(products) or not products.any():
+    if count * MIN_ROWS_PER_COMPONENT > len(products) or not products.any():
         values, vectors = np.linalg.eigh(products)
     else:
         from scipy.sparse.linalg import eigsh

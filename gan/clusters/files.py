@@ -9,7 +9,7 @@ from pathlib import Path
 
 import numpy as np
 
-from ...media.files.writing import write_atomically
+from ...media.files.atomic_write import write_atomically
 from ..data.datasets import Pixels
 from ..errors import MissingPackageError
 from ..faces.sheets import captioned_sheet

@@ -29,20 +29,20 @@ KEPT_GAIN = 0.9
 """An automatically chosen cluster count must explain this share of the variance that the largest choice explains."""
 
 
-class Backend(StrEnum):
+class KMeansBackend(StrEnum):
     """The library that runs k-means."""
 
     SKLEARN = "sklearn"
     FAISS = "faiss"
 
 
-def find_centroids(points: Floats, clusters: int, *, backend: Backend, random_state: int) -> Floats:
+def find_centroids(points: Floats, clusters: int, *, backend: KMeansBackend, random_state: int) -> Floats:
     """Run k-means on points (N, C) and return the centroids (K, C).
 
     Raises:
         MissingPackageError: the backend is not installed.
     """
-    if backend is Backend.FAISS:
+    if backend is KMeansBackend.FAISS:
         return _faiss(points, clusters, random_state)
     from sklearn.cluster import MiniBatchKMeans
 
@@ -110,6 +110,6 @@ def choose_clusters(points: Floats, *, random_state: int) -> int:
 
 
 def _inertia(sample: Floats, clusters: int, random_state: int) -> float:
-    centroids = find_centroids(sample, clusters, backend=Backend.SKLEARN, random_state=random_state)
+    centroids = find_centroids(sample, clusters, backend=KMeansBackend.SKLEARN, random_state=random_state)
     labels = nearest_centroids(sample, centroids)
     return float(((sample - centroids[labels]) ** 2).sum())

@@ -14,14 +14,14 @@ from pathlib import Path, PurePosixPath
 import numpy as np
 from numpy.typing import NDArray
 
-from ...media.files.archive import ARCHIVE_SUFFIX, MAX_NESTED_BYTES, MAX_NESTING
-from ...media.files.formats import SUFFIXES
+from ...media.files.zip_archive import ARCHIVE_SUFFIX, MAX_NESTED_BYTES, MAX_NESTING
+from ...media.formats.identification import SUFFIXES
 from ..errors import DatasetError
-from .census import Census
+from .decoding import MAX_SOURCE_PIXELS, RESIZER, Pixels, decode_image
 from .files import MAX_ENTRY_BYTES, list_files
-from .intake import MAX_IMAGES, Intake, Progress
-from .people import CELEBA_IDENTITIES, LABELS_NAME, People
-from .pictures import MAX_SOURCE_PIXELS, RESIZER, Pixels, decode_image
+from .identities import CELEBA_IDENTITIES, LABELS_NAME, IdentityResolver
+from .image_loader import MAX_IMAGES, ImageLoader, Progress
+from .ingest_statistics import IngestStatistics
 
 __all__ = [
     "ARCHIVE_SUFFIX",
@@ -73,7 +73,7 @@ class FaceSet:
     identities: tuple[str, ...]
     digest: str
     source: str
-    census: Census = field(default_factory=Census, compare=False)
+    census: IngestStatistics = field(default_factory=IngestStatistics, compare=False)
     former_digest: str = ""
 
     def __len__(self) -> int:
@@ -133,9 +133,9 @@ def open_dataset(path: Path, *, resolution: int | None, progress: Progress | Non
     """
     if not path.exists():
         raise DatasetError(f"data set not found: {path}", hint="name a folder or a zip archive")
-    census = Census()
-    people = People(census)
-    intake = Intake(resolution=resolution, census=census, progress=progress)
+    census = IngestStatistics()
+    people = IdentityResolver(census)
+    intake = ImageLoader(resolution=resolution, census=census, progress=progress)
     for file in list_files(path, census):
         if not (intake.take(file) or people.take(file)):
             census.leave_file(file.path)
@@ -172,7 +172,7 @@ def read_entries(path: Path) -> Iterator[tuple[str, bytes]]:
     Raises:
         DatasetError: an archive is damaged, or a file exceeds the size limit.
     """
-    for file in list_files(path, Census()):
+    for file in list_files(path, IngestStatistics()):
         pure = PurePosixPath(file.path)
         if pure.suffix.lower() in IMAGE_SUFFIXES or pure.name.lower() == LABELS_NAME:
             yield file.name, file.read()

@@ -15,11 +15,11 @@ from pathlib import Path
 from typing import IO, Final
 
 from ...media.errors import FileRejected
-from ...media.files.archive import ArchiveUnreadable, open_zip
-from ...media.files.containers import Location, walk_container
-from ...media.files.source import FILES_MAX, FolderSource, ZipSource
+from ...media.files.file_sources import FILES_MAX, FolderSource, ZipSource
+from ...media.files.nested_archives import Location, walk_container
+from ...media.files.zip_archive import ArchiveUnreadable, open_zip
 from ..errors import DatasetError
-from .census import LINKED, SPECIAL, SYSTEM, Census
+from .ingest_statistics import LINKED, SPECIAL, SYSTEM, IngestStatistics
 
 MAX_FILES: Final = FILES_MAX
 """Maximum number of files in a data set's folder or archive."""
@@ -57,7 +57,7 @@ class File:
             return file.read(self.size_bytes + 1)
 
 
-def list_files(root: Path, census: Census) -> Iterator[File]:
+def list_files(root: Path, census: IngestStatistics) -> Iterator[File]:
     """Yield the files of a folder or zip archive in a fixed order. Skipped files are counted in `census`.
 
     Raises:
@@ -94,7 +94,7 @@ def _file(location: Location) -> File:
     )
 
 
-def _count_skipped(census: Census, source: FolderSource | ZipSource) -> None:
+def _count_skipped(census: IngestStatistics, source: FolderSource | ZipSource) -> None:
     for _ in range(source.litter_count if isinstance(source, ZipSource) else len(source.litter)):
         census.leave(SYSTEM)
     if isinstance(source, FolderSource):

@@ -1,6 +1,6 @@
 """Save and load an expression classifier as one safetensors file that includes its configuration.
 
-Weights are stored with reduced precision (`rounding`). Scores are measured after reading the file back, so
+Weights are stored with reduced precision (`quantization`). Scores are measured after reading the file back, so
 they apply to the stored weights.
 """
 
@@ -19,7 +19,7 @@ from ..model.config import read_fields
 from .classes import CLASSES
 from .config import ClassifierConfig, ExpressionConfig, from_json, to_json
 from .network import ExpressionClassifier
-from .rounding import restored, rounded
+from .quantization import dequantize_weights, quantize_weights
 
 FORMAT: Final = "facechain-expression-1"
 EXPRESSION_FILE: Final = "expression.safetensors"
@@ -69,7 +69,7 @@ def save_classifier(
     }
     if isinstance(module, ExpressionClassifier) and module.partners:
         about["partners"] = [asdict(partner.config) for partner in module.members[1:]]
-    write_model(path, rounded(module.state_dict(), small=small), about)
+    write_model(path, quantize_weights(module.state_dict(), small=small), about)
 
 
 def load_classifier(path: Path | None) -> LoadedClassifier:
@@ -92,7 +92,7 @@ def load_classifier(path: Path | None) -> LoadedClassifier:
         raise CheckpointError(f"{chosen} is damaged: its partners are not a list")
     for partner in partners:
         module.join(ExpressionClassifier(ClassifierConfig(**read_fields(ClassifierConfig, partner))))
-    replace(stored, weights=restored(stored.weights)).fill(module)
+    replace(stored, weights=dequantize_weights(stored.weights)).fill(module)
     return LoadedClassifier(
         module=module.to(memory_format=torch.channels_last),
         config=config,

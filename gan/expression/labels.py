@@ -13,11 +13,11 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import Final
 
-from ..data.census import Census
+from ..data.csv_tables import Columns, CsvRow, first_line, read_table
 from ..data.files import File
-from ..data.people import LABELS_NAME
-from ..data.rows import FILE_COLUMNS, Rows, fill_gaps
-from ..data.tables import Columns, Row, first_line, read_table
+from ..data.identities import LABELS_NAME
+from ..data.ingest_statistics import IngestStatistics
+from ..data.row_matching import FILE_COLUMNS, TableValues, fill_gaps
 from ..errors import DatasetError
 from .classes import CLASS_NUMBERS, CLASSES
 
@@ -63,7 +63,7 @@ _VOTE_COLUMNS: Final[Columns] = frozenset({"image name", *VOTES})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Label:
+class ExpressionLabel:
     """A face's class number and split. The number is None if the annotators agreed on none of the seven classes."""
 
     number: int | None
@@ -111,7 +111,7 @@ def usage_by_folder(path: str) -> str:
     return next(filter(None, known), UNKNOWN_USAGE)
 
 
-def row_label(file: File, row: Row) -> Label:
+def row_label(file: File, row: CsvRow) -> ExpressionLabel:
     """Return the class, and the split if there is one, of a table row.
 
     Raises:
@@ -125,21 +125,21 @@ def row_label(file: File, row: Row) -> Label:
             f"{file.path} line {row.line}: the class {' and '.join(words)!r:.80} is not one of "
             f"{', '.join(CLASSES)}"
         )
-    return Label(number=number, usage=usage_of(row.value(USAGE_COLUMNS)))
+    return ExpressionLabel(number=number, usage=usage_of(row.value(USAGE_COLUMNS)))
 
 
-def read_votes(file: File) -> Iterator[Row] | None:
+def read_votes(file: File) -> Iterator[CsvRow] | None:
     """Return the rows of FERPlus's table of votes, or None for any other file."""
     return read_table(file, _VOTE_COLUMNS.issubset) if file.path.lower().endswith(".csv") else None
 
 
-class Labels:
+class LabelResolver:
     """Collects a data set's label tables, then finds the label of each image."""
 
-    def __init__(self, census: Census) -> None:
+    def __init__(self, census: IngestStatistics) -> None:
         self._census = census
-        self._tables: list[Rows[Label]] = []
-        self.votes: list[Label] = []
+        self._tables: list[TableValues[ExpressionLabel]] = []
+        self.votes: list[ExpressionLabel] = []
         """The labels from FERPlus's votes, in the row order of FER2013's table."""
 
     def take(self, file: File) -> bool:
@@ -153,23 +153,23 @@ class Labels:
                     hint="it needs the columns file and name or label",
                 )
             values = {row.value(FILE_COLUMNS): row_label(file, row) for row in rows}
-            self._tables.append(Rows(folder=file.path[: -len(name)], values=values))
+            self._tables.append(TableValues(folder=file.path[: -len(name)], values=values))
         elif (votes := read_votes(file)) is not None:
             pairs = [(row.cells.get("image name", ""), _majority_label(file, row)) for row in votes]
             self.votes = [label for _, label in pairs]
-            self._tables.append(Rows(folder="", values=dict(pairs)))
+            self._tables.append(TableValues(folder="", values=dict(pairs)))
         else:
             return False
         self._census.tables += 1
         return True
 
-    def find(self, paths: Sequence[str]) -> list[Label]:
+    def find(self, paths: Sequence[str]) -> list[ExpressionLabel]:
         """Return each image's label, from its table row or else from its folder names.
 
         Raises:
             DatasetError: an image has no known class, or two.
         """
-        by_path: dict[str, Label] = {}
+        by_path: dict[str, ExpressionLabel] = {}
         for table in self._tables:
             by_path.update(table.paths())
         labels = [by_path.get(path) for path in paths]
@@ -183,7 +183,7 @@ def _is_header(columns: Columns) -> bool:
     return not (columns.isdisjoint(FILE_COLUMNS) or columns.isdisjoint(CLASS_COLUMNS))
 
 
-def _resolve_label(path: str, row: Label | None) -> Label:
+def _resolve_label(path: str, row: ExpressionLabel | None) -> ExpressionLabel:
     parent = PurePosixPath(path).parent
     folder = parent.name
     by_folder = class_number(folder)
@@ -196,16 +196,16 @@ def _resolve_label(path: str, row: Label | None) -> Label:
                 f"{path} has no known class",
                 hint=f"list it in {LABELS_NAME}, or put it into one of the folders {', '.join(CLASSES)}",
             )
-        return Label(number=by_folder, usage=usage)
+        return ExpressionLabel(number=by_folder, usage=usage)
     if by_folder is not None and row.number is not None and by_folder != row.number:
         raise DatasetError(
             f"{path} has two classes: {CLASSES[by_folder]} by its folder, and {CLASSES[row.number]} in "
             f"{LABELS_NAME}"
         )
-    return Label(number=row.number, usage=row.usage or usage)
+    return ExpressionLabel(number=row.number, usage=row.usage or usage)
 
 
-def _majority_label(file: File, row: Row) -> Label:
+def _majority_label(file: File, row: CsvRow) -> ExpressionLabel:
     """Return the label with most FERPlus votes. Its class is None on a tie, or if it is not one of the seven."""
     try:
         votes: Mapping[str, int] = {name: int(row.cells.get(name) or 0) for name in VOTES}
@@ -214,4 +214,4 @@ def _majority_label(file: File, row: Row) -> Label:
     most = max(votes.values())
     names = [name for name, count in votes.items() if count == most]
     number = class_number(names[0]) if len(names) == 1 else None
-    return Label(number=number, usage=usage_of(row.value(USAGE_COLUMNS)))
+    return ExpressionLabel(number=number, usage=usage_of(row.value(USAGE_COLUMNS)))

@@ -20,7 +20,7 @@ STEM_KERNEL = 5
 MAX_MEMBERS = 8
 
 
-class ResidualBlock(nn.Module):
+class ClassifierBlock(nn.Module):
     """Two 3x3 convolutions with batch normalisation, added to a shortcut (He et al. 2016, shortcut "ResNet-D")."""
 
     def __init__(self, channels: int, width: int, *, stride: int) -> None:
@@ -97,7 +97,7 @@ def _trunk(config: ClassifierConfig) -> list[nn.Module]:
     layers: list[nn.Module] = [stem, nn.BatchNorm2d(config.stem), nn.ReLU(inplace=True)]
     channels = config.stem
     for number, width in enumerate(config.widths):
-        layers.append(ResidualBlock(channels, width, stride=1 if number == 0 else 2))
+        layers.append(ClassifierBlock(channels, width, stride=1 if number == 0 else 2))
         channels = width
     return layers
 

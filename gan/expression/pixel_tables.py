@@ -10,11 +10,11 @@ from typing import Final
 
 import numpy as np
 
+from ..data.csv_tables import CsvRow, read_table
+from ..data.decoding import Pixels
 from ..data.files import File
-from ..data.pictures import Pixels
-from ..data.tables import Row, read_table
 from ..errors import DatasetError
-from .labels import CLASS_COLUMNS, Label, row_label, usage_by_folder, usage_by_name
+from .labels import CLASS_COLUMNS, ExpressionLabel, row_label, usage_by_folder, usage_by_name
 
 PIXELS: Final = "pixels"
 TABLE_SUFFIX: Final = ".csv"
@@ -25,7 +25,7 @@ class PixelRow:
     """One row of a CSV table of faces: a square greyscale uint8 image, and its label if it has one."""
 
     frame: Pixels
-    label: Label | None
+    label: ExpressionLabel | None
 
 
 def read_faces(file: File) -> Iterator[PixelRow] | None:
@@ -40,7 +40,7 @@ def read_faces(file: File) -> Iterator[PixelRow] | None:
     return None if rows is None else (_read(file, row) for row in rows)
 
 
-def _read(file: File, row: Row) -> PixelRow:
+def _read(file: File, row: CsvRow) -> PixelRow:
     try:
         levels = bytes(map(int, row.cells.get(PIXELS, "").split()))
     except ValueError as error:
@@ -54,7 +54,7 @@ def _read(file: File, row: Row) -> PixelRow:
     if any(map(row.cells.get, CLASS_COLUMNS)):
         label = row_label(file, row)
         if not label.usage:
-            label = Label(number=label.number, usage=_usage_of_table(file))
+            label = ExpressionLabel(number=label.number, usage=_usage_of_table(file))
     return PixelRow(frame=np.frombuffer(levels, np.uint8).reshape(side, side), label=label)
 
 

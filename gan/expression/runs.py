@@ -15,11 +15,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from ...media.files.writing import write_atomically
-from ..data.known import FILES, differences
+from ...media.files.atomic_write import write_atomically
+from ..data.dataset_identity import FILES, differences
 from ..device import Device
-from ..documents import canonical_json, read_document
 from ..errors import ConfigError, DatasetError
+from ..json_files import canonical_json, read_document
 from ..model.checkpoints import (
     STATE_FILE,
     checkpoint_folder,
@@ -30,7 +30,7 @@ from ..model.checkpoints import (
 )
 from .checkpoints import EXPRESSION_FILE, load_classifier, save_classifier
 from .config import ExpressionConfig, to_json
-from .faces import PREPARATION, SELECTION, TRAINING, LabelledFaces
+from .dataset import PREPARATION, SELECTION, TRAINING, LabelledFaces
 from .inference import predict
 from .scores import confusion_matrix, macro_f1
 from .training import ExpressionTrainer

@@ -25,7 +25,7 @@ from ..model.resnet_weights import open_resnet_weights
 from .augment import augment, standardize
 from .checkpoints import LoadedClassifier
 from .config import ExpressionConfig, Optimizer, from_json, to_json
-from .faces import UNLABELLED, LabelledFaces
+from .dataset import UNLABELLED, LabelledFaces
 from .network import ExpressionClassifier
 from .resnet import ResNetTrunk
 

@@ -22,15 +22,15 @@ from pathlib import Path
 import torch
 from PIL import Image
 
-from ...consensus.latent import MAX_INDEX
-from ...media.files.writing import write_atomically
+from ...consensus.latent_vectors import MAX_INDEX
+from ...media.files.atomic_write import write_atomically
 from ..data.datasets import HALF_RANGE, Pixels
 from ..device import Device
-from ..documents import canonical_json
 from ..errors import ConfigError
+from ..json_files import canonical_json
 from ..model.checkpoints import LoadedGenerator
 from ..model.latents import latent_batch
-from ..model.matrix_convolutions import quicken
+from ..model.matrix_convolutions import use_fast_cpu_layers
 
 DEFAULT_MICRO_BATCH = 64
 MAX_MICRO_BATCH = 4096
@@ -93,7 +93,7 @@ class Renderer:
         self._module = loaded.module.to(device.torch_device)
         on_cpu = device.torch_device.type == "cpu"
         if on_cpu and not first_way:
-            quicken(self._module)
+            use_fast_cpu_layers(self._module)
         self._workers = workers or (len(os.sched_getaffinity(0)) if on_cpu else 1)
 
     def render(self, indices: Sequence[int]) -> Iterator[tuple[int, Pixels]]:

@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Any
 
 from ...media.errors import MarkError
-from ...media.marks.trustmark import LEAST_SIDE
-from ...media.marks.trustmark_reader import TrustMarkReader
-from ...media.marks.watermarking import embed_in
-from ...media.pixels.image import decode_image, pixel_hash
-from ...media.watermark_code import watermark_code
+from ...media.pixels.pixel_hashing import decode_image, pixel_hash
+from ...media.watermark.interface import embed_in
+from ...media.watermark.registration_code import watermark_code
+from ...media.watermark.trustmark import LEAST_SIDE
+from ...media.watermark.trustmark_reader import TrustMarkReader
 from ..device import open_device
 from ..errors import ConfigError
 from ..model.checkpoints import LoadedGenerator

@@ -15,7 +15,7 @@ import torch
 from torch import Tensor
 
 from ..errors import CheckpointError, MissingPackageError
-from ..model.imagenet import normalized
+from ..model.efficientnet import normalized
 
 REPOSITORY: Final = "facebook/dinov2-small"
 """The model's repository at huggingface.co. Its licence is Apache-2.0."""

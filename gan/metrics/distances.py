@@ -16,7 +16,7 @@ import torch
 
 from .extractors import FeatureNetwork, Features, Floats
 from .frechet import frechet_distance
-from .measure import Measure, around, bootstrap_deviation, wilson
+from .measure import MetricResult, bootstrap_deviation, normal_interval, wilson
 
 FID_LEAST = 10_000
 """With fewer images than this, a Fréchet distance has an upward bias that is larger than relevant differences."""
@@ -44,13 +44,15 @@ class Sample:
         return f"{self.name} ({len(self.features.pooled)})"
 
 
-def compare(left: Sample, right: Sample, network: FeatureNetwork, *, seed: int, rounds: int) -> list[Measure]:
+def compare(
+    left: Sample, right: Sample, network: FeatureNetwork, *, seed: int, rounds: int
+) -> list[MetricResult]:
     """Return the Fréchet and kernel distances between two sets, and precision, recall, density and coverage."""
     common = _Comparison(network=network, seed=seed, left=left, right=right)
     return [_frechet(common, rounds), _kernel(common), *_precision_recall(common)]
 
 
-def inception_score(sample: Sample, network: FeatureNetwork, *, seed: int) -> Measure:
+def inception_score(sample: Sample, network: FeatureNetwork, *, seed: int) -> MetricResult:
     """Return a set's Inception score (Salimans et al. 2016). It is meaningful only next to that of real images.
 
     Raises:
@@ -64,8 +66,8 @@ def inception_score(sample: Sample, network: FeatureNetwork, *, seed: int) -> Me
         torch.from_numpy(sample.features.logits), splits=INCEPTION_SPLITS, rng_seed=seed
     )
     mean, deviation = (result[f"inception_score_{part}"] for part in ("mean", "std"))
-    low, high = around(mean, deviation / np.sqrt(INCEPTION_SPLITS))
-    return Measure(
+    low, high = normal_interval(mean, deviation / np.sqrt(INCEPTION_SPLITS))
+    return MetricResult(
         name="inception_score" if network.canonical else f"is_{network.name}",
         value=mean,
         low=low,
@@ -91,9 +93,9 @@ class _Comparison:
 
     def measure(
         self, name: str, value: float, interval: Sequence[float] | None, *, method: str, stamp: str = ""
-    ) -> Measure:
+    ) -> MetricResult:
         low, high = interval if interval is not None else (None, None)
-        return Measure(
+        return MetricResult(
             name=name,
             value=value,
             low=low,
@@ -108,7 +110,7 @@ class _Comparison:
         )
 
 
-def _frechet(common: _Comparison, rounds: int) -> Measure:
+def _frechet(common: _Comparison, rounds: int) -> MetricResult:
     left, right = common.both
     value = frechet_distance(left, right)
     draw = np.random.Generator(np.random.Philox(common.seed))
@@ -130,13 +132,13 @@ def _frechet(common: _Comparison, rounds: int) -> Measure:
     return common.measure(
         "fid" if network.canonical else f"fd_{network.name}",
         value,
-        around(value, deviation) if deviation is not None else None,
+        normal_interval(value, deviation) if deviation is not None else None,
         method=f"normal, deviation of {rounds} resamples" if deviation is not None else "",
         stamp="; ".join(stamps),
     )
 
 
-def _kernel(common: _Comparison) -> Measure:
+def _kernel(common: _Comparison) -> MetricResult:
     from torch_fidelity.metric_kid import kid_features_to_metric
 
     left, right = (torch.from_numpy(part).float() for part in common.both)
@@ -150,12 +152,12 @@ def _kernel(common: _Comparison) -> Measure:
     return common.measure(
         "kid" if network.canonical else f"kd_{network.name}",
         mean,
-        around(mean, deviation / np.sqrt(min(KID_SUBSETS, least / subset))),
+        normal_interval(mean, deviation / np.sqrt(min(KID_SUBSETS, least / subset))),
         method=f"normal, {KID_SUBSETS} subsets of {subset}, of which {least / subset:.3g} fit beside each other",
     )
 
 
-def _precision_recall(common: _Comparison) -> list[Measure]:
+def _precision_recall(common: _Comparison) -> list[MetricResult]:
     from prdc import compute_prdc
 
     generated, real = (part[:PRDC_MAX] for part in common.both)

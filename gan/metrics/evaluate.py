@@ -10,24 +10,24 @@ from pathlib import Path
 import numpy as np
 
 from ...consensus.kinds import StageType
-from ...media.files.writing import write_atomically
+from ...media.files.atomic_write import write_atomically
 from ..data.datasets import RESIZER, FaceSet, Pixels, split_by_identity
 from ..device import Device
-from ..documents import canonical_json
 from ..errors import CheckpointError, DatasetError
 from ..faces.generation import Renderer
+from ..json_files import canonical_json
 from ..model.checkpoints import LoadedGenerator, load_state, newest_state, state_tensors
 from ..model.config import LossKind, from_json
 from ..model.networks import make_discriminator
 from ..plots import histogram_comparison, roc_curve
 from ..stages import StageRecord, find_label, make_details
-from .assessment import spread
-from .codec import CodecTimes, measure_codec
+from .discriminator import DiscriminatorMetrics, discriminator_scores, evaluate_discriminator
 from .distances import Sample, compare, inception_score
 from .extractors import FeatureNetwork
-from .judgement import Judgement, discriminator_scores, judge
-from .measure import Measure
-from .pixels import compare_pairs, compare_statistics
+from .measure import MetricResult
+from .pixel_statistics import compare_pairs, compare_statistics
+from .png_timing import CodecTimes, measure_codec
+from .run_frechet_distance import evenly_spaced
 from .speed import Speed, measure_speed
 
 LEAST_IMAGES = 10
@@ -56,8 +56,8 @@ class Evaluation:
     """All results of evaluating a generator, with the images on which they were measured."""
 
     facts: dict[str, object]
-    measures: tuple[Measure, ...]
-    judgement: Judgement | None
+    measures: tuple[MetricResult, ...]
+    judgement: DiscriminatorMetrics | None
     speed: tuple[Speed, ...]
     codec: CodecTimes
     generated: Pixels = field(repr=False)
@@ -104,7 +104,7 @@ def evaluate(
     seed = hashlib.sha256(SEED_LABEL + options.seed.to_bytes(8, "big")).digest()
     renderer = Renderer(loaded, seed=seed, device=device)
     generated = np.stack([pixels for _, pixels in renderer.render(range(options.count))])
-    measures: list[Measure] = []
+    measures: list[MetricResult] = []
     for network in networks:
         measures += _in_space(network, (generated, unseen, seen), options, on_progress)
     measures += [*compare_statistics(generated, unseen), *compare_pairs(generated, unseen, seed=options.seed)]
@@ -177,7 +177,7 @@ def _in_space(
     images: tuple[Pixels, Pixels, Pixels],
     options: EvaluationOptions,
     on_progress: OnProgress,
-) -> list[Measure]:
+) -> list[MetricResult]:
     total = sum(len(part) for part in images)
     done = 0
 
@@ -198,7 +198,9 @@ def _in_space(
     return measures
 
 
-def _judge(loaded: LoadedGenerator, generated: Pixels, unseen: Pixels, device: Device) -> Judgement | None:
+def _judge(
+    loaded: LoadedGenerator, generated: Pixels, unseen: Pixels, device: Device
+) -> DiscriminatorMetrics | None:
     path = newest_state(loaded.path.parent)
     if path is None or loaded.config.adapt:
         return None
@@ -210,7 +212,7 @@ def _judge(loaded: LoadedGenerator, generated: Pixels, unseen: Pixels, device: D
     discriminator.load_state_dict(state_tensors(state, "discriminator"))
     discriminator.eval().to(device.torch_device)
     on_real, on_fake = (discriminator_scores(discriminator, images, device) for images in (unseen, generated))
-    return judge(on_real, on_fake, relativistic=config.loss.kind is LossKind.RPGAN)
+    return evaluate_discriminator(on_real, on_fake, relativistic=config.loss.kind is LossKind.RPGAN)
 
 
 def _facts(
@@ -230,4 +232,4 @@ def _facts(
 
 
 def _at_most(images: Pixels, count: int) -> Pixels:
-    return spread(images, min(count, len(images)))
+    return evenly_spaced(images, min(count, len(images)))

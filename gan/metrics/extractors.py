@@ -20,10 +20,10 @@ from PIL import Image
 from ..data.datasets import Pixels
 from ..errors import ConfigError, MissingPackageError
 from ..model import face_embedding
-from ..model.imagenet import IMAGENET_MEAN, IMAGENET_STD
-from ..model.kept_weights import kept_weights
+from ..model.efficientnet import IMAGENET_MEAN, IMAGENET_STD
 from ..model.resnet_weights import SHA256 as RESNET_SHA256
 from ..model.resnet_weights import open_resnet_weights
+from ..model.weights_cache import cached_weights_path
 from . import dinov2
 from .frechet import INPUT_SIDE, extract_features, open_extractor
 from .frechet import RESIZER as EFFICIENTNET_RESIZER
@@ -228,7 +228,7 @@ def _enlarged_features(
 
 
 def _cached_inception() -> Path:
-    path = kept_weights(INCEPTION_FILE)
+    path = cached_weights_path(INCEPTION_FILE)
     if not path.exists():
         raise ConfigError(
             f"the canonical Inception weights are not at {path}, and facechain does not download them",

@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 from torch.nn import functional
 
 from ..data.datasets import Pixels
-from ..model.imagenet import IMAGENET_MEAN, IMAGENET_STD, open_efficientnet
+from ..model.efficientnet import IMAGENET_MEAN, IMAGENET_STD, open_efficientnet
 
 METRIC = "fd_efficientnet_lite0"
 INPUT_SIDE = 224

@@ -14,11 +14,11 @@ CONFIDENCE = 0.95
 NORMAL_QUANTILE = 1.959963984540054
 """The standard normal quantile for a two-sided interval at `CONFIDENCE`."""
 TEXTS = ("method", "left", "right", "space", "resizer", "seed", "stamp")
-"""The names of the string fields of `Measure`."""
+"""The names of the string fields of `MetricResult`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Measure:
+class MetricResult:
     """One metric's value and how it was measured. Two values are comparable only if they were measured the same way."""
 
     name: str
@@ -72,7 +72,7 @@ def wilson(successes: int, trials: int) -> tuple[float, float]:
     return max(0.0, centre - half), min(1.0, centre + half)
 
 
-def around(value: float, deviation: float) -> tuple[float, float]:
+def normal_interval(value: float, deviation: float) -> tuple[float, float]:
     """Return the normal 95% interval around a value with a known standard deviation."""
     return value - NORMAL_QUANTILE * deviation, value + NORMAL_QUANTILE * deviation
 

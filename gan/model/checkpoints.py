@@ -17,7 +17,7 @@ from safetensors import SafetensorError, safe_open
 from safetensors.torch import save_file
 from torch import Tensor
 
-from ...media.files.writing import write_atomically
+from ...media.files.atomic_write import write_atomically
 from ..errors import CheckpointError, ConfigError
 from .config import TrainingConfig, from_json, to_json
 from .networks import make_generator

@@ -37,7 +37,7 @@ class Family(StrEnum):
     DCGAN = "dcgan"
     RESIDUAL = "residual"
     PERCEPTUAL = "perceptual"
-    """A discriminator that works on the features of a pretrained network. See `perceptual`."""
+    """A discriminator that works on the features of a pretrained network. See `perceptual_discriminator`."""
 
 
 class Norm(StrEnum):

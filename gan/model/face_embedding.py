@@ -23,8 +23,8 @@ from torch.nn import functional
 
 from ..data.datasets import HALF_RANGE, Pixels
 from ..errors import CheckpointError, MissingPackageError
-from .kept_weights import kept_weights
 from .layers import RGB
+from .weights_cache import cached_weights_path
 
 PACKAGE = "face_recognition_models"
 FILE = "models/dlib_face_recognition_resnet_model_v1.dat"
@@ -106,7 +106,7 @@ class FaceEmbedding(nn.Module):
 
 def weights_path() -> Path:
     """Find dlib's weights in torch's cache or in their Python package, or raise `MissingPackageError`."""
-    kept = kept_weights(Path(FILE).name)
+    kept = cached_weights_path(Path(FILE).name)
     if kept.exists():
         return kept
     spec = importlib.util.find_spec(PACKAGE)  # importing it would need an old setuptools

@@ -1,6 +1,6 @@
 """Derive the protocol's latent vectors from a seed, for many indices at once.
 
-The definition is `consensus.latent`; this is the same function over numpy arrays, and a test
+The definition is `consensus.latent_vectors`; this is the same function over numpy arrays, and a test
 holds the two equal.
 """
 
@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...consensus.base.hashing import tagged_hash
-from ...consensus.latent import OFFSET, SCALE, SEED_BYTES, UNIFORMS_PER_VALUE, latent_stream
+from ...consensus.latent_vectors import OFFSET, SCALE, SEED_BYTES, UNIFORMS_PER_VALUE, latent_stream
 from ..errors import ConfigError
 
 SEED_TEXT_TAG = "facechain/seed-text/v1"

@@ -148,7 +148,7 @@ class TiledHalving(HalvingConvolution):
     """A stride-2 convolution that uses the Winograd algorithm when that is faster."""
 
     def forward(self, images: Tensor) -> Tensor:
-        if self.bias is None or not winograd.pays(self.weight, len(images), images.shape[-1] // STRIDE):
+        if self.bias is None or not winograd.is_faster(self.weight, len(images), images.shape[-1] // STRIDE):
             return super().forward(images)
         return winograd.halve(images, self.weight) + self.bias[:, None, None]
 
@@ -157,7 +157,7 @@ class TiledDoubling(DoublingConvolution):
     """A stride-2 transposed convolution that uses the Winograd algorithm when that is faster."""
 
     def forward(self, images: Tensor, output_size: list[int] | None = None) -> Tensor:
-        if self.bias is None or not winograd.pays(self.weight, len(images), images.shape[-1]):
+        if self.bias is None or not winograd.is_faster(self.weight, len(images), images.shape[-1]):
             return super().forward(images, output_size)
         return winograd.double(images, self.weight) + self.bias[:, None, None]
 
@@ -169,7 +169,7 @@ FASTER: dict[type[nn.Module], type[nn.Module]] = {
 }
 
 
-def quicken(network: nn.Module, *, tiled: bool = False) -> None:
+def use_fast_cpu_layers(network: nn.Module, *, tiled: bool = False) -> None:
     """Switch the stride-2 convolutions of `network` to faster CPU versions, keeping their weights and names.
 
     `tiled` adds the Winograd algorithm and is only for training. It rounds differently, and the hashes of

@@ -14,7 +14,7 @@ from torch.nn import functional
 
 from .config import BASE_RESOLUTION, DiscriminatorConfig, Family, GeneratorConfig, Norm
 from .layers import RGB, SelfAttention, initialize
-from .perceptual import PerceptualDiscriminator
+from .perceptual_discriminator import PerceptualDiscriminator
 from .residual import ResidualDiscriminator, ResidualGenerator
 
 KERNEL = 4

@@ -6,7 +6,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
-from .imagenet import PROJECT, fuse_block, fused, normalized, open_efficientnet
+from .efficientnet import PROJECT, fuse_block, fused, normalized, open_efficientnet
 
 TAPPED_BLOCKS = (3, 6, 8, 10, 12, 14, 16, 18)
 """Indices of the blocks, out of 21, whose features are used. Each is read before its projection, where it is widest."""

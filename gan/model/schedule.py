@@ -8,7 +8,7 @@ from .config import TrainingConfig
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Settings:
+class StepHyperparameters:
     """The scheduled hyperparameters of one training step."""
 
     learning_rate: float
@@ -17,7 +17,7 @@ class Settings:
     """The weight γ of the R1 and R2 gradient penalties."""
 
 
-def settings_at(config: TrainingConfig, images_seen: int) -> Settings:
+def settings_at(config: TrainingConfig, images_seen: int) -> StepHyperparameters:
     """Return the learning rate, Adam betas and gradient penalty weight after `images_seen` training images.
 
     They move linearly from their start values to their end values, then stay constant.
@@ -26,7 +26,7 @@ def settings_at(config: TrainingConfig, images_seen: int) -> Settings:
     share = min(1.0, images_seen / length)
     optimizer, loss = config.optimizer, config.loss
     beta2_end = optimizer.beta2_end or optimizer.beta2
-    return Settings(
+    return StepHyperparameters(
         learning_rate=_between(optimizer.learning_rate, optimizer.learning_rate_end, share),
         betas=(optimizer.beta1, _between(optimizer.beta2, beta2_end, share)),
         penalty_weight=_between(loss.penalty_start, loss.penalty_end, share),

@@ -37,7 +37,7 @@ _OF_TILE = _evaluation(TILE)
 _INTERPOLATION = _evaluation(CELLS).inverse()
 
 
-def pays(weight: Tensor, count: int, side: int) -> bool:
+def is_faster(weight: Tensor, count: int, side: int) -> bool:
     """Return whether the Winograd algorithm is faster for `count` images whose smaller feature map has this side."""
     across, rest = divmod(side, TILE)
     return rest == 0 and count * across**2 >= TILES_MIN and min(weight.shape[:2]) >= CHANNELS_MIN

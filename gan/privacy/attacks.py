@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 from ..data.datasets import HALF_RANGE, FaceSet, Pixels, split_by_identity
 from ..device import Device
 from ..errors import PrivacyError
-from .membership import MIN_PEOPLE, Attack, Scored, judge
+from .membership import MIN_PEOPLE, Attack, AttackScores, evaluate_attack
 
 BLOCK = 512
 CALIBRATION_SHARE = 1 / 3
@@ -38,7 +38,7 @@ class Nearest:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Calibration:
+class AttackCalibration:
     """The held-out faces for the calibrated attack, split into references and non-members.
 
     The references show how close images come to a face by chance. GAN-Leaks trains a second generator for
@@ -50,7 +50,7 @@ class Calibration:
     non_members: FaceSet
 
 
-def calibrate(held_out: FaceSet, *, heldout_share: float, images: int) -> Calibration:
+def calibrate(held_out: FaceSet, *, heldout_share: float, images: int) -> AttackCalibration:
     """Split held-out people in two for the calibrated membership attack, in the same way on every call.
 
     One group serves as reference faces. About `images` images of the other group serve as non-members.
@@ -66,7 +66,7 @@ def calibrate(held_out: FaceSet, *, heldout_share: float, images: int) -> Calibr
             f"too few held-out people to calibrate an attack: {people[0]} references and {people[1]} others; "
             f"at least {MIN_PEOPLE} of each are needed"
         )
-    return Calibration(references=references, non_members=choose_people(others, images=images))
+    return AttackCalibration(references=references, non_members=choose_people(others, images=images))
 
 
 def nearest_images(images: Pixels, others: Pixels) -> Nearest:
@@ -122,14 +122,14 @@ def run_attacks(
     members: FaceSet,
     non_members: FaceSet,
     generated: Pixels,
-    calibration: Calibration | None,
+    calibration: AttackCalibration | None,
     discriminator: torch.nn.Module | None,
     device: Device,
 ) -> tuple[Attack, ...]:
     """Run every attack whose inputs are available, once per image and once per person."""
 
-    def by_distance(faces: FaceSet) -> Scored:
-        return Scored(scores=-nearest_images(faces.images, generated).rms, people=people_of(faces))
+    def by_distance(faces: FaceSet) -> AttackScores:
+        return AttackScores(scores=-nearest_images(faces.images, generated).rms, people=people_of(faces))
 
     near = by_distance(members)
     sides = [(NEAREST, near, by_distance(non_members))]
@@ -139,7 +139,9 @@ def run_attacks(
         sides.append((CALIBRATED, corrected, _calibrated(by_distance(others), others.images, strangers)))
     if discriminator is not None:
         scored = [
-            Scored(scores=discriminator_scores(discriminator, faces.images, device), people=people_of(faces))
+            AttackScores(
+                scores=discriminator_scores(discriminator, faces.images, device), people=people_of(faces)
+            )
             for faces in (members, non_members)
         ]
         sides.append((DISCRIMINATOR, scored[0], scored[1]))
@@ -147,15 +149,15 @@ def run_attacks(
         attack
         for name, inside, outside in sides
         for attack in (
-            judge(name, inside, outside),
-            judge(name, inside.by_person(), outside.by_person(), unit="person"),
+            evaluate_attack(name, inside, outside),
+            evaluate_attack(name, inside.by_person(), outside.by_person(), unit="person"),
         )
     )
 
 
-def _calibrated(scored: Scored, images: Pixels, strangers: Pixels) -> Scored:
+def _calibrated(scored: AttackScores, images: Pixels, strangers: Pixels) -> AttackScores:
     """Calibrate membership scores by adding each image's RMS distance to its nearest image in `strangers`.
 
     This corrects for faces that are close to many images anyway (GAN-Leaks, arXiv 1909.03935).
     """
-    return Scored(scores=scored.scores + nearest_images(images, strangers).rms, people=scored.people)
+    return AttackScores(scores=scored.scores + nearest_images(images, strangers).rms, people=scored.people)

@@ -26,18 +26,18 @@ Ints = NDArray[np.int64]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Scored:
+class AttackScores:
     """An attack's scores for the members or for the non-members. A higher score means more likely a member."""
 
     scores: Floats
     people: Ints
     """The person that each score belongs to, numbered from 0 without gaps."""
 
-    def by_person(self) -> Scored:
+    def by_person(self) -> AttackScores:
         """Return one score per person: the mean over that person's images."""
         counts = np.bincount(self.people)
         means = np.bincount(self.people, weights=self.scores) / counts
-        return Scored(scores=means, people=np.arange(len(means)))
+        return AttackScores(scores=means, people=np.arange(len(means)))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -92,12 +92,14 @@ class Attack:
         }
 
 
-def most_found(false_positive_rate: float, *, epsilon: float, delta: float) -> float:
+def max_true_positive_rate(false_positive_rate: float, *, epsilon: float, delta: float) -> float:
     """Return the highest true positive rate that (ε, δ)-differential privacy allows at this false positive rate."""
     return min(1.0, math.exp(epsilon) * false_positive_rate + delta)
 
 
-def judge(name: str, members: Scored, non_members: Scored, *, unit: str = "image", seed: int = 0) -> Attack:
+def evaluate_attack(
+    name: str, members: AttackScores, non_members: AttackScores, *, unit: str = "image", seed: int = 0
+) -> Attack:
     """Evaluate a membership attack from its scores for training faces (`members`) and for unseen faces.
 
     Returns the AUC and true positive rates, with bootstrap intervals that `seed` makes reproducible.
@@ -153,7 +155,7 @@ def _point(rate: float, true_rate: float, interval: Floats, count: int) -> Opera
     )
 
 
-def _weights(side: Scored, draw: np.random.Generator) -> Floats:
+def _weights(side: AttackScores, draw: np.random.Generator) -> Floats:
     """Draw a bootstrap sample of people, and return how often each image occurs in it."""
     people = int(side.people.max()) + 1
     return np.bincount(draw.integers(0, people, people), minlength=people)[side.people].astype(np.float64)

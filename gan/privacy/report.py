@@ -16,14 +16,14 @@ import torch
 
 from ...consensus.audit.privacy_claims import DRAWS, NOT_COVERED, epsilon_warning
 from ...consensus.kinds import StageType
-from ..batch.filter import DEFAULT_FALSE_MATCH_RATE, ReferenceFilter
+from ..batch.release_filter import DEFAULT_FALSE_MATCH_RATE, ReferenceFilter
+from ..data.dataset_identity import describe_split_fault
 from ..data.datasets import FaceSet, Pixels, split_by_identity
 from ..data.duplicates import DEFAULT_RMS_LEVELS, unique_images
-from ..data.known import find_fault
 from ..device import Device
-from ..documents import read_document
 from ..errors import FilterError, MissingPackageError, PrivacyError
 from ..faces.generation import Renderer
+from ..json_files import read_document
 from ..model.checkpoints import (
     GENERATOR_FILE,
     LoadedGenerator,
@@ -35,10 +35,10 @@ from ..model.checkpoints import (
 from ..model.networks import make_discriminator
 from ..stages import STAGE_FILE, StageRecord, extend, find_label, make_details, read_stages, write_stages
 from ..training.runs import DATASET_FILE
-from .attacks import Calibration, calibrate, choose_people, run_attacks
-from .membership import FALSE_POSITIVE_RATES, Attack, most_found
+from .attacks import AttackCalibration, calibrate, choose_people, run_attacks
+from .face_verification import verify_faces
+from .membership import FALSE_POSITIVE_RATES, Attack, max_true_positive_rate
 from .neighbours import find_neighbours, write_sheet
-from .verification import verify_faces
 
 REPORT_SEED = hashlib.sha256(b"facechain/privacy-report").digest()
 LABEL = "privacy"
@@ -190,7 +190,7 @@ def report_on(
 
 def _check_split(folder: Path, about: Mapping[str, str], faces: FaceSet) -> None:
     """Raise `PrivacyError` for a run of release 0.1.0 whose held-out faces may have been trained on."""
-    fault = find_fault(about, faces)
+    fault = describe_split_fault(about, faces)
     if fault is None:
         return
     guarantee = _guarantee(read_stages(folder / STAGE_FILE))
@@ -200,7 +200,9 @@ def _check_split(folder: Path, about: Mapping[str, str], faces: FaceSet) -> None
     )
 
 
-def _calibration(held_out: FaceSet, share: float, images: int) -> tuple[Calibration | None, tuple[str, ...]]:
+def _calibration(
+    held_out: FaceSet, share: float, images: int
+) -> tuple[AttackCalibration | None, tuple[str, ...]]:
     try:
         return calibrate(held_out, heldout_share=share, images=images), ()
     except PrivacyError as error:
@@ -277,7 +279,7 @@ def _bounds(guarantee: Mapping[str, str]) -> dict[float, float]:
     if not guarantee or epsilon_warning(guarantee):
         return {}
     epsilon, delta = float(guarantee["dp_epsilon"]), float(guarantee["dp_delta"])
-    return {rate: most_found(rate, epsilon=epsilon, delta=delta) for rate in FALSE_POSITIVE_RATES}
+    return {rate: max_true_positive_rate(rate, epsilon=epsilon, delta=delta) for rate in FALSE_POSITIVE_RATES}
 
 
 def _record(

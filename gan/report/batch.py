@@ -14,15 +14,15 @@ from PIL import Image
 from ...consensus.records import NO_CLUSTER, Record, Records
 from ..batch.folder import IMAGES, RECORDS_FILE
 from ..data.datasets import Pixels
-from ..documents import DOCUMENT_BYTES_MAX, PICTURE_BYTES_MAX, read_bounded
 from ..errors import ReportError
-from ..expression.annotation import read_annotation
+from ..expression.batch_predictions import read_annotation
 from ..expression.distribution import Distribution, distribution
-from ..expression.records import EXPRESSIONS_FILE
+from ..expression.predictions_file import EXPRESSIONS_FILE
 from ..faces.generation import image_name
 from ..faces.sheets import RegisteredFace, contact_sheet
+from ..json_files import DOCUMENT_BYTES_MAX, PNG_BYTES_MAX, read_bounded
 from ..stages import StageRecord
-from .belonging import identity
+from .source_checks import identity
 
 SHEET_FACES: Final = 24
 SHEET_COLUMNS: Final = 6
@@ -30,7 +30,7 @@ RECORDS_BYTES_MAX: Final = DOCUMENT_BYTES_MAX
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Placed:
+class SubmittedPart:
     """One batch statement from a submission receipt, with its number of images and its block height."""
 
     images: int
@@ -39,7 +39,7 @@ class Placed:
     level: str
 
 
-def placed_parts(receipt: Mapping[str, Any]) -> tuple[Placed, ...]:
+def placed_parts(receipt: Mapping[str, Any]) -> tuple[SubmittedPart, ...]:
     """Return the batch statements of a receipt in order, leaving out those that were not submitted.
 
     Raises:
@@ -47,7 +47,7 @@ def placed_parts(receipt: Mapping[str, Any]) -> tuple[Placed, ...]:
     """
     try:
         return tuple(
-            Placed(
+            SubmittedPart(
                 images=int(item["images"]),
                 statement=str(item["id"]),
                 height=None if item["height"] is None else int(item["height"]),
@@ -62,7 +62,7 @@ def placed_parts(receipt: Mapping[str, Any]) -> tuple[Placed, ...]:
         ) from error
 
 
-def registered_sheet(folder: Path, parts: Sequence[Placed]) -> bytes | None:
+def registered_sheet(folder: Path, parts: Sequence[SubmittedPart]) -> bytes | None:
     """Return a PNG of sample faces from a batch, captioned with block height and pixel hash (the paper's figure 10).
 
     `parts` are the batch's submitted statements. Returns None if no sampled face is in a block yet.
@@ -83,9 +83,9 @@ def registered_sheet(folder: Path, parts: Sequence[Placed]) -> bytes | None:
     return contact_sheet(faces, columns=SHEET_COLUMNS) if faces else None
 
 
-def trail(
+def provenance_rows(
     folder: Path,
-    parts: Sequence[Placed],
+    parts: Sequence[SubmittedPart],
     stages: Sequence[StageRecord],
     anchored: Mapping[str, Mapping[str, Any]],
 ) -> tuple[tuple[str, str], ...]:
@@ -138,7 +138,7 @@ def read_records(folder: Path) -> Records:
     return Records(read_bounded(folder / RECORDS_FILE, RECORDS_BYTES_MAX))
 
 
-def _part_of(place: int, parts: Sequence[Placed]) -> Placed | None:
+def _part_of(place: int, parts: Sequence[SubmittedPart]) -> SubmittedPart | None:
     end = 0
     for part in parts:
         end += part.images
@@ -148,6 +148,6 @@ def _part_of(place: int, parts: Sequence[Placed]) -> Placed | None:
 
 
 def _image(folder: Path, record: Record) -> Pixels:
-    data = read_bounded(folder / IMAGES / image_name(record.generator_index), PICTURE_BYTES_MAX)
+    data = read_bounded(folder / IMAGES / image_name(record.generator_index), PNG_BYTES_MAX)
     with Image.open(io.BytesIO(data), formats=("PNG",)) as image:
         return np.asarray(image.convert("RGB"))

@@ -13,7 +13,7 @@ BY_SUBJECT: Final = "by subject"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Item:
+class ChecklistItem:
     """One result of the paper: a figure, a table or a claim in its text."""
 
     number: str
@@ -55,115 +55,119 @@ PARTS: Final = {
 """Maps each optional part of the report to the command that produces its data."""
 
 CHECKLIST: Final = (
-    Item(
+    ChecklistItem(
         number="figure 4",
         subject="training faces",
         section="faces",
         part="beside",
         remark="photographs of real people, shown beside generated faces only if the operator asks for them",
     ),
-    Item(number="figure 5", subject="curves of the training losses", section="training", part="losses"),
-    Item(number="figure 6", subject="grid of generated faces", section="faces", part="samples"),
-    Item(number="figure 7", subject="ROC curve, area .991", section="discriminator", part="roc"),
-    Item(
+    ChecklistItem(
+        number="figure 5", subject="curves of the training losses", section="training", part="losses"
+    ),
+    ChecklistItem(number="figure 6", subject="grid of generated faces", section="faces", part="samples"),
+    ChecklistItem(number="figure 7", subject="ROC curve, area .991", section="discriminator", part="roc"),
+    ChecklistItem(
         number="figure 8",
         subject="confusion matrix of the discriminator",
         section="discriminator",
         part="matrix",
         remark="the printed one adds up to 202,599 as if no image were generated",
     ),
-    Item(number="figure 9", subject="scatter of the clusters", section="clusters", part="scatter"),
-    Item(
+    ChecklistItem(number="figure 9", subject="scatter of the clusters", section="clusters", part="scatter"),
+    ChecklistItem(
         number="figure 10",
         subject="blocks with their faces beside height and hash",
         section="ledger",
         part="sheet",
         remark="also on the explorer's page of a block",
     ),
-    Item(
+    ChecklistItem(
         number="figure 11",
         subject="one image with its provenance on the chain",
         section="ledger",
         part="trail",
         remark="also on the explorer's page of an image; facechain audit checks it",
     ),
-    Item(number="figure 12", subject="histograms of levels", section="pixels", part="levels"),
-    Item(number="table 3", subject="FID and Inception score", section="measured", part="distances"),
-    Item(
+    ChecklistItem(number="figure 12", subject="histograms of levels", section="pixels", part="levels"),
+    ChecklistItem(number="table 3", subject="FID and Inception score", section="measured", part="distances"),
+    ChecklistItem(
         number="table 3",
         subject="comparison with other models (StyleGAN 44.11, ProGAN 45.42)",
         section="others",
         part="others",
         remark="figures that others published, with their source; only this run is measured here",
     ),
-    Item(
+    ChecklistItem(
         number="table 4",
         subject="accuracy, precision, recall and F1",
         section="discriminator",
         part="matrix",
         remark="all from the one matrix",
     ),
-    Item(number="table 5", subject="training: 30 epochs, 8 h 27 min", section="training", part="cost"),
-    Item(
+    ChecklistItem(
+        number="table 5", subject="training: 30 epochs, 8 h 27 min", section="training", part="cost"
+    ),
+    ChecklistItem(
         number="table 5",
         subject="reconstruction error, MSE .0037",
         section="",
         part="",
         remark="cannot be answered: an unconditional generator has no original that belongs to an image",
     ),
-    Item(
+    ChecklistItem(
         number="table 5",
         subject="time for an image, 24.8 ms",
         section="speed",
         part="speed",
         remark="for several sizes of a call",
     ),
-    Item(
+    ChecklistItem(
         number="table 5",
         subject="times to encode and decode, 11.6 and 18.2 ms",
         section="speed",
         part="codec",
         remark="the method has no encoder, so the times of PNG and of the commitment are shown under their own names",
     ),
-    Item(
+    ChecklistItem(
         number="table 5",
         subject="clustering of 202,599 images, 32 min",
         section="clusters",
         part="clustering",
         remark="for this run's batch, clustered once more; 202,599 images: docs/producer.md",
     ),
-    Item(
+    ChecklistItem(
         number="table 5",
         subject="mining, four zeros, 1 h 14 min",
         section="mining",
         part="mining",
         remark="hash rate, difficulty, blocks and time of this machine",
     ),
-    Item(number="table 6", subject="moments of the histograms", section="pixels", part="pixels"),
-    Item(
+    ChecklistItem(number="table 6", subject="moments of the histograms", section="pixels", part="pixels"),
+    ChecklistItem(
         number="table 7",
         subject="entropy",
         section="pixels",
         part="pixels",
         remark="effect sizes with intervals instead of p-values",
     ),
-    Item(number="table 8", subject="UACI", section="pixels", part="pixels"),
-    Item(
+    ChecklistItem(number="table 8", subject="UACI", section="pixels", part="pixels"),
+    ChecklistItem(
         number="section 4.3",
         subject="representative faces of the clusters",
         section="clusters",
         part="medoids",
     ),
-    Item(number="section 4.3", subject="sizes of the clusters", section="clusters", part="sizes"),
-    Item(
+    ChecklistItem(number="section 4.3", subject="sizes of the clusters", section="clusters", part="sizes"),
+    ChecklistItem(
         number="section 6",
         subject="ablation, in prose",
         section="ablation",
         part="ablation",
         remark="trained with several seeds",
     ),
-    Item(number=BY_SUBJECT, subject="privacy, anonymity", section="privacy", part="privacy"),
-    Item(
+    ChecklistItem(number=BY_SUBJECT, subject="privacy, anonymity", section="privacy", part="privacy"),
+    ChecklistItem(
         number="section 3.1.5",
         subject="seven expressions",
         section="expression",
@@ -174,24 +178,24 @@ CHECKLIST: Final = (
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Answer:
+class ChecklistStatus:
     """One result of the paper, and whether this report reproduces it."""
 
-    item: Item
+    item: ChecklistItem
     state: str
     """One of `here`, `not measured` and `cannot be answered`."""
     how: str
     """The command that produces the missing data if the state is `not measured`."""
 
 
-def answers(present: frozenset[str]) -> tuple[Answer, ...]:
+def answers(present: frozenset[str]) -> tuple[ChecklistStatus, ...]:
     """Return the state of every checklist item, given the keys of `PARTS` that the report contains."""
     return tuple(_answer(item, present) for item in CHECKLIST)
 
 
-def _answer(item: Item, present: frozenset[str]) -> Answer:
+def _answer(item: ChecklistItem, present: frozenset[str]) -> ChecklistStatus:
     if not item.part:
-        return Answer(item=item, state="cannot be answered", how="")
+        return ChecklistStatus(item=item, state="cannot be answered", how="")
     if item.part in present:
-        return Answer(item=item, state="here", how="")
-    return Answer(item=item, state="not measured", how=PARTS[item.part])
+        return ChecklistStatus(item=item, state="here", how="")
+    return ChecklistStatus(item=item, state="not measured", how=PARTS[item.part])

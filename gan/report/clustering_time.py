@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from ..clusters.clustering import ClusteringOptions, cluster_images
-from ..clusters.kmeans import Backend
+from ..clusters.kmeans import KMeansBackend
 from ..stages import StageRecord
 from .batch import read_images
 
@@ -41,7 +41,7 @@ def time_clustering(folder: Path, record: StageRecord) -> ClusteringTime:
     options = ClusteringOptions(
         clusters=min(int(details["clusters"]), len(images)),
         components=int(details["components"]),
-        backend=Backend(details["backend"]),
+        backend=KMeansBackend(details["backend"]),
     )
     started, processor = time.perf_counter(), time.process_time()
     cluster_images(images, options=options, seed=SEED)

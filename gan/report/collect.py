@@ -13,19 +13,19 @@ from ..batch.folder import BATCH_FILE
 from ..batch.produce import CLUSTERING_FOLDER
 from ..clusters.files import HISTOGRAM_FILE, MEDOIDS_FILE, SCATTER_FILE
 from ..data.datasets import Pixels
-from ..documents import PICTURE_BYTES_MAX, read_bounded, read_document
 from ..errors import ReportError
 from ..expression.distribution import Distribution
 from ..faces.sheets import sample_grid
+from ..json_files import PNG_BYTES_MAX, read_bounded, read_document
 from ..metrics.evaluate import HISTOGRAM_FILE as PIXELS_FILE
 from ..metrics.evaluate import REPORT_FILE, ROC_FILE
 from ..model.checkpoints import GENERATOR_FILE
 from ..stages import STAGE_FILE, StageRecord, read_stages
 from ..training.runs import CONFIG_FILE, DATASET_FILE, LOSSES_FILE, SAMPLES, read_stats
-from .batch import Placed, expressions, placed_parts, read_records, registered_sheet, trail
-from .belonging import check_batch, check_evaluation, check_receipt, generator_hash, identity
+from .batch import SubmittedPart, expressions, placed_parts, provenance_rows, read_records, registered_sheet
 from .clustering_time import ClusteringTime, time_clustering
 from .mining import MinedBlocks
+from .source_checks import check_batch, check_evaluation, check_receipt, generator_hash, identity
 
 ABLATION_FILE = "ablation.json"
 REAL_FACES = 64
@@ -52,7 +52,7 @@ class Sources:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Picture:
+class ReportImage:
     """A captioned PNG image that is embedded in the report."""
 
     caption: str
@@ -73,7 +73,7 @@ class Cost:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Gathered:
+class ReportData:
     """All data that the report shows. A field is None or empty if its source was not found."""
 
     run: str
@@ -89,11 +89,11 @@ class Gathered:
     stages: tuple[StageRecord, ...]
     anchored: Mapping[str, Mapping[str, Any]]
     """The statement id, level and block height of each submitted provenance record, keyed by `identity(record)`."""
-    parts: tuple[Placed, ...]
+    parts: tuple[SubmittedPart, ...]
     """The statements that registered the batch's images, as listed in the submission receipt."""
     trail: tuple[tuple[str, str], ...]
     """The provenance of the batch's first image, as table rows."""
-    pictures: Mapping[str, Picture]
+    pictures: Mapping[str, ReportImage]
     missing: tuple[str, ...]
 
     def stage(self, kind: StageType) -> StageRecord | None:
@@ -115,7 +115,7 @@ class Gathered:
         )
 
 
-def gather(sources: Sources) -> Gathered:
+def gather(sources: Sources) -> ReportData:
     """Read all data for a report from the folders and files in `sources`.
 
     Raises:
@@ -136,7 +136,7 @@ def gather(sources: Sources) -> Gathered:
     stages = _stages(sources, document, made)
     anchored, parts = _receipt(sources.receipt, batch, made)
     stats = read_stats(run)
-    return Gathered(
+    return ReportData(
         run=run.resolve().name,
         config=read_document(run / CONFIG_FILE),
         dataset=read_document(run / DATASET_FILE),
@@ -150,7 +150,7 @@ def gather(sources: Sources) -> Gathered:
         stages=stages,
         anchored=anchored,
         parts=parts,
-        trail=trail(batch, parts, stages, anchored) if batch is not None else (),
+        trail=provenance_rows(batch, parts, stages, anchored) if batch is not None else (),
         pictures=_pictures(sources, folder, parts),
         missing=tuple(_missing(document, batch_json, stages, anchored, stats)),
     )
@@ -215,7 +215,7 @@ def _stages(
 
 def _receipt(
     receipt: Path | None, batch: Path | None, made: Sequence[StageRecord]
-) -> tuple[Mapping[str, Mapping[str, Any]], tuple[Placed, ...]]:
+) -> tuple[Mapping[str, Mapping[str, Any]], tuple[SubmittedPart, ...]]:
     document = read_document(receipt) if receipt is not None else None
     if receipt is None or document is None:
         return {}, ()
@@ -262,7 +262,7 @@ def _cost(stats: Sequence[Mapping[str, float]], watts: float) -> Cost | None:
     )
 
 
-def _pictures(sources: Sources, evaluation: Path, parts: Sequence[Placed]) -> dict[str, Picture]:
+def _pictures(sources: Sources, evaluation: Path, parts: Sequence[SubmittedPart]) -> dict[str, ReportImage]:
     run, batch = sources.run, sources.batch
     samples = sorted((run / SAMPLES).glob("*.png"))
     wanted = {
@@ -280,25 +280,25 @@ def _pictures(sources: Sources, evaluation: Path, parts: Sequence[Placed]) -> di
             "medoids": (clusters / MEDOIDS_FILE, "the face nearest to each centroid"),
         }
     from_files = {
-        name: Picture(caption=caption, data=_data_url(read_bounded(path, PICTURE_BYTES_MAX)))
+        name: ReportImage(caption=caption, data=_data_url(read_bounded(path, PNG_BYTES_MAX)))
         for name, (path, caption) in wanted.items()
         if path is not None and path.is_file()
     }
     return from_files | _drawn(sources, parts)
 
 
-def _drawn(sources: Sources, parts: Sequence[Placed]) -> dict[str, Picture]:
+def _drawn(sources: Sources, parts: Sequence[SubmittedPart]) -> dict[str, ReportImage]:
     """Draw the report's images that are not read from files: the grid of real faces and the batch's contact sheet."""
     drawn = {}
     if sources.real is not None:
         grid = sample_grid(sources.real[:REAL_FACES], columns=REAL_COLUMNS)
-        drawn["real"] = Picture(
+        drawn["real"] = ReportImage(
             caption="photographs of people that training never saw: the data set's terms apply to this page",
             data=_data_url(grid),
         )
     sheet = registered_sheet(sources.batch, parts) if sources.batch is not None and parts else None
     if sheet is not None:
-        drawn["sheet"] = Picture(
+        drawn["sheet"] = ReportImage(
             caption="faces spread over the batch, each with its block and the first digits of its pixels' hash",
             data=_data_url(sheet),
         )

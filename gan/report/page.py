@@ -12,10 +12,10 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
 from ...consensus.kinds import StageType
 from .checklist import PARTS, answers
-from .claims import CLAIMS, Claim
-from .collect import Gathered
+from .collect import ReportData
 from .mining import rows as mining_rows
-from .published import PUBLISHED
+from .paper_claims import CLAIMS, PaperClaim
+from .published_results import PUBLISHED
 from .tables import (
     codec_of,
     judgement_of,
@@ -52,14 +52,14 @@ SECTIONS = (
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Row:
+class ClaimRow:
     """One claim of the paper, with this run's corresponding results."""
 
-    claim: Claim
+    claim: PaperClaim
     ours: tuple[str, ...]
 
 
-def render(gathered: Gathered) -> str:
+def render(gathered: ReportData) -> str:
     """Return the report's HTML."""
     evaluation = gathered.evaluation
     judgement = judgement_of(evaluation)
@@ -71,7 +71,7 @@ def render(gathered: Gathered) -> str:
             sections=SECTIONS,
             headings=dict(SECTIONS),
             how=PARTS,
-            rows=[Row(claim=claim, ours=tuple(_answers(claim, gathered))) for claim in CLAIMS],
+            rows=[ClaimRow(claim=claim, ours=tuple(_answers(claim, gathered))) for claim in CLAIMS],
             checklist=answers(present_parts(gathered)),
             measures=[measure for measure in measures_of(evaluation) if "space" in measure],
             spaces=spaces_of(evaluation),
@@ -91,7 +91,7 @@ def render(gathered: Gathered) -> str:
     )
 
 
-def present_parts(gathered: Gathered) -> frozenset[str]:
+def present_parts(gathered: ReportData) -> frozenset[str]:
     """Return the keys of `checklist.PARTS` for which the report has data."""
     pictures, evaluation = gathered.pictures, gathered.evaluation
     there = {
@@ -114,14 +114,14 @@ def present_parts(gathered: Gathered) -> frozenset[str]:
     return frozenset(name for name in PARTS if there.get(name, name in pictures))
 
 
-def _answers(claim: Claim, gathered: Gathered) -> Iterable[str]:
+def _answers(claim: PaperClaim, gathered: ReportData) -> Iterable[str]:
     lines: list[str] = []
     for pattern in claim.figures:
         lines += _figures(pattern, gathered)
     return lines or ([NOT_MEASURED] if claim.figures else ["—"])
 
 
-def _figures(pattern: str, gathered: Gathered) -> list[str]:
+def _figures(pattern: str, gathered: ReportData) -> list[str]:
     if pattern == "discriminator":
         return _verdict_words(gathered)
     if pattern in _WORDS:
@@ -139,7 +139,7 @@ def _figures(pattern: str, gathered: Gathered) -> list[str]:
     ]
 
 
-def _verdict_words(gathered: Gathered) -> list[str]:
+def _verdict_words(gathered: ReportData) -> list[str]:
     results = judgement_of(gathered.evaluation)
     if results is None:
         return []
@@ -149,14 +149,14 @@ def _verdict_words(gathered: Gathered) -> list[str]:
     ]
 
 
-def _training_words(gathered: Gathered) -> str:
+def _training_words(gathered: ReportData) -> str:
     cost = gathered.cost
     if cost is None:
         return ""
     return f"{cost.images:,} images in {cost.hours:.2f} h, {cost.images_per_second:,.0f} a second"
 
 
-def _codec_words(gathered: Gathered) -> str:
+def _codec_words(gathered: ReportData) -> str:
     codec = codec_of(gathered.evaluation)
     if codec is None:
         return ""
@@ -166,7 +166,7 @@ def _codec_words(gathered: Gathered) -> str:
     )
 
 
-def _mining_words(gathered: Gathered) -> str:
+def _mining_words(gathered: ReportData) -> str:
     mined = gathered.mined
     if mined is None:
         return ""
@@ -174,19 +174,19 @@ def _mining_words(gathered: Gathered) -> str:
     return f"{each:.1f} ms a block at {mined.zero_digits} zeros, {mined.hashes_per_second / 1e6:.2f} million hashes/s"
 
 
-def _clustering_words(gathered: Gathered) -> str:
+def _clustering_words(gathered: ReportData) -> str:
     timing = gathered.clustered
     if timing is None:
         return ""
     return f"{timing.images:,} images into {timing.clusters} in {timing.seconds:.2f} s ({timing.processor_seconds:.2f} s of processor time)"
 
 
-def _stage_words(kind: StageType, gathered: Gathered) -> str:
+def _stage_words(kind: StageType, gathered: ReportData) -> str:
     record = gathered.stage(kind)
     return record.name if record else ""
 
 
-_WORDS: Final[Mapping[str, Callable[[Gathered], str]]] = {
+_WORDS: Final[Mapping[str, Callable[[ReportData], str]]] = {
     "training": _training_words,
     "codec": _codec_words,
     "mining": _mining_words,
@@ -198,7 +198,7 @@ _WORDS: Final[Mapping[str, Callable[[Gathered], str]]] = {
 }
 
 
-def _mining(gathered: Gathered) -> tuple[tuple[str, str], ...]:
+def _mining(gathered: ReportData) -> tuple[tuple[str, str], ...]:
     if gathered.mined is None:
         return ()
     statements = len(gathered.anchored) + len(gathered.parts)

@@ -6,11 +6,11 @@ log and save. All randomness of step k derives from (seed, k), so a resumed run 
 uninterrupted one. Under `torchrun`, the processes share each batch (`distributed`).
 
 There are three trainers, each a subclass of the one before. `step.Trainer` is ordinary adversarial training,
-with a moving average of the generator as its result. `matching.MatchingTrainer` fine-tunes a generator by
+with a moving average of the generator as its result. `moment_matching.MatchingTrainer` fine-tunes a generator by
 matching the mean and covariance of real faces' features in frozen networks. `adaptation.AdaptingTrainer` does
 the same from bounded sums over the data, which it reads only once.
 
-`private` adds differential privacy in two ways: DP-SGD on the discriminator, or noise that is added once to
+`dp` adds differential privacy in two ways: DP-SGD on the discriminator, or noise that is added once to
 the sums of an adaptation. Its randomness comes from a secret key instead of the seed.
 
 A run ends by writing `generator.safetensors` and the stage records of its data set and training. Those

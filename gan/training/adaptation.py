@@ -1,8 +1,8 @@
 """Adapt a trained generator to other faces, which are read once and reduced to sums of their features.
 
 This follows DP-MEPF (Harder et al. 2023, arXiv 2205.12900). Every image becomes vectors of bounded length in a space that
-the starting generator alone defines. The generator then learns the mean and covariance of these vectors, as in `matching`.
-Because the data enters only through bounded sums, `private.adaptation` makes the run private by adding noise to them once.
+the starting generator alone defines. The generator then learns the mean and covariance of these vectors, as in `moment_matching`.
+Because the data enters only through bounded sums, `dp.adaptation` makes the run private by adding noise to them once.
 
 dlib's face embedding is not used here: it was trained on faces from the web, which may include the people to protect.
 """
@@ -20,7 +20,7 @@ from torch import Tensor, nn
 from ..data.datasets import HALF_RANGE
 from ..model.checkpoints import state_tensors
 from ..model.pooled_features import PooledFeatures
-from .matching import MatchingTrainer, Teacher
+from .moment_matching import MatchingTrainer, Teacher
 from .moments import COVARIANCE_IMAGES, IMAGES_PER_AXIS, LEAST, GeneratedMoments, RealMoments
 from .step import derive
 

@@ -23,7 +23,7 @@ LAUNCHED = ("RANK", "WORLD_SIZE", "LOCAL_RANK")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Group:
+class ProcessGroup:
     """This process's rank among the processes that train together. The default is a single process."""
 
     rank: int = 0
@@ -74,11 +74,11 @@ class Group:
             dist.barrier()
 
 
-ALONE = Group()
+ALONE = ProcessGroup()
 
 
 @contextmanager
-def open_group(*, cuda: bool) -> Iterator[Group]:
+def open_group(*, cuda: bool) -> Iterator[ProcessGroup]:
     """Join the process group that `torchrun` started. Without `torchrun`, yield a group of one.
 
     Raises:
@@ -99,6 +99,6 @@ def open_group(*, cuda: bool) -> Iterator[Group]:
         return
     dist.init_process_group("nccl" if cuda and torch.cuda.is_available() else "gloo")
     try:
-        yield Group(rank=rank, size=size, local_rank=local)
+        yield ProcessGroup(rank=rank, size=size, local_rank=local)
     finally:
         dist.destroy_process_group()

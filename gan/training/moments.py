@@ -84,7 +84,7 @@ class GeneratedMoments:
         )
 
 
-class Transport:
+class GaussianTransport:
     """The optimal transport map from the generated to the real Gaussian. Its cost is their Fréchet `distance`."""
 
     def __init__(self, generated: GeneratedMoments, real: RealMoments) -> None:

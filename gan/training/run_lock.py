@@ -14,7 +14,7 @@ LOCK_FILE: Final = "run.lock"
 
 
 @contextmanager
-def held(folder: Path) -> Iterator[None]:
+def lock_run_folder(folder: Path) -> Iterator[None]:
     """Create a run folder if necessary, and lock it until the block or the process ends.
 
     Raises:

@@ -27,14 +27,14 @@ import torch
 from PIL import Image
 
 from ...consensus.kinds import StageType
-from ...media.files.writing import write_atomically
+from ...media.files.atomic_write import write_atomically
+from ..data.dataset_identity import FILES, describe_split_fault, differences
 from ..data.datasets import RESIZER, FaceSet, Pixels, split_by_identity
-from ..data.known import FILES, differences, find_fault
 from ..device import Device
-from ..documents import canonical_json, read_document
 from ..errors import ConfigError, PrivacyError
 from ..faces.generation import quantize
 from ..faces.sheets import sample_grid
+from ..json_files import canonical_json, read_document
 from ..model.checkpoints import (
     GENERATOR_FILE,
     NAME_DIGITS,
@@ -53,14 +53,14 @@ from ..plots import loss_curves
 from ..stages import StageRecord, make_details, write_stages
 from .adaptation import AdaptingTrainer
 from .collapse import GRACE_IMAGES, CollapseWatch, variety
-from .distributed import ALONE, Group
-from .event_log import EventLog
+from .distributed import ALONE, ProcessGroup
+from .dp.secret_noise import SecretFolder
 from .loop import Tick, train
-from .matching import MatchingTrainer
-from .private.secret import SecretFolder
-from .start import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - part of this folder's layout
-from .start import Start
+from .moment_matching import MatchingTrainer
+from .starting_weights import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - part of this folder's layout
+from .starting_weights import StartingWeights
 from .step import Trainer
+from .tensorboard_log import EventLog
 
 CONFIG_FILE = "config.json"
 STATS_FILE = "stats.jsonl"
@@ -112,10 +112,10 @@ class TrainingRun:
         device: Device,
         holdout_share: float = DEFAULT_HOLDOUT_SHARE,
         resume: bool = False,
-        group: Group = ALONE,
+        group: ProcessGroup = ALONE,
         compiled: bool = False,
         grace_images: int = GRACE_IMAGES,
-        start: Start | None = None,
+        start: StartingWeights | None = None,
     ) -> None:
         newest = state_to_resume(folder, resume=resume)
         if start is not None and config.privacy.active:
@@ -143,15 +143,15 @@ class TrainingRun:
                 images = images.repeat(math.ceil(config.batch / len(images)), axis=0)
             kind = AdaptingTrainer if config.adapt else MatchingTrainer if config.matching_side else Trainer
             return kind(config, images, device, group=self.group, compiled=compiled)
-        from .private.adaptation import PrivateAdaptingTrainer
-        from .private.step import open_private_trainer, open_secret, settle
+        from .dp.adaptation import PrivateAdaptingTrainer
+        from .dp.step import open_private_trainer, open_secret, with_noise_multiplier
 
         if config.adapt:
             secret = open_secret(self.folder, group=self.group, compiled=compiled)
             return PrivateAdaptingTrainer(config, self.training, device, secret=secret)
         return open_private_trainer(
             self.folder,
-            config=settle(config, self.training),
+            config=with_noise_multiplier(config, self.training),
             training=self.training,
             device=device,
             group=self.group,
@@ -192,7 +192,7 @@ class TrainingRun:
         known = read_document(self.folder / DATASET_FILE) or {}
         expected, got = differences(known, self._dataset_facts())
         if expected:
-            fault = find_fault(known, self._faces)
+            fault = describe_split_fault(known, self._faces)
             raise ConfigError(
                 f"the run was started on other data: it had {expected}, and now has {got}",
                 hint=f"{fault}; start a new one" if fault else "",

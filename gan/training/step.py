@@ -22,11 +22,11 @@ from ..model.checkpoints import state_tensors
 from ..model.config import Family, LossKind, TrainingConfig, differences, from_json, to_json
 from ..model.ema import AveragedModel
 from ..model.losses import discriminator_loss, generator_loss, generator_share, gradient_penalty
-from ..model.matrix_convolutions import quicken
+from ..model.matrix_convolutions import use_fast_cpu_layers
 from ..model.networks import make_discriminator, make_generator
-from ..model.schedule import Settings, settings_at
-from .distributed import ALONE, Group
-from .start import Start
+from ..model.schedule import StepHyperparameters, settings_at
+from .distributed import ALONE, ProcessGroup
+from .starting_weights import StartingWeights
 
 Network = Callable[[Tensor], Tensor]
 
@@ -53,7 +53,7 @@ class Trainer:
         images: Pixels,
         device: Device,
         *,
-        group: Group = ALONE,
+        group: ProcessGroup = ALONE,
         compiled: bool = False,
     ) -> None:
         if len(images) < config.batch:
@@ -77,8 +77,8 @@ class Trainer:
         clips_gradients = config.privacy.active and not config.adapt
         if where.type == "cpu" and not (device.bf16 or compiled or clips_gradients):
             keep_large_blocks()
-            quicken(self.generator, tiled=True)
-            quicken(self.discriminator, tiled=True)
+            use_fast_cpu_layers(self.generator, tiled=True)
+            use_fast_cpu_layers(self.discriminator, tiled=True)
         self._generate, self._score = self._compile_networks(compiled=compiled)
         self._settings = settings_at(config, 0)
         self._g_adam = self._make_adam(self.generator)
@@ -101,7 +101,7 @@ class Trainer:
             )
         return torch.compile(self.generator), torch.compile(self.discriminator)
 
-    def start_from(self, start: Start | None) -> None:
+    def start_from(self, start: StartingWeights | None) -> None:
         """Load the pretrained weights `start` before the first training step. None keeps the random weights.
 
         Raises:
@@ -322,7 +322,7 @@ def shifted(images: Tensor, by: Tensor, *, reach: int) -> Tensor:
     return torch.stack(moved).contiguous(memory_format=torch.channels_last)
 
 
-def _apply(settings: Settings, adam: torch.optim.Adam, *, share: float = 1.0) -> None:
+def _apply(settings: StepHyperparameters, adam: torch.optim.Adam, *, share: float = 1.0) -> None:
     for group in adam.param_groups:
         group["lr"], group["betas"] = settings.learning_rate * share, settings.betas
 

@@ -7,8 +7,8 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
+    from .anonymize_folder import anonymize_files
     from .detection import ALIGNED
-    from .files import anonymize_files
     from .k_anonymous import release_k_anonymous
     from .photograph import anonymize_image
     from .yunet import open_detector
@@ -17,7 +17,7 @@ __all__ = ("ALIGNED", "anonymize_files", "anonymize_image", "open_detector", "re
 
 _MODULES: Final = {
     "ALIGNED": "detection",
-    "anonymize_files": "files",
+    "anonymize_files": "anonymize_folder",
     "anonymize_image": "photograph",
     "open_detector": "yunet",
     "release_k_anonymous": "k_anonymous",

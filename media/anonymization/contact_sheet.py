@@ -13,7 +13,7 @@ from typing import Final
 from urllib.parse import quote
 
 from .fill_reasons import explain_fills
-from .record import Entry
+from .record import ResultEntry
 
 LIMITS: Final = "Hair, ears, body, clothes, text and the place stay recognisable, and so do file names."
 
@@ -45,7 +45,7 @@ UNFINISHED_RUN: Final = b"<h2>Results of a run that has not finished</h2>\n<sect
 """The heading after which a run appends each new `figure`. Browsers close the open section themselves."""
 
 
-def contact_sheet(images: Mapping[str, Entry], unrecorded: Sequence[str] = ()) -> bytes:
+def contact_sheet(images: Mapping[str, ResultEntry], unrecorded: Sequence[str] = ()) -> bytes:
     """Return the HTML page for a folder's results, keyed by relative path.
 
     The images that most need checking come first: `unrecorded` ones, and then those without a detected face.
@@ -63,7 +63,7 @@ def contact_sheet(images: Mapping[str, Entry], unrecorded: Sequence[str] = ()) -
     return b"".join(parts)
 
 
-def figure(name: str, entry: Entry | None) -> bytes:
+def figure(name: str, entry: ResultEntry | None) -> bytes:
     """Return the HTML for one image, with a frame around each face that its entry lists."""
     address, frames, fills = f"./{quote(os.fsencode(name))}", "", ""
     if entry is not None:
@@ -79,7 +79,7 @@ def figure(name: str, entry: Entry | None) -> bytes:
     ).encode(errors="replace")
 
 
-def _frames(entry: Entry) -> Iterator[str]:
+def _frames(entry: ResultEntry) -> Iterator[str]:
     for kind, boxes in (("replaced", entry.replaced), ("filled", entry.filled)):
         for left, top, right, bottom in boxes:
             yield f'<rect class="{kind}" x="{left}" y="{top}" width="{right - left}" height="{bottom - top}"/>'

@@ -18,10 +18,10 @@ import numpy as np
 from PIL import Image
 
 from ..errors import ConfigError
-from ..files.writing import Durability, write_file
+from ..files.atomic_write import Durability, write_file
 from .alignment import Array
+from .anonymize_folder import check_empty
 from .face_crop import SIDE, scaled
-from .files import check_empty
 from .photograph import shipped_painter
 
 if TYPE_CHECKING:

@@ -8,10 +8,10 @@ from functools import cache
 import numpy as np
 
 from ..pixels.samples import OPAQUE, flatten
-from .bare_image import BareImage, read_bare
 from .detection import Detector, Face, FaceSearch
 from .painter import FacePainter
 from .replacement import CoveredFace, replace_faces
+from .strip_metadata import BareImage, read_bare
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

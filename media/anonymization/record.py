@@ -15,12 +15,12 @@ from dataclasses import dataclass
 from itertools import chain, repeat
 from typing import Any, Final
 
-from ...consensus.audit.content import REPLACED_FACES_DETAIL
+from ...consensus.audit.content_claims import REPLACED_FACES_DETAIL
 from ...consensus.base.hashing import HASH_BYTES
 from ..errors import FileRejected, MarkError
-from ..marks.model import Model
-from ..marks.replaced_faces import FORMAT, FORMAT_1
-from ..marks.replaced_faces import RECORD_FILE as RECORD_FILE  # noqa: PLC0414 - part of this folder's layout
+from ..marks.anonymized_guard import FORMAT, FORMAT_1
+from ..marks.anonymized_guard import RECORD_FILE as RECORD_FILE  # noqa: PLC0414 - part of this folder's layout
+from ..marks.generator_model import Model
 
 SHEET_FILE: Final = "contact-sheet.html"
 RECORD_BYTES_MAX: Final = 2**29
@@ -32,7 +32,7 @@ Box = tuple[int, int, int, int]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Method:
+class AnonymizationMethod:
     """The model and options with which the faces in an image were replaced."""
 
     weights: bytes
@@ -49,14 +49,14 @@ class Method:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Entry:
+class ResultEntry:
     """The record of one anonymised image. Boxes are (left, top, right, bottom) in pixels."""
 
     file_hash: bytes
     """The SHA-256 of the result, never of the original."""
     width: int
     height: int
-    method: Method
+    method: AnonymizationMethod
     replaced: tuple[Box, ...]
     """The boxes of the faces that were replaced with synthetic ones."""
     filled: tuple[Box, ...]
@@ -92,12 +92,12 @@ class Entry:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Record:
+class AnonymizationRecord:
     """The content of `anonymization.json`."""
 
-    method: Method
+    method: AnonymizationMethod
     """The method of the latest run. All images share its detector and steering, but may have other weights."""
-    images: Mapping[str, Entry]
+    images: Mapping[str, ResultEntry]
     """The results, keyed by their paths relative to the folder."""
 
     def details(self, file_hashes: frozenset[bytes]) -> tuple[tuple[str, str], ...]:
@@ -124,7 +124,7 @@ class Record:
         return b"".join((head.removesuffix("}}").encode(), b"\n", *lines, RECORD_END))
 
     @classmethod
-    def decode(cls, data: bytes, what: str, error: type[FileRejected] = FileRejected) -> Record:
+    def decode(cls, data: bytes, what: str, error: type[FileRejected] = FileRejected) -> AnonymizationRecord:
         """Parse a record of either version. If it is invalid, raise `error`, naming the file as `what`."""
         try:
             content = _parse(data)
@@ -151,13 +151,13 @@ def _parse(data: bytes) -> Any:
         return json.loads(data.rstrip().rpartition(b"\n")[0] + RECORD_END)
 
 
-def _method_json(method: Method) -> dict[str, object]:
+def _method_json(method: AnonymizationMethod) -> dict[str, object]:
     content = {"weights": method.weights.hex(), "detector": method.detector, "steered": method.is_steered}
     return content | ({"stand_ins": method.stand_ins} if method.stand_ins else {})
 
 
-def _method(item: Any) -> Method:
-    return Method(
+def _method(item: Any) -> AnonymizationMethod:
+    return AnonymizationMethod(
         weights=_digest(item["weights"]),
         detector=Model(name=item["detector"]).name,  # it goes into a stage, so check it like a model's name
         is_steered=item["steered"] is not False,
@@ -165,12 +165,12 @@ def _method(item: Any) -> Method:
     )
 
 
-def _entry(item: Any, default: Method) -> Entry:
+def _entry(item: Any, default: AnonymizationMethod) -> ResultEntry:
     replaced, filled = (
         tuple((int(left), int(top), int(right), int(bottom)) for left, top, right, bottom in item[kind])
         for kind in ("replaced", "filled")
     )
-    return Entry(
+    return ResultEntry(
         file_hash=_digest(item["sha256"]),
         width=int(item["width"]),
         height=int(item["height"]),

@@ -13,18 +13,26 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from ..errors import TargetExistsError
-from ..files.file_names import is_litter
-from ..files.finder import FoundImage, is_image
+from ..files.atomic_write import Durability, write_file
+from ..files.file_names import is_system_file
+from ..files.file_sources import FolderSource, read_path
+from ..files.image_finder import FoundImage, is_image
 from ..files.result_folder import ResultFolder
-from ..files.source import FolderSource, read_path
-from ..files.writing import Durability, write_file
 from .contact_sheet import UNFINISHED_RUN, contact_sheet, figure
-from .record import RECORD_BYTES_MAX, RECORD_END, RECORD_FILE, SHEET_FILE, Entry, Method, Record
+from .record import (
+    RECORD_BYTES_MAX,
+    RECORD_END,
+    RECORD_FILE,
+    SHEET_FILE,
+    AnonymizationMethod,
+    AnonymizationRecord,
+    ResultEntry,
+)
 
 
 def check_empty(folder: Path) -> None:
     """Refuse an output folder that has files, because originals among the results would be published with them."""
-    if folder.exists() and not all(is_litter(item.name) for item in folder.iterdir()):
+    if folder.exists() and not all(is_system_file(item.name) for item in folder.iterdir()):
         raise TargetExistsError(
             f"{folder} contains other files, which must not be mixed with the results",
             hint="choose a new or empty folder for --out",
@@ -34,10 +42,10 @@ def check_empty(folder: Path) -> None:
 class RecordedFolder(ResultFolder):
     """An output folder that lists each anonymised image in its record and on its contact sheet."""
 
-    def __init__(self, path: Path | str, method: Method) -> None:
+    def __init__(self, path: Path | str, method: AnonymizationMethod) -> None:
         super().__init__(path)
         self.method = method
-        self.entries: dict[str, Entry] = {}
+        self.entries: dict[str, ResultEntry] = {}
         self._is_appending = False
 
     @contextmanager
@@ -59,7 +67,7 @@ class RecordedFolder(ResultFolder):
         """Return whether a name is taken, or reserved for the record or the contact sheet."""
         return name.partition("/")[0] in {RECORD_FILE, SHEET_FILE} or super().has(name)
 
-    def add(self, image: FoundImage, data: bytes, entry: Entry) -> None:
+    def add(self, image: FoundImage, data: bytes, entry: ResultEntry) -> None:
         """List a result in the record and on the sheet, and then write it. Its name must be free."""
         name = image.output_name
         if not self._is_appending:
@@ -83,7 +91,7 @@ class RecordedFolder(ResultFolder):
         if not file.exists():
             check_empty(self.path)
             return
-        record = Record.decode(read_path(str(file), RECORD_BYTES_MAX), str(file))
+        record = AnonymizationRecord.decode(read_path(str(file), RECORD_BYTES_MAX), str(file))
         earlier = record.method
         if (earlier.detector, earlier.is_steered) != (self.method.detector, self.method.is_steered):
             raise TargetExistsError(
@@ -103,5 +111,7 @@ class RecordedFolder(ResultFolder):
         return [name for name in source.names if name not in self.entries and is_image(source, name)]
 
     def _rewrite(self, sheet_end: bytes = b"") -> None:
-        write_file(self.path / RECORD_FILE, Record(method=self.method, images=self.entries).encode())
+        write_file(
+            self.path / RECORD_FILE, AnonymizationRecord(method=self.method, images=self.entries).encode()
+        )
         write_file(self.path / SHEET_FILE, contact_sheet(self.entries, self._unrecorded()) + sheet_end)

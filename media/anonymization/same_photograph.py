@@ -13,12 +13,12 @@ import numpy as np
 from PIL import Image
 
 from ...consensus.base.hashing import sha256
-from ..files.formats import GIF
+from ..formats.identification import GIF
 from ..pixels.limits import ImageRejected
 from ..pixels.samples import flatten
 from .alignment import Array
-from .bare_image import BareImage, read_bare
-from .record import Entry
+from .record import ResultEntry
+from .strip_metadata import BareImage, read_bare
 
 FACE_MARGIN: Final = 0.15
 """A new face fades into its surroundings, so each box is enlarged by this fraction of its longer side."""
@@ -31,7 +31,7 @@ EDITED_SHARE_MAX: Final = 0.25
 """This fraction of a result may differ if a person has edited the file, for example to cover a missed face."""
 
 
-def is_result_of(result: bytes, entry: Entry, photograph: bytes) -> bool:
+def is_result_of(result: bytes, entry: ResultEntry, photograph: bytes) -> bool:
     """Return whether the file `result`, which `entry` describes, is the anonymised version of `photograph`."""
     original = read_bare(photograph)
     try:

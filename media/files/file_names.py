@@ -18,10 +18,10 @@ if TYPE_CHECKING:
 
 NUMBERING_FILE: Final = "facechain-watermarks.json"
 """The name of the JSON file in which `facechain mark` records the number in each image's watermark."""
-LITTER_NAMES: Final = frozenset({"thumbs.db", "ehthumbs.db", "desktop.ini", "picasa.ini", "icon\r"})
+SYSTEM_FILE_NAMES: Final = frozenset({"thumbs.db", "ehthumbs.db", "desktop.ini", "picasa.ini", "icon\r"})
 """Lower-case names of files that operating systems and image viewers leave in folders."""
 
-LITTER_FOLDERS: Final = frozenset(
+SYSTEM_FOLDER_NAMES: Final = frozenset(
     {"__macosx", "$recycle.bin", "recycler", "#recycle", "system volume information", "lost+found", "@eadir"}
 )
 """Lower-case names of system folders for resource forks, deleted files and thumbnails."""
@@ -59,23 +59,27 @@ characters, but never turns the second byte of a character into a backslash.
 """
 
 
-def is_litter(path: str) -> bool:
+def is_system_file(path: str) -> bool:
     """Return whether a relative path is, or is inside, a hidden or system file or folder, such as `Thumbs.db`."""
-    return bool(litter_of(path))
+    return bool(system_prefix_of(path))
 
 
-def litter_of(path: str) -> str:
+def system_prefix_of(path: str) -> str:
     """Return the path up to its first hidden or system component, or "" if it has none."""
     parts = path.split("/")
     for count, part in enumerate(parts, 1):
         is_hidden = part.startswith(".") and part not in {".", ".."}
         is_file = count == len(parts)
-        if is_hidden or part.lower() in LITTER_FOLDERS or (is_file and part.lower() in LITTER_NAMES):
+        if (
+            is_hidden
+            or part.lower() in SYSTEM_FOLDER_NAMES
+            or (is_file and part.lower() in SYSTEM_FILE_NAMES)
+        ):
             return "/".join(parts[:count])
     return ""
 
 
-def same_name(path: str) -> str:
+def comparable_path(path: str) -> str:
     """Normalise a path for comparison, ignoring Unicode composition, slash direction and letter case."""
     plain = unicodedata.normalize("NFC", path).replace("\\", "/").casefold()
     return "/".join(part.strip() for part in plain.split("/") if part not in {"", "."})

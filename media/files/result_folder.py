@@ -13,11 +13,11 @@ from pathlib import Path
 from typing import Final
 
 from ..errors import TargetExistsError
-from .finder import FoundImage
-from .formats import MAX_FILE_BYTES
+from ..formats.identification import MAX_FILE_BYTES
+from .atomic_write import Durability, write_file
+from .file_sources import read_path
+from .image_finder import FoundImage
 from .locks import FOLDER_FLAGS, acquire
-from .source import read_path
-from .writing import Durability, write_file
 
 RESULT_GROWTH_MAX: Final = 2
 """An output file may be this many times `MAX_FILE_BYTES`, since it is re-encoded or gains a C2PA manifest."""

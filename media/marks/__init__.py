@@ -7,22 +7,22 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
+    from .generator_model import Model
+    from .load_marker import open_marker
     from .manifest import Origin
-    from .marked_files import mark_files
+    from .mark_folder import mark_files
     from .marker import MarkOptions
-    from .marker_files import open_marker
-    from .model import Model
-    from .source_field import SourceType
+    from .source_type_writer import SourceType
 
 __all__ = ("MarkOptions", "Model", "Origin", "SourceType", "mark_files", "open_marker")
 
 _MODULES: Final = {
     "MarkOptions": "marker",
-    "Model": "model",
+    "Model": "generator_model",
     "Origin": "manifest",
-    "SourceType": "source_field",
-    "mark_files": "marked_files",
-    "open_marker": "marker_files",
+    "SourceType": "source_type_writer",
+    "mark_files": "mark_folder",
+    "open_marker": "load_marker",
 }
 
 

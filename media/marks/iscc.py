@@ -13,8 +13,8 @@ from typing import Any, Final
 
 from PIL import Image, ImageOps
 
-from ..pixels.image import Pixels
-from ..pixels.picture import open_picture
+from ..pixels.open_image import open_with_pillow
+from ..pixels.pixel_hashing import Pixels
 from .iscc_units import is_featureless
 
 FINGERPRINT_BITS: Final = 256
@@ -52,7 +52,7 @@ def describe_binding(
 
 def soft_binding(file: bytes) -> bytes:
     """Return a file's ISCC Image-Code, Data-Code and Instance-Code, joined. A featureless Image-Code is omitted."""
-    with open_picture(file) as image:
+    with open_with_pillow(file) as image:
         return _joined(_image_code(_as_displayed(image)), file)
 
 

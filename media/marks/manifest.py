@@ -15,23 +15,23 @@ from typing import Any, Final
 
 from PIL.Image import Image
 
-from ...consensus.audit.content import REPLACED_FACES
+from ...consensus.audit.content_claims import REPLACED_FACES
 from ...consensus.base.hashing import sha256
-from ..pixels.image import Pixels, pixel_hash
-from ..pixels.perceptual import perceptual_hash
-from ..watermark_code import TRUSTMARKED as TRUSTMARKED  # noqa: PLC0414 - a key of the registration assertion
-from ..watermark_code import WATERMARK as WATERMARK  # noqa: PLC0414 - same
+from ..pixels.perceptual_hashing import perceptual_hash
+from ..pixels.pixel_hashing import Pixels, pixel_hash
+from ..watermark.registration_code import TRUSTMARKED as TRUSTMARKED  # noqa: PLC0414 - a key of the registration assertion
+from ..watermark.registration_code import WATERMARK as WATERMARK  # noqa: PLC0414 - same
+from ..watermark.trustmark_payload import TRUSTMARK, binding_of
+from .generator_model import DISCLOSURE, Model
 from .iscc import describe_binding
 from .manifest_store import FACES_REPLACED, FINGERPRINT, REGISTRATION
-from .model import DISCLOSURE, Model
-from .source_field import TRAINED
-from .trustmark_code import TRUSTMARK, binding_of
+from .source_type_writer import TRAINED
 
 SPEC_VERSION: Final = "2.4.0"
 """The version of the C2PA specification that facechain's manifests follow."""
 EARLIER: Final = "earlier"
 UNMARKED: Final = "unmarked_file"
-LOOK: Final = "look"
+PERCEPTUAL_HASH_KEY: Final = "look"
 """The key of the perceptual hash in the registration assertion."""
 SEED: Final = "watermark_seed"
 """The key of the watermark's random seed in the C2PA assertion that facechain adds to a manifest.
@@ -79,7 +79,7 @@ def describe_registration(
         "author": origin.author,
         GENERATOR: (model and model.weights) or origin.generator,
         "pixel_hash": pixel_hash(pixels),
-        LOOK: None if origin.has_replaced_faces else perceptual_hash(pixels),
+        PERCEPTUAL_HASH_KEY: None if origin.has_replaced_faces else perceptual_hash(pixels),
         **hidden,
         UNMARKED: sha256(data),
     }

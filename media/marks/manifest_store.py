@@ -18,9 +18,9 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from ...consensus.base.errors import DecodeError
-from ..files import jumbf
-from ..files.cbor import read_cbor
-from ..files.chunks import (
+from ..formats import jumbf
+from ..formats.cbor import read_cbor
+from ..formats.chunks import (
     APP11,
     START_OF_SCAN,
     jpeg_segments,
@@ -29,14 +29,14 @@ from ..files.chunks import (
     png_chunks,
     webp_chunks,
 )
-from ..files.formats import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format, format_of
+from ..formats.identification import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format, format_of
 from ..metadata.tiff import C2PA_TAG, Tiff
 from .iscc_units import read_image_codes
 
 FINGERPRINT: Final = "io.iscc.v0"
 """The identifier of ISCC (ISO 24138) in C2PA's list of soft binding algorithms."""
 
-SAID_BYTES_MAX: Final = 2**18
+ASSERTION_BYTES_MAX: Final = 2**18
 """Maximum bytes of assertions decoded from one C2PA manifest. Decoded CBOR can take 64 times its size in memory."""
 
 MANIFESTS_MAX: Final = 100
@@ -150,7 +150,7 @@ def split_store(store: bytes) -> dict[str, bytes]:
     return dict(reversed(newest_first.items()))
 
 
-def newest_alone(store: bytes) -> bytes:
+def store_with_newest_manifest(store: bytes) -> bytes:
     """Return a copy of a store with only its newest manifest. Raise DecodeError if the store is damaged."""
     return store_of(store, _manifests(store)[-1])
 
@@ -165,9 +165,9 @@ def read_assertions(manifest: bytes, labels: tuple[str, ...]) -> Iterator[tuple[
     """Yield label and content of a manifest's assertions whose label starts with one of `labels`.
 
     Raises:
-        DecodeError: one is damaged, or they exceed `SAID_BYTES_MAX` together.
+        DecodeError: one is damaged, or they exceed `ASSERTION_BYTES_MAX` together.
     """
-    budget = SAID_BYTES_MAX
+    budget = ASSERTION_BYTES_MAX
     stores = (content for part, content in jumbf.superboxes(manifest) if part == "c2pa.assertions")
     for label, assertion in jumbf.superboxes(next(stores, b"")):
         if not label.startswith(labels):
@@ -177,7 +177,7 @@ def read_assertions(manifest: bytes, labels: tuple[str, ...]) -> Iterator[tuple[
             encoded, decode = jumbf.first_box(assertion, b"json") or b"", _read_json
         budget -= len(encoded)
         if budget < 0:
-            raise DecodeError("manifest", expected=f"at most {SAID_BYTES_MAX} bytes of it", got="more")
+            raise DecodeError("manifest", expected=f"at most {ASSERTION_BYTES_MAX} bytes of it", got="more")
         item = decode(encoded)
         if isinstance(item, dict):
             yield label, item

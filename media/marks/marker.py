@@ -16,23 +16,32 @@ from typing import Any, Final, Self
 from PIL.Image import Image
 
 from ..errors import MarkError
-from ..files.formats import AVIF, GIF, JPEG, PNG, TIFF, WEBP, Format, describe_bytes, format_of
-from ..metadata.multi_picture import realign, with_index_of
-from ..pixels.image import Pixels, decode_image
-from ..pixels.perceptual import perceptual_hash
-from ..reencoding.written import Written
+from ..formats.identification import AVIF, GIF, JPEG, PNG, TIFF, WEBP, Format, describe_bytes, format_of
+from ..metadata.jpeg_mpf_index import repair_mpf_index, with_index_of
+from ..pixels.perceptual_hashing import perceptual_hash
+from ..pixels.pixel_hashing import Pixels, decode_image
+from ..reencoding.edited_file import EditedFile
+from ..watermark.interface import BUILT_IN_WATERMARKS, Watermarks
 from ..watermark.reading import read_in_file
-from .manifest import CONTENT, EARLIER, LOOK, SEED, UNMARKED, Origin, define_manifest, describe_registration
+from ..watermark.watermark_file import add_watermark
+from .anonymized_guard import anonymized_image_error
+from .c2pa_reader import C2paStore, open_context, read_store
+from .encode_image import Encoding, write_new_file
+from .generator_model import Model
+from .manifest import (
+    CONTENT,
+    EARLIER,
+    PERCEPTUAL_HASH_KEY,
+    SEED,
+    UNMARKED,
+    Origin,
+    define_manifest,
+    describe_registration,
+)
 from .manifest_store import ACTIONS, REGISTRATION, maps_in
-from .model import Model
-from .new_file import Encoding, write_new_file
-from .prompts import PromptRemoval
-from .replaced_faces import refusal
+from .prompt_removal import PromptRemoval
 from .signing import Signer
-from .source_field import SourceType, choose_source, with_source
-from .stores import Store, open_context, read_store
-from .watermarked_file import add_watermark
-from .watermarking import OWN, Watermarks
+from .source_type_writer import SourceType, choose_source, with_source
 
 MARKABLE: Final = (PNG, JPEG, WEBP, TIFF, AVIF)
 SIGNING_ATTEMPTS: Final = 3
@@ -54,7 +63,7 @@ class MarkOptions:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class MarkedFile:
+class MarkedImageData:
     """A marked image file, with the pixels and hashes that are needed to register it."""
 
     data: bytes
@@ -66,8 +75,12 @@ class MarkedFile:
 
     @classmethod
     def of(cls, data: bytes, notes: tuple[str, ...], pixels: Pixels, registration: dict[str, str]) -> Self:
-        """Build a `MarkedFile`, reusing the hex hashes in `registration`, the assertion written to its C2PA manifest."""
-        look = bytes.fromhex(registration[LOOK]) if LOOK in registration else perceptual_hash(pixels)
+        """Build a `MarkedImageData`, reusing the hex hashes in `registration`, the assertion written to its C2PA manifest."""
+        look = (
+            bytes.fromhex(registration[PERCEPTUAL_HASH_KEY])
+            if PERCEPTUAL_HASH_KEY in registration
+            else perceptual_hash(pixels)
+        )
         digest = bytes.fromhex(registration["pixel_hash"])
         return cls(data=data, notes=notes, pixels=pixels, pixel_hash=digest, look=look)
 
@@ -76,7 +89,11 @@ class Marker:
     """Marks images as AI-generated in the name of one signer. Calling it turns an unmarked file into a marked one."""
 
     def __init__(
-        self, signer: Signer, origin: Origin, watermarks: Watermarks = OWN, options: MarkOptions | None = None
+        self,
+        signer: Signer,
+        origin: Origin,
+        watermarks: Watermarks = BUILT_IN_WATERMARKS,
+        options: MarkOptions | None = None,
     ) -> None:
         self._signer = signer
         self._origin = origin
@@ -88,7 +105,7 @@ class Marker:
         """Mark an image like `mark`, and return only the file's bytes."""
         return self.mark(data, watermark, seed=seed).data
 
-    def mark(self, data: bytes, watermark: bytes | None = None, *, seed: bytes | None = None) -> Written:
+    def mark(self, data: bytes, watermark: bytes | None = None, *, seed: bytes | None = None) -> EditedFile:
         """Return the marked file, with notes on what could not be preserved. An already marked file is unchanged.
 
         `watermark` is an 8-byte code to embed in the pixels before they are hashed. `seed` is the seed from
@@ -99,11 +116,11 @@ class Marker:
             ImageRejected: the image is damaged or exceeds the limits for registration.
         """
         marked = self.mark_file(data, watermark, seed=seed)
-        return Written(data=marked.data, notes=marked.notes)
+        return EditedFile(data=marked.data, notes=marked.notes)
 
     def mark_file(
         self, data: bytes, watermark: bytes | None = None, *, seed: bytes | None = None
-    ) -> MarkedFile:
+    ) -> MarkedImageData:
         """Mark an image like `mark`, and also return its pixels and hashes."""
         image_format = _markable_format(data, has_watermark=watermark is not None)
         pixels = decode_image(data)
@@ -112,14 +129,14 @@ class Marker:
         earlier = read_store(data, self._context)
         if earlier:
             if not self._origin.has_replaced_faces and CONTENT in next(earlier.says(REGISTRATION), {}):
-                raise refusal("it is already marked as a photograph with replaced faces")
+                raise anonymized_image_error("it is already marked as a photograph with replaced faces")
             registration = self._describe(data, pixels, watermark or existing_code)
             if self._is_own_manifest(earlier, registration, is_marked=True) and self._satisfies_options(
                 data, earlier, source
             ):
-                return MarkedFile.of(data, (), pixels, registration)
+                return MarkedImageData.of(data, (), pixels, registration)
         removal = PromptRemoval(data) if self._options.remove_prompts else None
-        written = Written(data=data) if removal is None else removal.remove()
+        written = EditedFile(data=data) if removal is None else removal.remove()
         if earlier is not None and removal is not None and removal.is_in_manifests(earlier):
             earlier, written = None, written.noting(MANIFESTS_REMOVED)
         if watermark is not None and watermark != existing_code:
@@ -136,16 +153,16 @@ class Marker:
             raise MarkError("signing changed the image's pixels", hint="convert it to PNG and mark that")
         if removal is not None:
             removal.check_gone(marked)
-        return MarkedFile.of(marked, written.notes, pixels, registration)
+        return MarkedImageData.of(marked, written.notes, pixels, registration)
 
     def mark_image(
         self, image: Image, encoding: Encoding, watermark: bytes | None = None, *, seed: bytes | None = None
-    ) -> MarkedFile:
+    ) -> MarkedImageData:
         """Encode and mark an in-memory image from `plain_image`. The other arguments and the errors are as in `mark`.
 
         An opaque image is encoded only once, after its watermark is embedded.
         """
-        if image.mode != "RGB" or self._watermarks is not OWN:
+        if image.mode != "RGB" or self._watermarks is not BUILT_IN_WATERMARKS:
             return self.mark_file(encoding.encode(image), watermark, seed=seed)
         written, shown = write_new_file(image, encoding, watermark)
         pixels = Pixels(
@@ -158,7 +175,7 @@ class Marker:
             pixels, registration, has_earlier=False, file=written.data, source=source, shown=shown
         )
         marked = self._sign(definition, encoding.format, written.data, parent=None)
-        return MarkedFile.of(marked, written.notes, pixels, registration)
+        return MarkedImageData.of(marked, written.notes, pixels, registration)
 
     def using(self, origin: Origin, options: MarkOptions | None = None) -> Marker:
         """Return a copy of this marker with the network, author and model of `origin`, and any new `options`."""
@@ -197,7 +214,7 @@ class Marker:
         except (MarkError, StopIteration, KeyError, TypeError, ValueError):
             return None
 
-    def _satisfies_options(self, marked: bytes, store: Store, source: str) -> bool:
+    def _satisfies_options(self, marked: bytes, store: C2paStore, source: str) -> bool:
         """Return whether an already marked file satisfies this marker's options for source type and prompt removal."""
         actions = (action for content in store.says(ACTIONS) for action in maps_in(content, "actions"))
         if self._options.source_type and all(action.get("digitalSourceType") != source for action in actions):
@@ -225,7 +242,7 @@ class Marker:
                     ingredient = json.dumps({"relationship": "parentOf", "label": EARLIER})
                     builder.add_ingredient(ingredient, image_format.media_type, io.BytesIO(parent))
                 marked = self._signer.sign(builder, image_format.media_type, indexed)
-            aligned = realign(marked, data)
+            aligned = repair_mpf_index(marked, data)
             if aligned == marked:
                 return marked
             indexed = with_index_of(data, aligned)
@@ -241,7 +258,7 @@ class Marker:
             hidden[SEED] = seed
         return describe_registration(data, pixels, self._origin, hidden)
 
-    def _is_own_manifest(self, store: Store, registration: dict[str, str], *, is_marked: bool) -> bool:
+    def _is_own_manifest(self, store: C2paStore, registration: dict[str, str], *, is_marked: bool) -> bool:
         """Return whether the active manifest is by this signer and contains every entry of `registration`.
 
         `is_marked` means that `registration` was computed from the marked file, so the unmarked file's hash

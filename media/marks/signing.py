@@ -122,7 +122,7 @@ class CommandKey:
             raise SigningError(
                 f"the signing command {name} failed with exit code {done.returncode}: {stderr}"
             )
-        signature = stored_form(done.stdout, data, self._certificates)
+        signature = to_cose_signature(done.stdout, data, self._certificates)
         if signature is None:
             raise CertificateError(
                 f"the signing command {name} wrote {len(done.stdout)} bytes that are not a signature "
@@ -131,7 +131,7 @@ class CommandKey:
         return signature
 
 
-def stored_form(signature: bytes, data: bytes, certificates: Certificates) -> bytes | None:
+def to_cose_signature(signature: bytes, data: bytes, certificates: Certificates) -> bytes | None:
     """Verify a signature and convert it to the encoding that manifests use. Return None if it is invalid.
 
     Manifests store an ECDSA signature as r and s concatenated (RFC 9053, section 2.1), whereas most programs

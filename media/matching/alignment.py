@@ -13,10 +13,10 @@ from typing import Final
 import cv2
 import numpy as np
 
-from ..pixels.framed import find_framed
+from ..pixels.inner_image import find_inner_images
 from .working_copy import (
+    AlignedImages,
     Array,
-    Overlay,
     Placement,
     SharedGrid,
     WorkingCopy,
@@ -81,7 +81,7 @@ def placements(image: WorkingCopy, reference: WorkingCopy) -> Iterator[Placement
 
 def _proposals(image: WorkingCopy, reference: WorkingCopy) -> Iterator[Placement]:
     height, width = image.luma.shape
-    boxes = ((0, height, 0, width), *find_framed(image.rgb))
+    boxes = ((0, height, 0, width), *find_inner_images(image.rgb))
     views = [view for box in boxes for view in _orientations(image.luma, box)]
     yield from _as_a_whole(views, reference.luma)
     yield from _as_a_crop(views, reference.luma)
@@ -197,7 +197,7 @@ def _by_keypoints(image: Array, reference: Array) -> Iterator[Placement]:
             yield np.linalg.inv(to_image) @ np.vstack([matrix, (0, 0, 1)]) @ to_source @ flip
 
 
-def _step(overlay: Overlay) -> Array:
+def _step(overlay: AlignedImages) -> Array:
     """Return one Gauss-Newton correction to the affine transform that aligns two images.
 
     Brightness is fitted along with it. Areas that disagree are down-weighted, so that a local edit does not

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Final, Protocol, TypeVar
 
-from .comparison import Comparison, Outcome
+from .comparison import Comparison, ComparisonOutcome
 
 NOMINATED_MAX: Final = 32
 """Maximum number of registrations to request from a perceptual hash search. Several may be of the same image."""
@@ -38,7 +38,7 @@ N = TypeVar("N", bound=Nominated)
 C = TypeVar("C", bound=Compared)
 
 
-async def choose(nominated: Iterable[N], examine: Callable[[N], Awaitable[C | None]]) -> C | None:
+async def choose_best_match(nominated: Iterable[N], examine: Callable[[N], Awaitable[C | None]]) -> C | None:
     """Return the best match among the results of a perceptual hash search, or None if none matches.
 
     `nominated` is sorted by Hamming distance. `examine` compares one candidate's pixels with the checked
@@ -59,8 +59,8 @@ async def choose(nominated: Iterable[N], examine: Callable[[N], Awaitable[C | No
             continue
         if found.comparison is None:
             others.append((2.0, rank, found))
-        elif found.comparison.outcome is Outcome.CHANGED:
+        elif found.comparison.outcome is ComparisonOutcome.CHANGED:
             others.append((found.comparison.changed_share, rank, found))
-        elif found.comparison.outcome is Outcome.SAME:
+        elif found.comparison.outcome is ComparisonOutcome.SAME:
             return found
     return min(others)[2] if others else None

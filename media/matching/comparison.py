@@ -11,11 +11,11 @@ from dataclasses import asdict, dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final
 
-from ..pixels import image as images
+from ..pixels import pixel_hashing as images
 from ..pixels.backgrounds import on_background_of
 
 if TYPE_CHECKING:
-    from ..pixels.image import Pixels
+    from ..pixels.pixel_hashing import Pixels
     from .differences import Differences
     from .working_copy import Placement, WorkingCopy
 
@@ -40,7 +40,7 @@ AGREEING_SHARE_MIN: Final = 0.25
 REGIONS_MAX: Final = 16
 
 
-class Outcome(StrEnum):
+class ComparisonOutcome(StrEnum):
     """The outcome of comparing two images. Members are ordered from most to least similar."""
 
     SAME = "same"
@@ -76,7 +76,7 @@ class Region:
 class Comparison:
     """The result of comparing an image with a reference."""
 
-    outcome: Outcome
+    outcome: ComparisonOutcome
     image_size: tuple[int, int]
     reference_size: tuple[int, int]
     """The reference's width and height in pixels."""
@@ -107,7 +107,7 @@ def compare(image: Pixels, reference: Pixels) -> Comparison:
     A transparent reference is also tried on the image's background colour, since copies of it are often flattened.
     """
     on_white = _compare(image, reference)
-    flattened = None if on_white.outcome is Outcome.SAME else on_background_of(reference, image)
+    flattened = None if on_white.outcome is ComparisonOutcome.SAME else on_background_of(reference, image)
     if flattened is None:
         return on_white
     return min(on_white, _compare(image, flattened), key=lambda found: found.changed_share)
@@ -120,10 +120,10 @@ def _compare(image: Pixels, reference: Pixels) -> Comparison:
     sizes = (image.width, image.height), (reference.width, reference.height)
     if sizes[0] == sizes[1] and image.rgb == reference.rgb:
         return Comparison(
-            outcome=Outcome.SAME, image_size=sizes[0], reference_size=sizes[1], changed_share=0.0
+            outcome=ComparisonOutcome.SAME, image_size=sizes[0], reference_size=sizes[1], changed_share=0.0
         )
     ours, theirs = WorkingCopy.of(image), WorkingCopy.of(reference)
-    best = Comparison(outcome=Outcome.DIFFERENT, image_size=sizes[0], reference_size=sizes[1])
+    best = Comparison(outcome=ComparisonOutcome.DIFFERENT, image_size=sizes[0], reference_size=sizes[1])
     for placement in placements(ours, theirs):
         differences = _differences(ours, theirs, placement)
         if differences is not None and differences.changed_share < best.changed_share:
@@ -197,7 +197,7 @@ def _describe(
     regions.sort(key=lambda region: -region.image.width * region.image.height)
     (a, b, _), (c, d, _) = placement[:2].tolist()
     return Comparison(
-        outcome=Outcome.CHANGED if regions else Outcome.SAME,
+        outcome=ComparisonOutcome.CHANGED if regions else ComparisonOutcome.SAME,
         image_size=image_size,
         reference_size=reference_size,
         regions=tuple(regions[:REGIONS_MAX]),

@@ -11,7 +11,7 @@ from typing import Final
 import cv2
 import numpy as np
 
-from .working_copy import Array, Overlay, blurred
+from .working_copy import AlignedImages, Array, blurred
 
 SMOOTHING: Final = 0.9
 """Sigma, in pixels, of the Gaussian blur applied to both images before they are compared."""
@@ -61,7 +61,7 @@ class Differences:
     """The relative difference of fine detail in the unchanged area: 0 for a copy, about 1 for unrelated images."""
 
 
-def find_differences(overlay: Overlay) -> Differences:
+def find_differences(overlay: AlignedImages) -> Differences:
     """Compare two aligned RGB images, tolerating global changes of colour and sharpness."""
     # Ignore the border pixels, which are blended with a frame or with padding.
     shared = cv2.erode(overlay.shared.astype(np.uint8), np.ones((3, 3)), borderValue=(0,)).astype(bool)

@@ -13,7 +13,7 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from ..pixels.image import Pixels
+from ..pixels.pixel_hashing import Pixels
 
 Array = NDArray[Any]
 Placement = NDArray[np.float64]
@@ -45,7 +45,7 @@ class WorkingCopy:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Overlay:
+class AlignedImages:
     """An image and a reference, aligned on the reference's pixel grid, as float32 arrays."""
 
     image: Array
@@ -99,7 +99,7 @@ class SharedGrid:
         reduced = np.rint(image_size / np.maximum(1.0, steps)).astype(int).tolist()
         self._image = resized_to(image, *reduced).astype(np.float32)
 
-    def overlay(self, placement: Placement) -> Overlay:
+    def overlay(self, placement: Placement) -> AlignedImages:
         """Warp the image onto the reference's grid according to `placement`."""
         matrix = (to_pixels(self._image) @ placement @ np.linalg.inv(to_pixels(self._reference)))[:2]
         height, width = self._reference.shape[:2]
@@ -113,4 +113,4 @@ class SharedGrid:
         )
         ones = np.ones(self._image.shape[:2], np.float32)
         covered = cv2.warpAffine(ones, matrix, (width, height), flags=cv2.INTER_LINEAR | inverse)
-        return Overlay(image=image, reference=self._reference, shared=covered > 0.8)
+        return AlignedImages(image=image, reference=self._reference, shared=covered > 0.8)

@@ -20,13 +20,13 @@ from typing import Final, NamedTuple
 
 from ...consensus.base.errors import DecodeError
 from ..errors import MarkError
-from ..files import chunks
-from ..files.chunks import Chunk
-from ..files.formats import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format, format_of
-from ..files.png_text import PngText, png_texts
-from .media_items import Item, find_items
-from .multi_picture import realign
-from .tiff import BYTE, XMP_TAG, Field, Tiff
+from ..formats import chunks
+from ..formats.chunks import Chunk
+from ..formats.identification import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format, format_of
+from ..formats.png_text import PngText, png_texts
+from .heif_items import HeifItem, find_items
+from .jpeg_mpf_index import repair_mpf_index
+from .tiff import BYTE, XMP_TAG, Tiff, TiffField
 from .xmp import as_utf8, without_padding
 
 PNG_XMP: Final = "XML:com.adobe.xmp"
@@ -44,7 +44,7 @@ _DIGEST_END: Final = len(JPEG_EXTENDED_XMP) + 32
 _PART_BYTES: Final = 65_400
 
 
-class Kind(Enum):
+class MetadataKind(Enum):
     """The type of a metadata block."""
 
     XMP = auto()
@@ -63,10 +63,10 @@ class Splice(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Block:
+class MetadataBlock:
     """One XMP packet, EXIF block or text field in an image file."""
 
-    kind: Kind
+    kind: MetadataKind
     content: bytes
     replace: Callable[[bytes], Sequence[Splice]]
     """A function that takes new content for this block, and returns the byte edits that write it into the file.
@@ -85,7 +85,7 @@ class PacketTooLarge(MarkError):
     """The file has no room for an XMP packet of this length."""
 
 
-def find_blocks(data: bytes) -> Iterator[Block]:
+def find_blocks(data: bytes) -> Iterator[MetadataBlock]:
     """Yield the metadata blocks of an image file, stopping silently at damage. A non-image has none."""
     image_format = format_of(data)
     if image_format in _FINDERS:
@@ -95,16 +95,16 @@ def find_blocks(data: bytes) -> Iterator[Block]:
 
 def find_packets(data: bytes) -> list[bytes]:
     """Return every XMP packet of an image file, in UTF-8."""
-    return [block.content for block in find_blocks(data) if block.kind is Kind.XMP]
+    return [block.content for block in find_blocks(data) if block.kind is MetadataKind.XMP]
 
 
-def edit_blocks(data: bytes, kind: Kind, edit: Callable[[Block], bytes]) -> bytes:
+def edit_blocks(data: bytes, kind: MetadataKind, edit: Callable[[MetadataBlock], bytes]) -> bytes:
     """Replace the content of each block of one kind with `edit(block)`. Empty text removes the block.
 
     A truncated block can only be removed. Changing extended XMP also changes the main packet, so extensions
     are edited in a second pass.
     """
-    for is_extension in (False, True) if kind is Kind.XMP else (False,):
+    for is_extension in (False, True) if kind is MetadataKind.XMP else (False,):
         splices: list[Splice] = []
         for block in find_blocks(data):
             if block.kind is kind and block.is_extension == is_extension:
@@ -135,7 +135,7 @@ def apply_splices(data: bytes, splices: Sequence[Splice]) -> bytes:
     if format_of(data) is WEBP:
         size = min(int.from_bytes(data[4:8], "little"), len(data) - 8) + len(changed) - len(data)
         return changed[:4] + struct.pack("<I", size) + changed[8:]
-    return realign(changed, data)
+    return repair_mpf_index(changed, data)
 
 
 def png_packet(packet: bytes) -> bytes:
@@ -153,39 +153,41 @@ def jpeg_packet(packet: bytes) -> bytes:
 
 
 def _chunk_replacer(chunk: Chunk, frame: Callable[[bytes], bytes]) -> Callable[[bytes], Sequence[Splice]]:
-    """Return a `Block.replace` function that replaces a chunk's content, or deletes the chunk if given none.
+    """Return a `MetadataBlock.replace` function that replaces a chunk's content, or deletes the chunk if given none.
 
     `frame` wraps the new content in the chunk's header and checksum.
     """
     return lambda content: [Splice(chunk.start, chunk.end, frame(content) if content else b"")]
 
 
-def _exif(chunk: Chunk, content: bytes, frame: Callable[[bytes], bytes]) -> Block:
+def _exif(chunk: Chunk, content: bytes, frame: Callable[[bytes], bytes]) -> MetadataBlock:
     """Return an EXIF block without its "Exif" prefix, which JPEG requires and some writers add to other formats too."""
     name = content[: len(EXIF_NAME)] if content.startswith(EXIF_NAME[:-1]) else b""
     replace = _chunk_replacer(chunk, lambda new: frame(name + new))
-    return Block(kind=Kind.EXIF, content=content[len(name) :], replace=replace)
+    return MetadataBlock(kind=MetadataKind.EXIF, content=content[len(name) :], replace=replace)
 
 
-def _in_png(data: bytes) -> Iterator[Block]:
+def _in_png(data: bytes) -> Iterator[MetadataBlock]:
     yield from map(_png_text, png_texts(data))
     for chunk in chunks.png_chunks(data):
         if chunk.name in {b"eXIf", b"exIf"}:
             yield _exif(chunk, bytes(chunk.content), partial(chunks.png_chunk, chunk.name))
 
 
-def _png_text(text: PngText) -> Block:
-    kind, content, frame = Kind.TEXT, text.value, partial(_text_chunk, text.keyword)
+def _png_text(text: PngText) -> MetadataBlock:
+    kind, content, frame = MetadataKind.TEXT, text.value, partial(_text_chunk, text.keyword)
     if text.keyword == PNG_XMP:
-        kind, content, frame = Kind.XMP, as_utf8(text.value), partial(png_packet)
+        kind, content, frame = MetadataKind.XMP, as_utf8(text.value), partial(png_packet)
     elif text.profile_type in {"xmp", "exif", "app1"} and (profile := text.profile()):
         name = JPEG_XMP if profile.startswith(JPEG_XMP) else b""
         frame = partial(_raw_profile, text.keyword, name)
         if text.profile_type != "xmp" and not name:
             return _exif(text.chunk, profile, frame)
-        kind, content = Kind.XMP, as_utf8(profile[len(name) :])
+        kind, content = MetadataKind.XMP, as_utf8(profile[len(name) :])
     replace = _chunk_replacer(text.chunk, frame)
-    return Block(kind=kind, key=text.keyword, content=content, is_complete=text.is_complete, replace=replace)
+    return MetadataBlock(
+        kind=kind, key=text.keyword, content=content, is_complete=text.is_complete, replace=replace
+    )
 
 
 def _text_chunk(keyword: str, text: bytes) -> bytes:
@@ -199,31 +201,38 @@ def _raw_profile(keyword: str, name: bytes, content: bytes) -> bytes:
     return chunks.png_chunk(b"zTXt", keyword.encode("latin-1") + b"\0\0" + zlib.compress(text.encode()))
 
 
-def _in_webp(data: bytes) -> Iterator[Block]:
+def _in_webp(data: bytes) -> Iterator[MetadataBlock]:
     for chunk in chunks.webp_chunks(data):
         frame = partial(chunks.webp_chunk, chunk.name)
         if chunk.name == b"XMP ":
-            yield Block(
-                kind=Kind.XMP, content=as_utf8(bytes(chunk.content)), replace=_chunk_replacer(chunk, frame)
+            yield MetadataBlock(
+                kind=MetadataKind.XMP,
+                content=as_utf8(bytes(chunk.content)),
+                replace=_chunk_replacer(chunk, frame),
             )
         elif chunk.name == b"EXIF":
             yield _exif(chunk, bytes(chunk.content), frame)
 
 
-def _in_jpeg(data: bytes) -> Iterator[Block]:
+def _in_jpeg(data: bytes) -> Iterator[MetadataBlock]:
     extended: dict[bytes, list[Chunk]] = {}
     for segment in chunks.jpeg_segments(data):
         frame = partial(chunks.jpeg_segment, segment.name)
         if segment.name == chunks.COMMENT:
             content = bytes(segment.content)
-            yield Block(
-                kind=Kind.TEXT, key="Comment", content=content, replace=_chunk_replacer(segment, frame)
+            yield MetadataBlock(
+                kind=MetadataKind.TEXT,
+                key="Comment",
+                content=content,
+                replace=_chunk_replacer(segment, frame),
             )
         elif segment.name != chunks.APP1:
             continue
         elif segment.begins(JPEG_XMP):
             packet = as_utf8(bytes(segment.content[len(JPEG_XMP) :]))
-            yield Block(kind=Kind.XMP, content=packet, replace=_chunk_replacer(segment, jpeg_packet))
+            yield MetadataBlock(
+                kind=MetadataKind.XMP, content=packet, replace=_chunk_replacer(segment, jpeg_packet)
+            )
         elif segment.begins(EXIF_NAME[:-1]):
             yield _exif(segment, bytes(segment.content), frame)
         elif segment.begins(JPEG_EXTENDED_XMP):
@@ -234,7 +243,7 @@ def _in_jpeg(data: bytes) -> Iterator[Block]:
         parts.sort(key=lambda part: bytes(part.content[_DIGEST_END + 4 : _DIGEST_END + 8]))
         packet = b"".join(part.content[_DIGEST_END + 8 :] for part in parts)
         replace = partial(_replace_extension, data, digest, parts)
-        yield Block(kind=Kind.XMP, content=packet, replace=replace, is_extension=True)
+        yield MetadataBlock(kind=MetadataKind.XMP, content=packet, replace=replace, is_extension=True)
 
 
 def _replace_extension(data: bytes, digest: bytes, parts: Sequence[Chunk], packet: bytes) -> list[Splice]:
@@ -253,7 +262,7 @@ def _replace_extension(data: bytes, digest: bytes, parts: Sequence[Chunk], packe
     return splices
 
 
-def _in_tiff(data: bytes) -> Iterator[Block]:
+def _in_tiff(data: bytes) -> Iterator[MetadataBlock]:
     tiff = Tiff.of(data)
     if tiff is None:
         return
@@ -262,11 +271,11 @@ def _in_tiff(data: bytes) -> Iterator[Block]:
         field = page.fields.get(XMP_TAG)
         if field is not None and (budget := budget - (field.end - field.start)) >= 0:
             replace = partial(_replace_field, tiff, field)
-            yield Block(kind=Kind.XMP, content=as_utf8(tiff.value(field)), replace=replace)
-    yield Block(kind=Kind.EXIF, content=data, replace=lambda new: [Splice(0, len(data), new)])
+            yield MetadataBlock(kind=MetadataKind.XMP, content=as_utf8(tiff.value(field)), replace=replace)
+    yield MetadataBlock(kind=MetadataKind.EXIF, content=data, replace=lambda new: [Splice(0, len(data), new)])
 
 
-def _replace_field(tiff: Tiff, field: Field, packet: bytes) -> list[Splice]:
+def _replace_field(tiff: Tiff, field: TiffField, packet: bytes) -> list[Splice]:
     size, end = field.end - field.start, len(tiff.data)
     if len(packet) <= size:
         return [Splice(field.start, field.end, packet.ljust(size))]
@@ -279,7 +288,7 @@ def _replace_field(tiff: Tiff, field: Field, packet: bytes) -> list[Splice]:
     ]
 
 
-def _in_media(data: bytes) -> Iterator[Block]:
+def _in_media(data: bytes) -> Iterator[MetadataBlock]:
     budget = len(data)  # limit the total, since all items may point to the same bytes
     for item in find_items(data):
         if not (item.is_xmp or item.type == b"Exif"):
@@ -291,12 +300,12 @@ def _in_media(data: bytes) -> Iterator[Block]:
         skipped = 0 if item.is_xmp else 4 + int.from_bytes(content[:4], "big")
         replace = partial(_replace_item, data, item, content[:skipped])
         if item.is_xmp:
-            yield Block(kind=Kind.XMP, content=as_utf8(content), replace=replace)
+            yield MetadataBlock(kind=MetadataKind.XMP, content=as_utf8(content), replace=replace)
         else:
-            yield Block(kind=Kind.EXIF, content=content[skipped:], replace=replace)
+            yield MetadataBlock(kind=MetadataKind.EXIF, content=content[skipped:], replace=replace)
 
 
-def _replace_item(data: bytes, item: Item, head: bytes, content: bytes) -> list[Splice]:
+def _replace_item(data: bytes, item: HeifItem, head: bytes, content: bytes) -> list[Splice]:
     """Return the byte edits that replace the content of an AVIF or HEIC item with `head + content`.
 
     Content that no longer fits in place is moved to a new box at the end of the file.
@@ -324,15 +333,17 @@ def _replace_item(data: bytes, item: Item, head: bytes, content: bytes) -> list[
     return [*splices, erased, Splice(len(data), len(data), chunks.media_box(b"mdat", content))]
 
 
-def _in_gif(data: bytes) -> Iterator[Block]:
+def _in_gif(data: bytes) -> Iterator[MetadataBlock]:
     """Yield the XMP in a GIF's application extension. It is stored raw, before a trailer that starts 01 FF FE."""
     start = data.find(GIF_XMP) + len(GIF_XMP)
     end = data.find(b"\x01\xff\xfe", start)
     if len(GIF_XMP) <= start <= end:
-        yield Block(kind=Kind.XMP, content=data[start:end], replace=lambda new: [Splice(start, end, new)])
+        yield MetadataBlock(
+            kind=MetadataKind.XMP, content=data[start:end], replace=lambda new: [Splice(start, end, new)]
+        )
 
 
-_FINDERS: Final[Mapping[Format | None, Callable[[bytes], Iterator[Block]]]] = MappingProxyType(
+_FINDERS: Final[Mapping[Format | None, Callable[[bytes], Iterator[MetadataBlock]]]] = MappingProxyType(
     {
         PNG: _in_png,
         JPEG: _in_jpeg,

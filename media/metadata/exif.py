@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterator, Mapping
 from types import MappingProxyType
 from typing import Final
 
-from .blocks import Kind, find_blocks
-from .tiff import ASCII, XMP_TAG, Directory, Field, Tiff
+from .blocks import MetadataKind, find_blocks
+from .tiff import ASCII, XMP_TAG, Directory, Tiff, TiffField
 
 EXIF_DIRECTORY: Final = 0x8769
 USER_COMMENT: Final = 0x9286
@@ -46,7 +46,7 @@ TEXT_BYTES_MAX: Final = 2**24
 def exif_texts(data: bytes) -> Iterator[tuple[str, str]]:
     """Yield the name and text of each EXIF field of an image file that holds text."""
     for block in find_blocks(data):
-        tiff = Tiff.of(block.content) if block.kind is Kind.EXIF else None
+        tiff = Tiff.of(block.content) if block.kind is MetadataKind.EXIF else None
         if tiff is not None:
             yield from ((_name(field), text) for _, field, text in _texts(tiff))
 
@@ -68,7 +68,7 @@ def without_texts(exif: bytes, is_removed: Callable[[str, str], bool]) -> bytes:
     return bytes(changed[: len(exif)])
 
 
-def _texts(tiff: Tiff) -> Iterator[tuple[Directory, Field, str]]:
+def _texts(tiff: Tiff) -> Iterator[tuple[Directory, TiffField, str]]:
     budget = min(TEXT_BYTES_MAX, 2 * len(tiff.data))
     for page in tiff.pages():
         pointer = page.fields.get(EXIF_DIRECTORY)
@@ -80,7 +80,7 @@ def _texts(tiff: Tiff) -> Iterator[tuple[Directory, Field, str]]:
                     yield directory, field, _decoded(field.tag, tiff.value(field)).strip("\0\ufeff")
 
 
-def _name(field: Field) -> str:
+def _name(field: TiffField) -> str:
     return NAMES.get(field.tag, f"{field.tag:#06x}")
 
 

@@ -55,7 +55,7 @@ _HEADERS: Final = {
 }
 
 
-class Field(NamedTuple):
+class TiffField(NamedTuple):
     """One entry of a TIFF directory, with the byte range of its value."""
 
     tag: int
@@ -74,7 +74,7 @@ class Directory:
     at: int
     end: int
     """The offset just past the directory, including its pointer to the next one."""
-    fields: Mapping[int, Field]
+    fields: Mapping[int, TiffField]
     following: int
 
     @property
@@ -115,11 +115,11 @@ class Tiff:
         """Read an unsigned integer of `size` bytes at the offset `start`."""
         return int.from_bytes(self.data[start : start + size], "little" if self.order == "<" else "big")
 
-    def first_number(self, field: Field) -> int:
+    def first_number(self, field: TiffField) -> int:
         """Return the first value of an integer field."""
         return self.number(field.start, TYPE_BYTES[field.type])
 
-    def value(self, field: Field) -> bytes:
+    def value(self, field: TiffField) -> bytes:
         """Return the bytes of a field's value."""
         return self.data[field.start : field.end]
 
@@ -158,7 +158,7 @@ class Tiff:
             size = self.number(entry + 4, word) * TYPE_BYTES.get(kind, 0)
             start = entry + 4 + word if size <= word else self.number(entry + 4 + word, word)
             if kind in TYPE_BYTES and start + size <= len(self.data):
-                fields[tag] = Field(tag, kind, entry, start, start + size)
+                fields[tag] = TiffField(tag, kind, entry, start, start + size)
         return Directory(at=at, end=end + word, fields=fields, following=self.number(end, word))
 
     def pages(self) -> Iterator[Directory]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 from typing import Final
 
-from .image import Pixels
+from .pixel_hashing import Pixels
 from .samples import OPAQUE, Samples
 
 BLACK_MAX: Final = 6

@@ -12,11 +12,11 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from ...consensus.base.errors import DecodeError
-from ..files.chunks import png_chunks, webp_chunks
-from ..files.formats import GIF, JPEG, PNG, TIFF, WEBP, Format, format_of
+from ..formats.chunks import png_chunks, webp_chunks
+from ..formats.identification import GIF, JPEG, PNG, TIFF, WEBP, Format, format_of
 from ..metadata.tiff import Tiff
 from .limits import ImageRejected, check_animation, check_container, check_size
-from .picture import PictureUnreadable, exif_turn, find_turn, open_picture
+from .open_image import ImageUnreadable, exif_orientation, find_orientation, open_with_pillow
 from .png_frames import png_frames
 from .samples import Frame, flatten, frame_of, shallow_frame, turned
 
@@ -33,7 +33,7 @@ __all__ = [
     "flatten",
     "is_large",
     "read_frames",
-    "stored_turn",
+    "stored_orientation",
 ]
 
 AS_STORED: Final = frozenset({PNG, WEBP, GIF})
@@ -56,7 +56,7 @@ def decoding() -> Iterator[None]:
             yield
     except (ImageRejected, MemoryError):
         raise
-    except PictureUnreadable as error:
+    except ImageUnreadable as error:
         raise ImageRejected(error.code, expected=error.expected, got=error.got) from None
     except DecodeError as error:
         raise ImageRejected(
@@ -109,7 +109,7 @@ def is_large(data: bytes) -> bool:
     return any(width * height > LARGE_PIXELS for width, height in sizes)
 
 
-def stored_turn(data: bytes) -> Transpose | None:
+def stored_orientation(data: bytes) -> Transpose | None:
     """Return the rotation or flip that the EXIF of a PNG or WebP asks for.
 
     Return None if it asks for none, and for every other format.
@@ -117,7 +117,7 @@ def stored_turn(data: bytes) -> Transpose | None:
     image_format = format_of(data)
     chunks = png_chunks(data) if image_format is PNG else webp_chunks(data) if image_format is WEBP else ()
     exif = next((chunk.content for chunk in chunks if chunk.name in {b"eXIf", b"EXIF"}), None)
-    return None if exif is None else exif_turn(bytes(exif))
+    return None if exif is None else exif_orientation(bytes(exif))
 
 
 def first_frame_as_shown(data: bytes) -> Frame:
@@ -126,18 +126,18 @@ def first_frame_as_shown(data: bytes) -> Frame:
     Call it inside `decoding`.
     """
     if check_container(data) is PNG:
-        return turned(next(png_frames(data)), stored_turn(data))
+        return turned(next(png_frames(data)), stored_orientation(data))
     image = open_checked(data)
     try:
-        frame = frame_of(image, partial(open_picture, data))
+        frame = frame_of(image, partial(open_with_pillow, data))
     except ImageRejected:
         frame = shallow_frame(image)
-    return turned(frame, find_turn(image))
+    return turned(frame, find_orientation(image))
 
 
 def open_checked(data: bytes) -> ImageFile:
     """Open an image without decoding it, and enforce facechain's pixel limit, which is lower than Pillow's."""
-    image = open_picture(data, any_size=True)
+    image = open_with_pillow(data, any_size=True)
     check_size(*image.size)
     return image
 
@@ -151,7 +151,7 @@ def _other_frames(data: bytes, image_format: Format) -> Iterator[Frame]:
         frame = frame_of(image, partial(_open_at, data, number))
         if len(numbers) > 1 and image_format is not TIFF:
             frame = replace(frame, duration_ms=float(image.info.get("duration", 0)))
-        yield frame if image_format in AS_STORED else turned(frame, find_turn(image))
+        yield frame if image_format in AS_STORED else turned(frame, find_orientation(image))
 
 
 def _frame_numbers(image: ImageFile, image_format: Format) -> list[int]:
@@ -189,6 +189,6 @@ def _tiff_pages(image: ImageFile, data: bytes) -> dict[int, tuple[int, int]]:
 
 
 def _open_at(data: bytes, number: int) -> ImageFile:
-    image = open_picture(data)
+    image = open_with_pillow(data)
     image.seek(number)
     return image

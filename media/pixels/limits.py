@@ -10,8 +10,18 @@ from typing import Final
 
 from ...consensus.base.errors import ConsensusError
 from ...consensus.base.exit_codes import ExitCode
-from ..files.chunks import START_OF_SCAN, jpeg_segments, png_chunks, webp_chunks
-from ..files.formats import FORMATS, GIF, JPEG, MAX_FILE_BYTES, PNG, WEBP, Format, describe_bytes, format_of
+from ..formats.chunks import START_OF_SCAN, jpeg_segments, png_chunks, webp_chunks
+from ..formats.identification import (
+    FORMATS,
+    GIF,
+    JPEG,
+    MAX_FILE_BYTES,
+    PNG,
+    WEBP,
+    Format,
+    describe_bytes,
+    format_of,
+)
 
 MAX_SIDE_PIXELS: Final = 16_384
 MAX_PIXELS: Final = 100_000_000

@@ -14,10 +14,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
-from ..files.chunks import png_chunk, png_chunks
-from ..files.formats import PNG_SIGNATURE
+from ..formats.chunks import png_chunk, png_chunks
+from ..formats.identification import PNG_SIGNATURE
 from .limits import PNG_HEADER_BYTES, ImageRejected, check_animation
-from .picture import PNG_DEPTH_AT, open_picture
+from .open_image import PNG_DEPTH_AT, open_with_pillow
 from .samples import Box, Frame, Samples, frame_of, with_alpha
 
 if TYPE_CHECKING:
@@ -122,7 +122,7 @@ def _decode(data: bytes, part: _FrameData, tables: dict[bytes, bytes]) -> Frame:
 
     def open_part() -> ImageFile:
         size = sum(map(len, part.pieces))  # Pillow ignores the IDAT checksum, so it is left zero
-        return open_picture(
+        return open_with_pillow(
             b"".join((head, struct.pack(">I4s", size, b"IDAT"), *part.pieces, bytes(4), _END))
         )
 

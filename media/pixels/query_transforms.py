@@ -15,9 +15,8 @@ from itertools import product
 from typing import TYPE_CHECKING, Any, Final
 
 from .backgrounds import black_as_white
-from .framed import find_framed
-from .image import decode_if_turned
-from .perceptual import (
+from .inner_image import find_inner_images
+from .perceptual_hashing import (
     BLOCK,
     GRID,
     LUMA_SCALE,
@@ -25,9 +24,10 @@ from .perceptual import (
     MATCH_DISTANCE,
     PIXELS_AT_ONCE,
     cosines,
-    is_telling,
+    is_distinctive,
     perceptual_hash,
 )
+from .pixel_hashing import decode_if_rotated
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -35,9 +35,9 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-    from .image import Pixels
+    from .pixel_hashing import Pixels
 
-READING_DISTANCE: Final = 40
+TRANSFORM_DISTANCE: Final = 40
 """The greatest Hamming distance at which a transformed query's hash counts as a match.
 
 It is stricter than `MATCH_DISTANCE`, so that all transforms together match no more unrelated images than the
@@ -57,7 +57,7 @@ SIDE_PIXELS: Final = 512
 """Larger images are first averaged down to about this many pixels a side."""
 
 
-class Change(StrEnum):
+class QueryTransform(StrEnum):
     """An edit, such as mirroring, that is undone on a query image before its perceptual hash is searched for."""
 
     NONE = ""
@@ -70,19 +70,19 @@ class Change(StrEnum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Reading:
+class QueryHash:
     """The perceptual hash of a query image with one edit undone."""
 
-    change: Change
+    change: QueryTransform
     look: bytes
 
     @property
     def match_distance(self) -> int:
         """The greatest Hamming distance at which this hash matches a registered image."""
-        return MATCH_DISTANCE if self.change is Change.NONE else READING_DISTANCE
+        return MATCH_DISTANCE if self.change is QueryTransform.NONE else TRANSFORM_DISTANCE
 
 
-def read_again(pixels: Pixels, *, shown: bytes | None = None) -> tuple[Reading, ...]:
+def query_hashes(pixels: Pixels, *, shown: bytes | None = None) -> tuple[QueryHash, ...]:
     """Return an image's perceptual hash under each query transform, the untransformed one first.
 
     Hashes of featureless images are omitted. `shown` is the hash with the EXIF orientation applied, if that
@@ -94,37 +94,39 @@ def read_again(pixels: Pixels, *, shown: bytes | None = None) -> tuple[Reading, 
     changes, spectra = zip(*_transformed_spectra(samples), strict=True)
     hashes = (perceptual_hash(pixels), *_hashes(np.stack(spectra)))
     found = [
-        Reading(change=change, look=look)
-        for change, look in zip((Change.NONE, *changes), hashes, strict=True)
+        QueryHash(change=change, look=look)
+        for change, look in zip((QueryTransform.NONE, *changes), hashes, strict=True)
     ]
     if shown is not None and shown != hashes[0]:
-        found.insert(1, Reading(change=Change.NONE, look=shown))
-    return tuple(item for item in found if is_telling(item.look))
+        found.insert(1, QueryHash(change=QueryTransform.NONE, look=shown))
+    return tuple(item for item in found if is_distinctive(item.look))
 
 
-def look_as_shown(data: bytes) -> bytes | None:
+def displayed_perceptual_hash(data: bytes) -> bytes | None:
     """Return the perceptual hash of a PNG or WebP after applying its EXIF orientation.
 
     Return None if the file needs no rotation or flip, or has another format.
     """
-    pixels = decode_if_turned(data)
+    pixels = decode_if_rotated(data)
     return None if pixels is None else perceptual_hash(pixels)
 
 
-def _transformed_spectra(samples: NDArray[np.uint8]) -> Iterator[tuple[Change, NDArray[np.float32]]]:
+def _transformed_spectra(samples: NDArray[np.uint8]) -> Iterator[tuple[QueryTransform, NDArray[np.float32]]]:
     """Yield each edit, with the low DCT frequencies that the image has once that edit is undone."""
     luma, flip = _luma(samples), _mirror_signs()
     whole = _spectra(luma, (0.0,))[0]
-    yield Change.MIRRORED, whole * flip
-    yield from ((Change.TURNED, item) for item in (whole * flip * flip.T, whole.T * flip, whole.T * flip.T))
-    yield from ((Change.CROPPED, item) for item in _spectra(luma, CUT_SHARES))
-    for top, bottom, left, right in find_framed(samples):
+    yield QueryTransform.MIRRORED, whole * flip
+    yield from (
+        (QueryTransform.TURNED, item) for item in (whole * flip * flip.T, whole.T * flip, whole.T * flip.T)
+    )
+    yield from ((QueryTransform.CROPPED, item) for item in _spectra(luma, CUT_SHARES))
+    for top, bottom, left, right in find_inner_images(samples):
         inner = _spectra(_luma(samples[top:bottom, left:right]), (0.0,))[0]
-        yield Change.FRAMED, inner
-        yield Change.FRAMED_MIRRORED, inner * flip
+        yield QueryTransform.FRAMED, inner
+        yield QueryTransform.FRAMED_MIRRORED, inner * flip
     on_white = black_as_white(samples)
     if on_white is not None:
-        yield Change.ON_BLACK, _spectra(_luma(on_white), (0.0,))[0]
+        yield QueryTransform.ON_BLACK, _spectra(_luma(on_white), (0.0,))[0]
 
 
 def _hashes(spectra: NDArray[np.float32]) -> list[bytes]:

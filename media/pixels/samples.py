@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from .limits import ImageRejected
-from .picture import GREY_16, TIFF_BITS, is_negative
+from .open_image import GREY_16, TIFF_BITS, is_negative
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray

@@ -6,7 +6,7 @@ import math
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from .image import Pixels
+from .pixel_hashing import Pixels
 from .samples import STRIP_PIXELS
 
 if TYPE_CHECKING:

@@ -11,13 +11,13 @@ from collections.abc import Iterator, Mapping
 from types import MappingProxyType
 from typing import Any, Final
 
-from ..files.chunks import Chunk
-from ..metadata.media_items import find_items, inner_boxes
+from ..formats.chunks import Chunk
+from ..metadata.heif_items import find_items, inner_boxes
 from ..pixels.frames import open_checked, read_frames
-from ..pixels.picture import find_turn
+from ..pixels.open_image import find_orientation
 from ..pixels.samples import RGBA
-from .edits import Edit, channels_of, choose_quality, edited_frames, encoded, image_of
-from .written import Written
+from .edited_file import EditedFile
+from .pixel_edits import Edit, channels_of, choose_quality, edited_frames, encoded, image_of
 
 HIGH_DEPTH: Final = 0x40
 SUBSAMPLING: Final[Mapping[int, str]] = MappingProxyType(
@@ -40,10 +40,10 @@ LOSSES: Final[Mapping[bytes, str]] = MappingProxyType(
 """The note for the user on each AVIF item, reference or property that Pillow does not write."""
 
 
-def reencode_avif(data: bytes, edit: Edit) -> Written:
+def reencode_avif(data: bytes, edit: Edit) -> EditedFile:
     """Re-encode an AVIF with edited pixels, at about the same file size."""
     picture = open_checked(data)
-    turn = find_turn(picture)
+    turn = find_orientation(picture)
     flags = next((box.content[2] for box in _properties(data) if box.name == b"av1C"), 0)
     options: dict[str, Any] = {"subsampling": SUBSAMPLING.get(flags & 0x1C, "4:2:0")}
     is_grey = options["subsampling"] == "4:0:0"
@@ -68,7 +68,7 @@ def reencode_avif(data: bytes, edit: Edit) -> Written:
         notes += ("Its samples of 10 or 12 bits became samples of 8 bits.",)
     if first.has_transparency_data:
         notes += ("Its transparency was encoded again, with loss.",)
-    return Written(data=fresh, notes=notes)
+    return EditedFile(data=fresh, notes=notes)
 
 
 def _properties(data: bytes) -> Iterator[Chunk]:

@@ -9,12 +9,13 @@ from typing import Any, Final
 import numpy as np
 from PIL import Image, JpegImagePlugin
 
-from ..files.chunks import APP0, APP11, APP14, COMMENT, Chunk, jpeg_segments
-from ..metadata.multi_picture import first_image_end, realign
+from ..formats.chunks import APP0, APP11, APP14, COMMENT, Chunk, jpeg_segments
+from ..metadata.jpeg_mpf_index import first_image_end, repair_mpf_index
 from ..pixels.frames import open_checked
-from ..pixels.picture import find_turn
+from ..pixels.open_image import find_orientation
 from ..pixels.samples import Samples
-from .edits import (
+from .edited_file import EditedFile
+from .pixel_edits import (
     QUALITY_RAISED,
     Edit,
     channels_of,
@@ -24,7 +25,6 @@ from .edits import (
     image_of,
     inks_for,
 )
-from .written import Written
 
 STEPS: Final = ((255, 0), (12, 3), (8, 5), (4, 7), (2, 14))
 """Ever finer quantisation settings to try, as (largest step allowed, highest frequency to which that applies).
@@ -39,10 +39,10 @@ TRANSFORM_AT: Final = 11
 """The offset of the colour transform in Adobe's APP14 segment: 0 for RGB and CMYK, 1 for YCbCr, 2 for YCCK."""
 
 
-def reencode_jpeg(data: bytes, edit: Edit) -> Written:
+def reencode_jpeg(data: bytes, edit: Edit) -> EditedFile:
     """Re-encode a JPEG with edited pixels. Grey stays grey, and CMYK stays CMYK."""
     picture: Any = open_checked(data)
-    turn, mode = find_turn(picture), picture.mode
+    turn, mode = find_orientation(picture), picture.mode
     options, notes = _options(picture)
     tables = [picture.quantization[layer[3]] for layer in picture.layer]
     if mode == "CMYK" and picture.info.get("adobe_transform") == 2:
@@ -65,7 +65,7 @@ def reencode_jpeg(data: bytes, edit: Edit) -> Written:
     fresh = encode(step)
     coded = fresh[next(item.start for item in jpeg_segments(fresh) if not _is_metadata(item)) :]
     joined = b"".join((data[:2], *_kept(data, is_cmyk=mode == "CMYK"), coded, data[first_image_end(data) :]))
-    return Written(data=realign(joined, data), notes=tuple(notes))
+    return EditedFile(data=repair_mpf_index(joined, data), notes=tuple(notes))
 
 
 def _options(picture: Any) -> tuple[dict[str, Any], list[str]]:

@@ -15,16 +15,16 @@ from typing import Any, Final
 import numpy as np
 from PIL import Image
 
-from ..files.chunks import PNG_START, Chunk, png_chunk, png_chunks
-from ..pixels.picture import exif_turn
+from ..formats.chunks import PNG_START, Chunk, png_chunk, png_chunks
+from ..pixels.open_image import exif_orientation
 from ..pixels.samples import Box, Samples
-from .edits import Edit, channels_of, edited_frames, encoded, image_of, with_changed_boxes
-from .written import Written
+from .edited_file import EditedFile
+from .pixel_edits import Edit, channels_of, edited_frames, encoded, image_of, with_changed_boxes
 
 GREY, RGB, PALETTE, ALPHA = 0, 2, 3, 4
 """The PNG colour types, and the bit that adds an alpha channel to them."""
 
-STILL_TRUE: Final = frozenset(
+COPIED_CHUNKS: Final = frozenset(
     b"IEND PLTE acTL bKGD cHRM cICP cLLI gAMA gdAT gmAP iCCP mDCV pCAL sBIT sCAL sPLT sRGB sTER tIME".split()
 )
 """PNG chunks that are flagged unsafe to copy, but remain valid after a faint change to the pixels."""
@@ -70,7 +70,7 @@ class _Layout:
         return self.old_colour == PALETTE or self.old_depth < 8
 
 
-def reencode_png(data: bytes, edit: Edit) -> Written:
+def reencode_png(data: bytes, edit: Edit) -> EditedFile:
     """Re-encode a PNG with edited pixels. A palette becomes RGB, and a colour key becomes an alpha channel."""
     chunks = list(png_chunks(data))
     by_name = {chunk.name: bytes(chunk.content) for chunk in reversed(chunks) if chunk.name != b"IDAT"}
@@ -79,7 +79,7 @@ def reencode_png(data: bytes, edit: Edit) -> Written:
     has_alpha = bool(colour & ALPHA) or b"tRNS" in by_name or _uncovers_canvas(controls, by_name[b"IHDR"])
     layout = _Layout(old_depth=depth, old_colour=colour, has_alpha=has_alpha)
     pixels = next(chunk for chunk in chunks if chunk.name == b"IDAT")
-    frames = edited_frames(data, edit, exif_turn(by_name.get(b"eXIf", b"")))
+    frames = edited_frames(data, edit, exif_orientation(by_name.get(b"eXIf", b"")))
     header = struct.pack(">IIBBBBB", width, height, layout.depth, layout.colour, 0, 0, 0)
     parts, notes = [data[:PNG_START], png_chunk(b"IHDR", header)], list(_notes(layout, interlace))
     for chunk in chunks:
@@ -96,13 +96,13 @@ def reencode_png(data: bytes, edit: Edit) -> Written:
             notes.append(
                 f"The chunk {chunk.name.decode('latin-1')!a} depends on the old pixels and was removed."
             )
-    return Written(data=b"".join((*parts, data[chunks[-1].end :])), notes=tuple(dict.fromkeys(notes)))
+    return EditedFile(data=b"".join((*parts, data[chunks[-1].end :])), notes=tuple(dict.fromkeys(notes)))
 
 
 def _can_be_copied(name: bytes, layout: _Layout) -> bool:
     if name == b"sBIT":
         return (layout.depth, layout.colour) == (layout.old_depth, layout.old_colour)
-    return name in STILL_TRUE or bool(name[3] & SAFE_TO_COPY)
+    return name in COPIED_CHUNKS or bool(name[3] & SAFE_TO_COPY)
 
 
 def _uncovers_canvas(controls: Sequence[Chunk], header: bytes) -> bool:

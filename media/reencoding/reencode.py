@@ -6,21 +6,21 @@ from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Final
 
-from ..files.formats import AVIF, JPEG, PNG, TIFF, WEBP, Format, format_of
+from ..formats.identification import AVIF, JPEG, PNG, TIFF, WEBP, Format, format_of
 from .avif import reencode_avif
-from .edits import Edit
+from .edited_file import EditedFile
 from .jpeg import reencode_jpeg
+from .pixel_edits import Edit
 from .png import reencode_png
 from .tiff import reencode_tiff
 from .webp import reencode_webp
-from .written import Written
 
-WRITERS: Final[Mapping[Format, Callable[[bytes, Edit], Written]]] = MappingProxyType(
+WRITERS: Final[Mapping[Format, Callable[[bytes, Edit], EditedFile]]] = MappingProxyType(
     {PNG: reencode_png, JPEG: reencode_jpeg, WEBP: reencode_webp, TIFF: reencode_tiff, AVIF: reencode_avif}
 )
 
 
-def reencode(data: bytes, edit: Edit) -> Written:
+def reencode(data: bytes, edit: Edit) -> EditedFile:
     """Apply a pixel edit to a file, dropping its C2PA manifest. `decode_image` must have accepted the file."""
     found = format_of(data)
     if found is None or found not in WRITERS:

@@ -18,10 +18,10 @@ from PIL.Image import Transpose
 from ..metadata.exif import MAKER_NOTE
 from ..metadata.tiff import C2PA_TAG, LONG, SHORT, SUBDIRECTORIES, Directory, Tiff
 from ..pixels.frames import TIFF_REDUCED, TIFF_SUBFILE, open_checked, read_frames
-from ..pixels.picture import ORIENTATION, TURNS
+from ..pixels.open_image import ORIENTATION, TURNS
 from ..pixels.samples import RGBA, Samples
-from .edits import Edit, as_stored, channels_of, inks_for
-from .written import Written
+from .edited_file import EditedFile
+from .pixel_edits import Edit, as_stored, channels_of, inks_for
 
 Fields: TypeAlias = dict[int, tuple[int, bytes]]
 """The fields of a TIFF directory, as (type, value) by tag."""
@@ -49,7 +49,7 @@ REMOVED: Final[Mapping[int, str]] = MappingProxyType(
 )
 
 
-def reencode_tiff(data: bytes, edit: Edit) -> Written:
+def reencode_tiff(data: bytes, edit: Edit) -> EditedFile:
     """Re-encode a TIFF with edited pixels, keeping all pages, grey, CMYK, alpha and 16-bit depth."""
     tiff = Tiff.of(data)
     if tiff is None:
@@ -76,7 +76,7 @@ def reencode_tiff(data: bytes, edit: Edit) -> Written:
         file[pointer : pointer + tiff.word_bytes] = tiff.word(at)
         pointer = len(file) - tiff.word_bytes
         notes += _notes(tiff, page, channels.shape[2])
-    return Written(data=bytes(file), notes=tuple(dict.fromkeys(notes)))
+    return EditedFile(data=bytes(file), notes=tuple(dict.fromkeys(notes)))
 
 
 def _number(tiff: Tiff, page: Directory, tag: int, default: int) -> int:

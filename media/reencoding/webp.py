@@ -10,11 +10,11 @@ from functools import cache
 from itertools import chain
 from typing import Final
 
-from ..files.chunks import Chunk, webp_chunk, webp_chunks, webp_file
-from ..pixels.picture import exif_turn
+from ..formats.chunks import Chunk, webp_chunk, webp_chunks, webp_file
+from ..pixels.open_image import exif_orientation
 from ..pixels.samples import Box, Samples
-from .edits import Edit, choose_quality, edited_frames, encoded, image_of, with_changed_boxes
-from .written import Written
+from .edited_file import EditedFile
+from .pixel_edits import Edit, choose_quality, edited_frames, encoded, image_of, with_changed_boxes
 
 PIXEL_CHUNKS: Final = frozenset({b"ALPH", b"VP8 ", b"VP8L"})
 FRAME_HEAD_BYTES: Final = 16
@@ -24,13 +24,13 @@ MANIFEST: Final = b"C2PA"
 """The chunk of the C2PA manifest. It is dropped, because signing rewrites it."""
 
 
-def reencode_webp(data: bytes, edit: Edit) -> Written:
+def reencode_webp(data: bytes, edit: Edit) -> EditedFile:
     """Re-encode a WebP with edited pixels. The frames of an animation keep their durations."""
     chunks = list(webp_chunks(data))
     animation = [chunk for chunk in chunks if chunk.name == b"ANMF"]
     inner = webp_chunks(bytes(animation[0].content), FRAME_HEAD_BYTES) if animation else chunks
     old = [chunk for chunk in inner if chunk.name in PIXEL_CHUNKS]
-    turn = exif_turn(next((bytes(chunk.content) for chunk in chunks if chunk.name == b"EXIF"), b""))
+    turn = exif_orientation(next((bytes(chunk.content) for chunk in chunks if chunk.name == b"EXIF"), b""))
     frames = edited_frames(data, edit, turn)
     first = next(frames)
     encode_first = cache(lambda quality: _encoded(first, quality))
@@ -49,7 +49,7 @@ def reencode_webp(data: bytes, edit: Edit) -> Written:
             pixels = b""
         elif chunk.name != MANIFEST:
             parts.append(webp_chunk(chunk.name, bytes(chunk.content)))
-    return Written(data=webp_file(parts) + data[chunks[-1].end :], notes=notes)
+    return EditedFile(data=webp_file(parts) + data[chunks[-1].end :], notes=notes)
 
 
 def _encoded(samples: Samples, quality: int | None) -> bytes:

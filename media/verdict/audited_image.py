@@ -6,10 +6,10 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from ...consensus.audit.proofs import Subject
-    from ..marks.trustmark_reader import TrustMarkReader
-    from ..pixels.image import Pixels
-    from ..pixels.query_transforms import Reading
+    from ...consensus.audit.evidence_verification import Subject
+    from ..pixels.pixel_hashing import Pixels
+    from ..pixels.query_transforms import QueryHash
+    from ..watermark.trustmark_reader import TrustMarkReader
     from .lookup import Watermark
 
 
@@ -41,21 +41,21 @@ class AuditedImage:
     @property
     def subject(self) -> Subject:
         """The hashes that a registration's evidence must match."""
-        from ...consensus.audit.proofs import Subject
+        from ...consensus.audit.evidence_verification import Subject
 
         return Subject(pixel_hash=self.pixel_hash, file_hash=self.file_hash)
 
-    def readings(self) -> tuple[Reading, ...]:
+    def readings(self) -> tuple[QueryHash, ...]:
         """Return the perceptual hashes to search for: the image's own, and those of its query transforms.
 
         An image without structure, such as a flat one, yields none.
         """
-        from ..pixels.perceptual import is_telling
-        from ..pixels.query_transforms import Change, Reading, read_again
+        from ..pixels.perceptual_hashing import is_distinctive
+        from ..pixels.query_transforms import QueryHash, QueryTransform, query_hashes
 
         if self.pixels is not None:
-            return read_again(self.pixels, shown=self.shown)
-        return (Reading(change=Change.NONE, look=self.look),) if is_telling(self.look) else ()
+            return query_hashes(self.pixels, shown=self.shown)
+        return (QueryHash(change=QueryTransform.NONE, look=self.look),) if is_distinctive(self.look) else ()
 
     def read_watermark(self, trustmarks: TrustMarkReader | None = None) -> Watermark | None:
         """Return facechain's watermark or, if `trustmarks` is given, a TrustMark. Slow: call it in a thread."""
@@ -88,7 +88,7 @@ class AuditedImage:
         `reference` is that file's content. The result is False if it is None or its SHA-256 is not
         `registered_hash`.
         """
-        from ..pixels.image import file_hash
+        from ..pixels.pixel_hashing import file_hash
 
         if reference is None or file_hash(reference) != registered_hash:
             return False
@@ -101,14 +101,14 @@ class AuditedImage:
 
 def examine_image(data: bytes, name: str) -> AuditedImage:
     """Decode and hash an image file. Raise ImageRejected if it is not an image, is damaged or is too large."""
-    from ..pixels.image import ImageRejected, decode_for_look, decode_image
-    from ..pixels.perceptual import perceptual_hash
+    from ..pixels.perceptual_hashing import perceptual_hash
+    from ..pixels.pixel_hashing import ImageRejected, decode_as_displayed, decode_image
 
     note = None
     try:
         pixels = decode_image(data)
     except ImageRejected as error:
-        found = None if error.code in {"image-size", "image-damaged"} else decode_for_look(data)
+        found = None if error.code in {"image-size", "image-damaged"} else decode_as_displayed(data)
         if found is None:
             raise
         pixels, note = found, error.got
@@ -120,8 +120,8 @@ def hash_image(data: bytes, name: str, pixels: Pixels, *, look: bytes, note: str
 
     `note` says why the image cannot be registered. If it is given, no pixel hash is computed.
     """
-    from ..pixels.image import file_hash, is_known_by_file, pixel_hash
-    from ..pixels.query_transforms import look_as_shown
+    from ..pixels.pixel_hashing import file_hash, is_known_by_file, pixel_hash
+    from ..pixels.query_transforms import displayed_perceptual_hash
 
     return AuditedImage(
         path=name,
@@ -132,7 +132,7 @@ def hash_image(data: bytes, name: str, pixels: Pixels, *, look: bytes, note: str
         is_lossy=note is None and is_known_by_file(data),
         pixels=pixels,
         data=data,
-        shown=None if note else look_as_shown(data),
+        shown=None if note else displayed_perceptual_hash(data),
     )
 
 

@@ -6,13 +6,13 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from ..marks.facts.reader import read_facts
-from ..pixels.image import ImageRejected
+from ..pixels.pixel_hashing import ImageRejected
 from .audited_image import AuditedImage, examine_image
 from .rules import NoLookup, make_verdict, omitted_watermarks, verdict_by_metadata
 
 if TYPE_CHECKING:
-    from ..marks.facts.trust import TrustLists
-    from ..marks.trustmark_reader import TrustMarkReader
+    from ..marks.facts.trust_lists import TrustLists
+    from ..watermark.trustmark_reader import TrustMarkReader
     from .lookup import Lookup
     from .results import Detection
 

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from ...consensus.audit.judgement import Judgement, judge_copy, not_found
 from ...consensus.audit.outcome import Result
 from ...consensus.audit.revocation import Cause, Reason, Severity
-from ..matching.chance import false_match_chance
-from ..matching.comparison import Comparison, Outcome
+from ..matching.comparison import Comparison, ComparisonOutcome
+from ..matching.false_match_rate import false_match_chance
 
 if TYPE_CHECKING:
-    from ...consensus.audit.provenance import Story
+    from ...consensus.audit.provenance import Provenance
 
 NAMED_COMPARED_MAX: Final = 4
 """Most images to compare when several are registered under one watermark. The oldest are compared first."""
@@ -66,7 +66,7 @@ class Candidate:
     """Whether the checked image carries the C2PA manifest of this candidate's file."""
 
     @property
-    def outcome(self) -> Outcome | None:
+    def outcome(self) -> ComparisonOutcome | None:
         """The outcome of the pixel comparison; None if the images were not compared."""
         return None if self.comparison is None else self.comparison.outcome
 
@@ -77,9 +77,9 @@ class Candidate:
         If some regions differ, it could be another image on the same backdrop, so the candidate's watermark
         or manifest is required as well.
         """
-        if self.outcome is Outcome.CHANGED:
+        if self.outcome is ComparisonOutcome.CHANGED:
             return self.has_watermark or self.has_manifest
-        return self.outcome is Outcome.SAME
+        return self.outcome is ComparisonOutcome.SAME
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -109,7 +109,7 @@ class Lookup:
     visual: VisualSearch = VisualSearch()
 
     @property
-    def provenance(self) -> Story | None:
+    def provenance(self) -> Provenance | None:
         """The verified provenance of the primary registration; None if there is none."""
         return None if self.judgement.primary is None else self.judgement.primary.story
 
@@ -221,7 +221,7 @@ async def _closest_named(
             compared.append(replace(similar, has_watermark=True))
         else:
             compared.append(replace(item, comparison=await registry.compare(item), has_watermark=True))
-        if compared[-1].outcome is Outcome.SAME:
+        if compared[-1].outcome is ComparisonOutcome.SAME:
             break
     return min(compared, key=_rank, default=None)
 
@@ -235,17 +235,17 @@ async def _ranked(registry: Registry, named: Candidate | None, similar: Candidat
         similar = None
     found = []
     for item in (named, similar):
-        if item is not None and item.outcome is not Outcome.DIFFERENT:
-            is_changed = item.outcome is Outcome.CHANGED
+        if item is not None and item.outcome is not ComparisonOutcome.DIFFERENT:
+            is_changed = item.outcome is ComparisonOutcome.CHANGED
             found.append(replace(item, has_manifest=is_changed and await registry.has_manifest_of(item)))
     return sorted(found, key=_rank)
 
 
 def _rank(candidate: Candidate) -> tuple[bool, ...]:
     return (
-        candidate.outcome is not Outcome.SAME,
+        candidate.outcome is not ComparisonOutcome.SAME,
         not candidate.is_confirmed,
-        candidate.outcome is Outcome.DIFFERENT,
+        candidate.outcome is ComparisonOutcome.DIFFERENT,
     )
 
 
@@ -266,7 +266,7 @@ def _how_found(candidate: Candidate) -> str:
 
 def _with_other_watermark(found: Lookup) -> Lookup:
     """Add a caution to the result if the image's watermark refers to a different image."""
-    if found.named is None or found.named.outcome is not Outcome.DIFFERENT:
+    if found.named is None or found.named.outcome is not ComparisonOutcome.DIFFERENT:
         return found
     judgement = found.judgement
     noted = replace(

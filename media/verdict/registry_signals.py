@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING, Final
 
 from ...consensus.audit.outcome import Result, author_label, objections, result_of
 from ...consensus.audit.revocation import Cause
-from ..marks.model import model_label, version_in
-from ..matching.comparison import Outcome
+from ..marks.generator_model import model_label, version_in
+from ..matching.comparison import ComparisonOutcome
 from .results import Confidence, Finding, Signal, SignalResult
 from .wording import on_date, sentence
 
 if TYPE_CHECKING:
-    from ...consensus.audit.provenance import Story
+    from ...consensus.audit.provenance import Provenance
     from .lookup import Candidate, Lookup, Watermark
 
 _FINDINGS: Final = {
@@ -155,7 +155,7 @@ def _of_another_image(named: Candidate, *, is_alone: bool) -> SignalResult:
     headline.
     """
     carries = "carries the watermark of another image"
-    if named.outcome is Outcome.DIFFERENT:
+    if named.outcome is ComparisonOutcome.DIFFERENT:
         carries += ", which it does not match"
     return SignalResult(
         layer=Signal.WATERMARK,
@@ -166,7 +166,9 @@ def _of_another_image(named: Candidate, *, is_alone: bool) -> SignalResult:
     )
 
 
-def _about_match(found: SignalResult, lookup: Lookup, match: Candidate, provenance: Story) -> SignalResult:
+def _about_match(
+    found: SignalResult, lookup: Lookup, match: Candidate, provenance: Provenance
+) -> SignalResult:
     """Return `found`, the result of the check that matched a registered image, with the wording for users added.
 
     That is a headline and a note, and whether a pixel comparison confirmed the match.
@@ -188,7 +190,7 @@ def _about_match(found: SignalResult, lookup: Lookup, match: Candidate, provenan
     )
 
 
-def _describe_exact(lookup: Lookup, provenance: Story) -> str:
+def _describe_exact(lookup: Lookup, provenance: Provenance) -> str:
     if not _is_valid(lookup):
         return sentence(f"This image {_was_registered(lookup, provenance)}")
     reproduced = ", and an auditor has reproduced it" if provenance.attestations else ""
@@ -197,8 +199,8 @@ def _describe_exact(lookup: Lookup, provenance: Story) -> str:
     )
 
 
-def _describe_copy(lookup: Lookup, match: Candidate, provenance: Story) -> str:
-    copy = "a copy" if match.outcome is Outcome.SAME else "an edited copy"
+def _describe_copy(lookup: Lookup, match: Candidate, provenance: Provenance) -> str:
+    copy = "a copy" if match.outcome is ComparisonOutcome.SAME else "an edited copy"
     if not _is_valid(lookup):
         return f"This is {copy} of an image that {_was_registered(lookup, provenance)}"
     what = provenance.claimed_as if provenance.has_replaced_faces else "an AI-generated image"
@@ -220,17 +222,17 @@ def _doubt(lookup: Lookup, match: Candidate) -> str:
     return doubt if lookup.visual.is_complete else f"{doubt}, and not all registered images were searched"
 
 
-def _according_to(provenance: Story, what: str) -> str:
+def _according_to(provenance: Provenance, what: str) -> str:
     when = on_date(provenance.block_time_ms)
     return f"according to {_author(provenance)}, who registered {what}{when}{_model(provenance)}"
 
 
-def _was_registered(lookup: Lookup, provenance: Story) -> str:
+def _was_registered(lookup: Lookup, provenance: Provenance) -> str:
     by = f"by {_author(provenance)}{on_date(provenance.block_time_ms)}{_model(provenance)}"
     return f"was registered as {provenance.claimed_as} {by}, but {_objections(lookup)}{_anchor(lookup)}"
 
 
-def _objections_to_other(lookup: Lookup, provenance: Story) -> str:
+def _objections_to_other(lookup: Lookup, provenance: Provenance) -> str:
     """Return a clause for the verdict that lists the audit problems of a merely similar image's registration."""
     if _is_valid(lookup):
         return _caveats(lookup)
@@ -256,11 +258,11 @@ def _anchor(lookup: Lookup) -> str:
     return _NO_ANCHOR if lookup.judgement.result is Result.UNVOUCHED else ""
 
 
-def _author(provenance: Story) -> str:
+def _author(provenance: Provenance) -> str:
     return author_label(provenance.author, provenance.author_name)
 
 
-def _model(provenance: Story) -> str:
+def _model(provenance: Provenance) -> str:
     if provenance.model is None:
         return " (no model named)"
     stage = provenance.model.stage

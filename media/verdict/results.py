@@ -10,7 +10,7 @@ from ...consensus.base.exit_codes import ExitCode
 
 if TYPE_CHECKING:
     from ...consensus.audit.outcome import Result
-    from ...consensus.audit.provenance import Story
+    from ...consensus.audit.provenance import Provenance
     from ..marks.facts import FileFacts
     from .lookup import Candidate, Lookup
 
@@ -129,7 +129,7 @@ class VerdictRegistration:
     """The audit result of the registered image."""
 
     @classmethod
-    def of(cls, provenance: Story, result: Result) -> Self:
+    def of(cls, provenance: Provenance, result: Result) -> Self:
         """Build the summary from a registration's verified provenance."""
         return cls(
             pixel_hash=provenance.record.pixel_hash,

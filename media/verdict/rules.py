@@ -11,14 +11,14 @@ from ...consensus.audit.provenance import erased_by
 from ...consensus.audit.revocation import Cause
 from ...consensus.publication import Publication
 from ..marks.facts import FileFacts, Presence
-from ..matching.chance import describe_false_match_chance
+from ..matching.false_match_rate import describe_false_match_chance
 from .file_signals import check_manifest, check_metadata
 from .registry_signals import check_registry, check_watermark, registry_skipped, unregistered_watermark
 from .results import Confidence, Detection, Finding, Signal, SignalResult, VerdictRegistration
 from .wording import sentence
 
 if TYPE_CHECKING:
-    from ..pixels.image import ImageRejected
+    from ..pixels.pixel_hashing import ImageRejected
     from .audited_image import AuditedImage
     from .lookup import Lookup, Watermark
 

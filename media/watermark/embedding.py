@@ -1,6 +1,6 @@
 """Embeds facechain's watermark, choosing its strength so that it is barely visible but survives JPEG copies.
 
-`waves` defines the pattern, and `reading` detects it. The same image and code give the same pixels, apart
+`wave_pattern` defines the pattern, and `reading` detects it. The same image and code give the same pixels, apart
 from floating-point differences between machines.
 """
 
@@ -17,21 +17,13 @@ from numpy.typing import NDArray
 from PIL import Image, ImageChops
 
 from ..errors import MarkError
-from ..pixels.image import Pixels
+from ..pixels.pixel_hashing import Pixels
 from ..pixels.scaling import strips_of
-from .code_word import encode, nearest_words, word_of
-from .detail import FLAT, Light, fold, grey_of, level, working_copy
-from .flatness import flatness_of
-from .reading import pilots_agree, read_upright, usual_sizes
-from .waves import (
-    SMALL_SIDE,
-    SMALL_TILE,
-    TILE,
-    WAVES,
-    Carriers,
-    carriers_of,
-    signs_of,
-)
+from .error_correction import encode, nearest_words, word_of
+from .flat_regions import flatness_of
+from .high_pass import FLAT, LumaPlane, fold, grey_of, normalized_detail, working_copy
+from .reading import local_amplitudes, pilot_correlation, read_upright
+from .wave_pattern import SMALL_SIDE, SMALL_TILE, TILE, WAVES, Carriers, carriers_of, signs_of
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,7 +51,7 @@ class _JpegTrial:
 LEAST_SIDE: Final = 256
 """The shortest side, in pixels, that can be watermarked. Smaller images have too little detail to hide a robust one."""
 
-MOST_STRETCHED: Final = 8
+ASPECT_RATIO_MAX: Final = 8
 """The largest aspect ratio that can be watermarked. Beyond it, the pattern does not fit into the shorter side."""
 
 STRENGTHS: Final = ((46.0, 0.0095), (42.0, 0.015))
@@ -125,7 +117,7 @@ def embed_unchecked(image: Image.Image, code: bytes) -> Image.Image:
     return _with_change(image, _change(_choose_mark(image.convert("L"), code), image.size))
 
 
-def _choose_mark(grey: Image.Image, code: bytes) -> Light:
+def _choose_mark(grey: Image.Image, code: bytes) -> LumaPlane:
     check_size(*grey.size)
     host = _HostImage.of(grey, code)
     strengths = (SMALL_STRENGTH,) if host.tile == SMALL_TILE else STRENGTHS
@@ -138,7 +130,7 @@ def _choose_mark(grey: Image.Image, code: bytes) -> Light:
 
 def check_readable(grey: Image.Image, code: bytes) -> None:
     """Raise MarkError unless the watermark in a grey image decodes to `code`."""
-    found = read_upright(level(working_copy(grey))[0])
+    found = read_upright(normalized_detail(working_copy(grey))[0])
     if found is None or found.code != code:
         raise MarkError(
             "a watermark could not be read back from this image, because of its texture or edges",
@@ -148,15 +140,15 @@ def check_readable(grey: Image.Image, code: bytes) -> None:
 
 def check_size(width: int, height: int) -> None:
     """Raise MarkError if an image is too small or too elongated to carry a watermark."""
-    if min(width, height) < LEAST_SIDE or max(width, height) > MOST_STRETCHED * min(width, height):
+    if min(width, height) < LEAST_SIDE or max(width, height) > ASPECT_RATIO_MAX * min(width, height):
         raise MarkError(
             f"the image cannot carry a watermark: it is {width} x {height}, but needs at least {LEAST_SIDE} "
-            f"pixels a side and may be at most {MOST_STRETCHED} times as long as wide",
+            f"pixels a side and may be at most {ASPECT_RATIO_MAX} times as long as wide",
             hint="mark it without a watermark",
         )
 
 
-def _weakened(grey: Image.Image, host: _HostImage, ratio: float, loss: float, mark: Light) -> Light:
+def _weakened(grey: Image.Image, host: _HostImage, ratio: float, loss: float, mark: LumaPlane) -> LumaPlane:
     """Return a watermark pattern that is as faint in flat regions as the JPEG tests in `FLAT_TRIALS` allow.
 
     If no fainter pattern passes, return the full-strength pattern `mark`. `ratio` is the minimum PSNR in dB,
@@ -185,8 +177,8 @@ class _HostImage:
     """
 
     size: tuple[int, int]
-    light: Light
-    strength: Light
+    light: LumaPlane
+    strength: LumaPlane
     tile: int
     views: Numbers
     """The amplitudes that the watermark's waves already have in the unmarked image.
@@ -200,7 +192,7 @@ class _HostImage:
     def of(cls, grey: Image.Image, code: bytes) -> _HostImage:
         """Analyse an image and choose the code word. Raise MarkError if it already has a watermark."""
         light = working_copy(grey)
-        detail, strength = level(light)
+        detail, strength = normalized_detail(light)
         earlier = read_upright(detail)
         if earlier is not None:
             raise MarkError(
@@ -213,7 +205,7 @@ class _HostImage:
         tile = SMALL_TILE if grey.width * grey.height < SMALL_SIDE**2 else TILE
         views = np.stack([_carriers(detail, tile, margin) for margin in (0.0, MARGIN)])
         amplitudes = views.mean(axis=0)
-        word = nearest_words(signs_of(amplitudes / usual_sizes(amplitudes))[None], word_of(code))[0]
+        word = nearest_words(signs_of(amplitudes / local_amplitudes(amplitudes))[None], word_of(code))[0]
         return cls(
             size=grey.size,
             light=light,
@@ -223,7 +215,9 @@ class _HostImage:
             signs=np.sign(carriers_of(encode(word)).view(np.float32)),
         )
 
-    def mark(self, ratio: float, loss: float, flatness: Light | float = 0.0, share: float = 1.0) -> Light:
+    def mark(
+        self, ratio: float, loss: float, flatness: LumaPlane | float = 0.0, share: float = 1.0
+    ) -> LumaPlane:
         """Return the strongest watermark pattern with a PSNR of `ratio` dB or more and an SSIM loss of `loss` or less.
 
         The pattern is strongest where texture hides it. `flatness` is 1 in flat regions, where the pattern
@@ -243,7 +237,7 @@ class _HostImage:
         tiled = np.tile(pattern, (-(-height // self.tile), -(-width // self.tile)))
         return (envelope * tiled[:height, :width]).astype(np.float32, copy=False)
 
-    def errors(self, mark: Light) -> float:
+    def errors(self, mark: LumaPlane) -> float:
         """Return the fraction of watermark bits that would be wrong in a JPEG copy after adding the pattern `mark`."""
         image = Image.fromarray((self.light + mark).clip(0, 255).astype(np.uint8))
         if self.size[0] < image.width:
@@ -251,12 +245,12 @@ class _HostImage:
         carriers = fold(self._detail_of_copy(image, TRIAL_QUALITY), self.tile)
         return self._wrong_signs(carriers)
 
-    def may_outlast(self, mark: Light, trial: _JpegTrial) -> bool:
+    def may_outlast(self, mark: LumaPlane, trial: _JpegTrial) -> bool:
         """Return whether the watermark pattern `mark` meets the limits of a JPEG test even before compression.
 
         This is a cheap filter before `outlasts`; most images already fail here.
         """
-        carriers = _carriers(level(self.light + mark)[0], self.tile, trial.margin)
+        carriers = _carriers(normalized_detail(self.light + mark)[0], self.tile, trial.margin)
         return self._passes(carriers, trial)
 
     def outlasts(self, marked: Image.Image, trial: _JpegTrial) -> bool:
@@ -267,22 +261,22 @@ class _HostImage:
     def _passes(self, carriers: Carriers, trial: _JpegTrial) -> bool:
         return (
             self._wrong_signs(carriers) <= trial.errors
-            and pilots_agree(carriers) >= trial.agreement
+            and pilot_correlation(carriers) >= trial.agreement
             and float(np.mean(carriers.view(np.float32) * self.signs)) >= trial.amplitude
         )
 
-    def _detail_of_copy(self, image: Image.Image, quality: int) -> Light:
+    def _detail_of_copy(self, image: Image.Image, quality: int) -> LumaPlane:
         file = io.BytesIO()
         image.save(file, "JPEG", quality=quality)
         height, width = self.light.shape
         copy = Image.open(file).resize((width, height), Image.Resampling.BICUBIC, reducing_gap=1.5)
-        return level(np.asarray(copy, np.float32))[0]
+        return normalized_detail(np.asarray(copy, np.float32))[0]
 
     def _wrong_signs(self, carriers: Carriers) -> float:
         return float(np.mean(carriers.view(np.float32) * self.signs <= 0))
 
 
-def _carriers(detail: Light, tile: int, margin: float) -> Carriers:
+def _carriers(detail: LumaPlane, tile: int, margin: float) -> Carriers:
     """Return the amplitudes of the watermark's waves per pixel, ignoring the fraction `margin` on each image edge."""
     height, width = detail.shape
     down, across = round(height * margin), round(width * margin)
@@ -307,13 +301,13 @@ def _pushes(amplitudes: Numbers, *, power: float) -> Numbers:
     return pushes
 
 
-def _change(mark: Light, size: tuple[int, int]) -> Image.Image:
+def _change(mark: LumaPlane, size: tuple[int, int]) -> Image.Image:
     """Resize the watermark pattern to `size`, as a grey image in which 128 means no change."""
     around_grey = Image.fromarray((mark + 128.5).clip(0, 255).astype(np.uint8))
     return around_grey.resize(size, Image.Resampling.BICUBIC)
 
 
-def _add(pixels: Pixels, mark: Light) -> Pixels:
+def _add(pixels: Pixels, mark: LumaPlane) -> Pixels:
     """Add the watermark pattern equally to R, G and B, so that only the brightness changes."""
     change = _change(mark, (pixels.width, pixels.height))
     marked, top = io.BytesIO(), 0

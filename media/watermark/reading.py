@@ -1,6 +1,6 @@
 """Reads facechain's watermark from an image, without the original, a key or a trained model.
 
-Most copies were only re-encoded or scaled, so the unshifted pattern is tried first. Then `search` looks for a
+Most copies were only re-encoded or scaled, so the unshifted pattern is tried first. Then `geometric_search` looks for a
 cropped or rotated pattern, first in the whole image and then at twice the resolution, for an image on a page.
 """
 
@@ -12,18 +12,18 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import numpy as np
 
-from ..pixels.image import decode_if_turned
-from .code_word import CHECK_BYTES, code_of, encode, nearest_words
-from .detail import SIDE, Light, fold, grey_of, level, working_copy
-from .search import data_at, likely_poses, spectrum_of
-from .waves import DATA, PILOTS, SMALL_TILE, TILE, Carriers, signs_of
+from ..pixels.pixel_hashing import decode_if_rotated
+from .error_correction import CHECK_BYTES, code_of, encode, nearest_words
+from .geometric_search import data_at, likely_poses, spectrum_of
+from .high_pass import SIDE, LumaPlane, fold, grey_of, normalized_detail, working_copy
+from .wave_pattern import DATA, PILOTS, SMALL_TILE, TILE, Carriers, signs_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from PIL.Image import Image
 
-    from ..pixels.image import Pixels
+    from ..pixels.pixel_hashing import Pixels
 
 Result = TypeVar("Result")
 
@@ -60,7 +60,7 @@ def read(pixels: Pixels) -> Found | None:
     if min(pixels.width, pixels.height) < READABLE_SIDE:
         return None
     grey = grey_of(pixels)
-    detail = level(working_copy(grey))[0]
+    detail = normalized_detail(working_copy(grey))[0]
     return read_upright(detail) or next(filter(None, map(decode, _placed_carriers(grey, detail))), None)
 
 
@@ -70,41 +70,41 @@ def read_in_file(data: bytes, pixels: Pixels, reader: Callable[[Pixels], Result 
     The two differ for a PNG or WebP with an EXIF orientation, which is registered as stored but watermarked
     as displayed. Earlier releases watermarked it as stored.
     """
-    displayed = decode_if_turned(data)
+    displayed = decode_if_rotated(data)
     return (None if displayed is None else reader(displayed)) or reader(pixels)
 
 
 def read_whole(pixels: Pixels) -> Found | None:
     """Read the watermark of an image that was not cropped or rotated. This is much faster than `read`."""
-    return read_upright(level(working_copy(grey_of(pixels)))[0])
+    return read_upright(normalized_detail(working_copy(grey_of(pixels)))[0])
 
 
-def read_upright(detail: Light) -> Found | None:
+def read_upright(detail: LumaPlane) -> Found | None:
     """Read the watermark from the normalised detail of an image that was not cropped or rotated."""
     for tile in (TILE, SMALL_TILE):
         carriers = fold(detail, tile)
-        found = decode(carriers[None]) if pilots_agree(carriers) >= LEAST_AGREEMENT else None
+        found = decode(carriers[None]) if pilot_correlation(carriers) >= LEAST_AGREEMENT else None
         if found is not None:
             return found
     return None
 
 
-def _placed_carriers(grey: Image, detail: Light) -> Iterator[Carriers]:
+def _placed_carriers(grey: Image, detail: LumaPlane) -> Iterator[Carriers]:
     """Search an image for a cropped, scaled or rotated watermark, and yield the amplitudes of its data waves.
 
     Each search resolution that finds any yields one array, with a row for each likely geometry.
     """
     for side in COPY_SIDES:
-        spectrum = spectrum_of(detail if side == SIDE else level(working_copy(grey, side))[0])
+        spectrum = spectrum_of(detail if side == SIDE else normalized_detail(working_copy(grey, side))[0])
         poses, agreement = likely_poses(spectrum)
         likely = poses[agreement >= LEAST_AGREEMENT][:TRIES]
         if len(likely):
             yield data_at(spectrum, likely)
 
 
-def pilots_agree(carriers: Carriers) -> float:
+def pilot_correlation(carriers: Carriers) -> float:
     """Return how well a watermark's synchronisation (pilot) waves match their known phases, in standard deviations."""
-    pilots = carriers[DATA:] / usual_sizes(carriers)[DATA:]
+    pilots = carriers[DATA:] / local_amplitudes(carriers)[DATA:]
     deviation = math.sqrt(float((np.abs(pilots) ** 2).sum()) / 2 + TINY)
     return float((pilots * PILOTS.conj()).real.sum()) / deviation
 
@@ -114,7 +114,7 @@ def decode(rows: Carriers) -> Found | None:
 
     Return the first result whose check value matches, or None.
     """
-    every = np.stack([signs_of(carriers / usual_sizes(carriers)) for carriers in rows])
+    every = np.stack([signs_of(carriers / local_amplitudes(carriers)) for carriers in rows])
     for signs, word in zip(every, nearest_words(every), strict=True):
         code = code_of(word)
         if code is not None:
@@ -122,7 +122,7 @@ def decode(rows: Carriers) -> Found | None:
     return None
 
 
-def usual_sizes(carriers: Carriers) -> Light:
+def local_amplitudes(carriers: Carriers) -> LumaPlane:
     """Return the moving average of the watermark waves' magnitudes over neighbouring frequencies.
 
     Dividing by it whitens them, since images are stronger at low frequencies.

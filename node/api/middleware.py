@@ -1,7 +1,7 @@
 """The middleware around every HTTP request: authentication, load limits, error responses, headers and metrics.
 
 Web pages of other origins can read responses only if the setting `api_origins` lists them (see
-`handlers.sharing`).
+`handlers.cors`).
 """
 
 from __future__ import annotations
@@ -15,20 +15,20 @@ from aiohttp.typedefs import Handler
 
 from ...consensus.base.errors import ConsensusError
 from ..chain.runner import StorePaused
-from ..pictures.bucket import StorageUnavailable
+from ..image_store.s3_bucket import StorageUnavailable
 from ..store.errors import StoreError
 from ..wire.limits import MAX_HTTP_BODY_BYTES
-from .auth.access import token_required
-from .auth.token import carries_token
-from .auth.tokens import Scope
-from .base.caching import unless_known
+from .auth.admin_access import token_required
+from .auth.named_tokens import Scope
+from .auth.token_file import carries_token
+from .base.caching import not_modified_or
+from .base.image_files import storage_unavailable
 from .base.limits import RETRY_AFTER_SECONDS
-from .base.objects import storage_unavailable
 from .base.parameters import check_query_names
 from .base.problems import ApiProblem, problem_of
 from .base.route import Access
 from .handlers.context import SECURITY_HEADERS, ApiContext, context_of
-from .handlers.sharing import share
+from .handlers.cors import set_sharing_headers
 from .routes import ROUTES
 
 _log = logging.getLogger(__name__)
@@ -85,7 +85,7 @@ async def answer(request: web.Request, handler: Handler) -> web.StreamResponse:
         _check_access(request, context)
         if (known := WRITE_PARAMETERS.get((request.method, _route_name(request)))) is not None:
             check_query_names(request, known)
-        response = unless_known(request, await _run(request, handler, context))
+        response = not_modified_or(request, await _run(request, handler, context))
     except ApiProblem as problem:
         response = problem.response()
     except web.HTTPException as error:
@@ -113,7 +113,7 @@ async def answer(request: web.Request, handler: Handler) -> web.StreamResponse:
     if not response.prepared:
         for name, value in SECURITY_HEADERS.items():
             response.headers.setdefault(name, value)
-        share(request, response, context.config)
+        set_sharing_headers(request, response, context.config)
     context.metrics.count(_route_name(request), response.status, time.monotonic() - started)
     return response
 

@@ -7,10 +7,10 @@ from http import HTTPStatus
 from typing import Any, Final
 
 from ...consensus.kinds import Role
-from .answers import ANSWERS, COMPONENTS
 from .base.problems import PROBLEM_MEDIA_TYPE
 from .base.route import Access, Query, Route
 from .base.schemas import TEXT
+from .response_schemas import ANSWERS, COMPONENTS
 from .routes import JSON, ROUTES
 
 OPENAPI_VERSION: Final = "3.1.0"

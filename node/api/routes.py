@@ -19,19 +19,19 @@ from .base.limits import (
     STAGES_PER_PAGE_MAX,
 )
 from .base.route import Access, Handler, Query, Route
-from .handlers import image_handlers as images
+from .handlers import bulk_uploads as many
 from .handlers import marked_images as marked
-from .handlers import object_handlers as many
 from .handlers import peer_handlers as peers
 from .handlers import proof_handlers as proofs
 from .handlers import read_handlers as read
+from .handlers import register_images as images
 from .handlers import registry_handlers as registry
 from .handlers import soft_bindings as bindings
 from .handlers import write_handlers as write
-from .handlers.accepted_files import post_references
-from .handlers.binding_values import ALGORITHMS
 from .handlers.detection import post_detect
 from .handlers.event_stream import get_events
+from .handlers.soft_binding_values import ALGORITHMS
+from .handlers.upload_policy import post_references
 from .views.registry import STEPS
 
 MATCHES: Final = Query(name="maxResults", about="most results to return", minimum=1, maximum=2**31)

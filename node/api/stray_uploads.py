@@ -13,8 +13,8 @@ from itertools import cycle
 from typing import Final
 
 from ...consensus.payloads import ImageBatch
-from .base.objects import ObjectFolder
-from .base.snapshot import Snapshot
+from .base.chain_snapshot import ChainSnapshot
+from .base.image_files import ObjectFolder
 from .handlers.context import ApiContext
 
 log = logging.getLogger(__name__)
@@ -52,7 +52,7 @@ async def sweep_part(
     promises = objects.promises
     waiting = [*context.pooled_batches(public=True), *context.pooled_batches(public=False)]
 
-    def sweep(snapshot: Snapshot) -> int:
+    def sweep(snapshot: ChainSnapshot) -> int:
         old = objects.uploaded_before(snapshot.tip.header.time_ms / 1_000 - KEPT_SECONDS, first=first)
         stray = {digest for digest in old if not snapshot.chain.claims_of_file(digest, limit=1)}
         if not stray:

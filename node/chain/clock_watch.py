@@ -12,7 +12,7 @@ from typing import Final
 from ...consensus.block import Header
 from ...consensus.params import Params
 
-SAY_EVERY_MS: Final = 60_000
+WARN_EVERY_MS: Final = 60_000
 RECENT_MS: Final = 60_000
 """How long a future-dated block is still reported. With a slow clock, the next one arrives within this time."""
 
@@ -40,7 +40,7 @@ class ClockWatch:
         """Record a header that is dated too far in the future. The caller has checked its work and signature."""
         self._latest_ms = max(self._latest_ms, header.time_ms)
         self._seen_ms, self._was_ahead_ms = now_ms, header.time_ms - now_ms
-        if self._warned_ms is not None and 0 <= now_ms - self._warned_ms < SAY_EVERY_MS:
+        if self._warned_ms is not None and 0 <= now_ms - self._warned_ms < WARN_EVERY_MS:
             return
         self._warned_ms = now_ms
         _log.warning(

@@ -14,12 +14,12 @@ from ...consensus.base.errors import ConsensusError
 from ...consensus.base.hashing import HASH_BYTES, sha256
 from ...consensus.block import HEADER_BYTES, SEALED_HEADER_BYTES, unpack_header
 from ...consensus.chain import BlockTree, HeaderNode
-from ...consensus.header_node import Past
-from ..blocks.index import HEADER_FLAG_BODY, HEADER_FLAG_INVALID
-from ..store.port import Reader
+from ...consensus.header_node import StoredHeaders
+from ..index.chain_index import HEADER_FLAG_BODY, HEADER_FLAG_INVALID
+from ..store.interface import Reader
 from ..store.schema import Table, height_key
-from .past_headers import HEADERS_KEPT, Mark, due_marks, newest_mark
-from .self_check import StoreUnsound, sound
+from .past_headers import HEADERS_KEPT, ChainworkMark, due_marks, newest_mark
+from .startup_check import StoreUnsound, unsound_on_error
 
 LOADED_AT_ONCE: Final = 16_384
 """Number of headers loaded between two evictions of old headers from memory."""
@@ -31,8 +31,8 @@ FLAGS: Final = frozenset({0, HEADER_FLAG_INVALID, HEADER_FLAG_BODY})
 
 
 def load_headers(
-    reader: Reader, tree: BlockTree, past: Past | None = None, *, keep: int = HEADERS_KEPT
-) -> list[Mark]:
+    reader: Reader, tree: BlockTree, past: StoredHeaders | None = None, *, keep: int = HEADERS_KEPT
+) -> list[ChainworkMark]:
     """Load the stored headers into a tree that contains only block 0, and set its tip.
 
     If `past` is given, it serves older headers, and only about the `keep` newest active blocks and the
@@ -48,7 +48,9 @@ def load_headers(
     return marks
 
 
-def _load_active(reader: Reader, tree: BlockTree, past: Past | None, keep: int) -> list[Mark]:
+def _load_active(
+    reader: Reader, tree: BlockTree, past: StoredHeaders | None, keep: int
+) -> list[ChainworkMark]:
     root = tree.tip
     if reader.get(Table.ACTIVE, height_key(0)) != root.hash:
         raise StoreUnsound(_place(0), expected=f"block 0 {root.hash.hex()}", got="another block or none")
@@ -58,7 +60,7 @@ def _load_active(reader: Reader, tree: BlockTree, past: Past | None, keep: int) 
     if past is not None:
         start, _ = newest_mark(reader, max(rows - 1 - keep, 0))
         tree.begin_at(past, start)
-    below, marks = tree.tip, list[Mark]()
+    below, marks = tree.tip, list[ChainworkMark]()
     for height, (key, block_hash) in enumerate(
         reader.scan(Table.ACTIVE, start=height_key(start + 1)), start=start + 1
     ):
@@ -120,7 +122,7 @@ def _load_branches(reader: Reader, tree: BlockTree) -> None:
     for _, block_hash, previous, header, flags in sorted(rows):
         if previous not in tree.nodes:
             continue
-        with sound(f"header of block {block_hash.hex()}"):
+        with unsound_on_error(f"header of block {block_hash.hex()}"):
             node = tree.restore_encoded(block_hash, header)
         if flags == HEADER_FLAG_INVALID:
             tree.mark_invalid(node)

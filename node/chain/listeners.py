@@ -23,7 +23,7 @@ class Listeners(Generic[P]):
         self._what = what
         self._subscribed: list[Callable[P, None]] = []
         self.slot: Callable[P, None] | None = None
-        """One extra callback, set through a :class:`Slot` and called last."""
+        """One extra callback, set through a :class:`ListenerSlot` and called last."""
 
     def subscribe(self, listener: Callable[P, None]) -> None:
         """Call `listener` at every event from now on."""
@@ -35,7 +35,7 @@ class Listeners(Generic[P]):
             guarded(partial(listener, *event, **more), self._what)
 
 
-class Slot(Generic[P]):
+class ListenerSlot(Generic[P]):
     """A descriptor that lets callers set one listener by assignment. New code uses `Listeners.subscribe`."""
 
     def __init__(self, listeners: str) -> None:

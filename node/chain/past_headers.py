@@ -13,12 +13,12 @@ from typing import Final, TypeAlias
 from ...consensus.base.hashing import HASH_BYTES
 from ...consensus.block import HEADER_BYTES, unpack_header
 from ...consensus.chain import BlockTree
-from ...consensus.header_node import PastNode
-from ...consensus.work import block_work
-from ..blocks.damage import RowDamaged, StoreDamaged
-from ..blocks.index import HEADER_FLAG_INVALID
+from ...consensus.header_node import StoredHeaderNode
+from ...consensus.proof_of_work import block_work
+from ..index.chain_index import HEADER_FLAG_INVALID
+from ..index.errors import RowDamaged, StoreDamaged
+from ..store.interface import Reader, Store
 from ..store.meta_keys import WORK_PREFIX
-from ..store.port import Reader, Store
 from ..store.schema import Table, height_key
 
 MARK_EVERY: Final = 256
@@ -26,18 +26,18 @@ HEADERS_KEPT: Final = 16_384
 """Number of headers below the tip that stay in memory. The older half is evicted when there are twice as many."""
 WORK_BYTES: Final = 32
 
-Mark: TypeAlias = tuple[bytes, bytes]
+ChainworkMark: TypeAlias = tuple[bytes, bytes]
 """Key and value of a `Table.META` row that records the hash and cumulative chainwork of one block."""
 
 
 class StoredPast:
-    """Implements `consensus.header_node.Past` by reading evicted headers from the store."""
+    """Implements `consensus.header_node.StoredHeaders` by reading evicted headers from the store."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
 
-    def find(self, block_hash: bytes, *, below: int) -> PastNode | None:
-        """See `Past.find`."""
+    def find(self, block_hash: bytes, *, below: int) -> StoredHeaderNode | None:
+        """See `StoredHeaders.find`."""
         if len(block_hash) != HASH_BYTES:
             return None
         with self._store.read() as reader:
@@ -46,23 +46,23 @@ class StoredPast:
                 return None
             _, height, *_ = unpack_header(row[:HEADER_BYTES])
             if row[-1] == HEADER_FLAG_INVALID:
-                return PastNode(self, height=height, block_hash=block_hash, invalid=True)
+                return StoredHeaderNode(self, height=height, block_hash=block_hash, invalid=True)
             if height >= below or reader.get(Table.ACTIVE, height_key(height)) != block_hash:
                 return None
-        return PastNode(self, height=height, block_hash=block_hash)
+        return StoredHeaderNode(self, height=height, block_hash=block_hash)
 
     def hashes(self, start: int, stop: int) -> Sequence[bytes]:
-        """See `Past.hashes`."""
+        """See `StoredHeaders.hashes`."""
         with self._store.read() as reader:
             return _hashes(reader, start, stop)
 
     def encoded(self, start: int, stop: int) -> Sequence[tuple[bytes, bytes]]:
-        """See `Past.encoded`."""
+        """See `StoredHeaders.encoded`."""
         with self._store.read() as reader:
             return [(block_hash, _header(reader, block_hash)) for block_hash in _hashes(reader, start, stop)]
 
     def chainwork(self, height: int) -> int:
-        """See `Past.chainwork`."""
+        """See `StoredHeaders.chainwork`."""
         with self._store.read() as reader:
             marked, work = newest_mark(reader, height)
             above = _hashes(reader, marked + 1, height + 1)
@@ -103,7 +103,7 @@ def newest_mark(reader: Reader, height: int) -> tuple[int, int]:
     return 0, 0
 
 
-def due_marks(tree: BlockTree, keep: int, *, above: int = 0) -> list[Mark]:
+def due_marks(tree: BlockTree, keep: int, *, above: int = 0) -> list[ChainworkMark]:
     """Return the chainwork rows to store before `tree.forget_past(keep)` evicts old headers.
 
     They cover the evicted blocks and the one after them, but only heights greater than `above`.
@@ -116,7 +116,7 @@ def due_marks(tree: BlockTree, keep: int, *, above: int = 0) -> list[Mark]:
     ]
 
 
-class OldHeaders:
+class HeaderEviction:
     """Decides when old headers are evicted from memory, and which chainwork rows must be stored first."""
 
     def __init__(self) -> None:
@@ -127,7 +127,7 @@ class OldHeaders:
         """Return whether enough headers have accumulated to evict the old ones."""
         return tree.tip.height >= max(tree.active.first + self.keep, self._evicted_at) + self.keep
 
-    def marks(self, tree: BlockTree) -> list[Mark]:
+    def marks(self, tree: BlockTree) -> list[ChainworkMark]:
         """Return the cumulative-work rows that must be stored before :meth:`forget` evicts old headers.
 
         The caller must also store any unwritten side-branch blocks before that eviction.

@@ -1,6 +1,6 @@
 """Drives the chain state and the mempool from the event loop, as their only writer.
 
-One lock orders all changes, and blocks have priority over statements (see `turns`). The header tree is
+One lock orders all changes, and blocks have priority over statements (see `write_priority`). The header tree is
 changed on the event loop. Validation, store transactions and mempool changes run in the thread `chain-writer`
 while the lock is held. Blocks that arrive during a commit are written together by the next transaction, so
 catch-up and fast mining commit in groups without a timer.
@@ -24,21 +24,21 @@ from ...consensus.base.errors import ConsensusError, RuleViolation
 from ...consensus.block import Block, SealedHeader
 from ...consensus.state import FixedView
 from ...consensus.statement import Statement
-from ..mempool import Drop, DurableMempool, MempoolLimits, Submission, Tip
+from ..mempool import Drop, DurableMempool, MempoolLimits, Submission, TipState
+from ..mempool.dry_run import lone_sealer
 from ..mempool.limits import DEFAULT_LIMITS
-from ..mempool.trial import lone_sealer
 from ..store.errors import StoreError
-from ..store.port import Writer
+from ..store.interface import Writer
 from ..store.schema import PROBE_KEY, Table
-from .ahead import Ahead
-from .intake import Intake, Relayed
-from .listeners import Listeners, Slot, guarded
-from .moves import Moves
+from .checkpoint_votes import votes_among
+from .listeners import Listeners, ListenerSlot, guarded
+from .relayed_statements import Relayed, StatementIntake
+from .speculative_template import SpeculativeTemplates
 from .state import ChainState
 from .template import Template
-from .turns import Turns
-from .update import ChainUpdate, Executed
-from .votes import votes_among
+from .update import ChainUpdate, ExecutedPlan
+from .update_accumulator import UpdateAccumulator
+from .write_priority import PriorityLock
 
 T = TypeVar("T")
 
@@ -57,7 +57,7 @@ OnRelayed = Callable[[Sequence[Relayed]], None]
 PROBE_BYTES = 2**20
 """Size of the test write that a failed store must accept to count as recovered: enough for one statement."""
 
-AT_ONCE_MAX: Final = 4
+INLINE_STATEMENTS_MAX: Final = 4
 """Maximum `max_statements` (per block) at which the event loop itself builds templates on just-mined blocks.
 
 For such small blocks, handing the work to the writer thread would take as long as doing it.
@@ -80,15 +80,15 @@ class StorePaused(StoreError):
 class ChainRunner:
     """The only writer of a chain and its mempool. Create it with :meth:`open` and use it with `async with`."""
 
-    on_trouble: Slot[[]] = Slot("trouble_changed")
-    on_relayed: Slot[[Sequence[Relayed]]] = Slot("relayed")
-    on_blocks: Slot[[]] = Slot("blocks_taken")
+    on_trouble: ListenerSlot[[]] = ListenerSlot("trouble_changed")
+    on_relayed: ListenerSlot[[Sequence[Relayed]]] = ListenerSlot("relayed")
+    on_blocks: ListenerSlot[[]] = ListenerSlot("blocks_taken")
 
     def __init__(self, chain: ChainState, mempool: DurableMempool, clock_ms: Callable[[], int]) -> None:
         self.chain = chain
         self.mempool = mempool
-        self.intake = Intake(chain, mempool)
-        self._ahead = Ahead(chain, mempool)
+        self.intake = StatementIntake(chain, mempool)
+        self._ahead = SpeculativeTemplates(chain, mempool)
         self.trouble: StoreError | None = None
         """The error that currently prevents writes to the store, or None if the store works."""
         self.trouble_since_ms = 0
@@ -104,12 +104,12 @@ class ChainRunner:
         self._works = asyncio.Event()
         self._works.set()
         self._clock_ms = clock_ms
-        self._turns = Turns()
+        self._turns = PriorityLock()
         self._executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="chain-writer")
         self._changes: set[asyncio.Task[Any]] = set()
-        self._unapplied = Moves(chain.stored)
+        self._unapplied = UpdateAccumulator(chain.stored)
         """Tip changes that have not been applied to the mempool yet."""
-        self._unreported = Moves(chain.stored)
+        self._unreported = UpdateAccumulator(chain.stored)
         """Tip changes that have not been reported to subscribers yet."""
 
     @classmethod
@@ -299,7 +299,7 @@ class ChainRunner:
         if error is not None:
             self.note_trouble(error)
 
-    def _note_moved(self, done: Executed) -> None:
+    def _note_moved(self, done: ExecutedPlan) -> None:
         for sums in (self._unapplied, self._unreported):
             sums.add(done.disconnected, done.connected)
 
@@ -312,9 +312,9 @@ class ChainRunner:
             drops = await self._run(
                 partial(self.mempool.on_update, connected=update.connected, disconnected=update.disconnected)
             )
-            self._unapplied = Moves(self.chain.stored)
+            self._unapplied = UpdateAccumulator(self.chain.stored)
         finally:
-            news, self._unreported = self._unreported, Moves(self.chain.stored)
+            news, self._unreported = self._unreported, UpdateAccumulator(self.chain.stored)
             if news:
                 self.moved.tell(news.update(), drops)
         await self._try_orphans(item for block in update.connected for item in block.body.statements)
@@ -424,15 +424,19 @@ class ChainRunner:
     async def _next_template(self, build: Callable[[], Template | None]) -> Template | None:
         async with self._turns.of_blocks():
             await self._update_mempool()
-            return build() if self.chain.params.max_statements <= AT_ONCE_MAX else await self._run(build)
+            return (
+                build()
+                if self.chain.params.max_statements <= INLINE_STATEMENTS_MAX
+                else await self._run(build)
+            )
 
 
 @contextmanager
-def open_tip(chain: ChainState) -> Iterator[Tip]:
+def open_tip(chain: ChainState) -> Iterator[TipState]:
     """Open the state after the tip for the mempool."""
     tip = chain.tree.tip
     with chain.view() as state:
-        yield Tip(
+        yield TipState(
             height=tip.height,
             hash=tip.hash,
             state=FixedView(state.reader),

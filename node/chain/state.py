@@ -18,46 +18,40 @@ from dataclasses import dataclass, field
 from functools import partial
 from types import MappingProxyType
 
-from ...consensus.apply import genesis_block
 from ...consensus.base.errors import ConsensusError, RuleViolation, Temporary
 from ...consensus.base.exit_codes import ExitCode
 from ...consensus.block import Block, SealedHeader
 from ...consensus.chain import UNLIMITED_REORG, BlockTree, HeaderNode, ReorgPlan
 from ...consensus.params import Genesis, Params
 from ...consensus.state import StateView
+from ...consensus.state_transition import genesis_block
 from ...consensus.statement import Statement
 from ...consensus.upgrade import SUPPORTED_VERSIONS, Schedule, UpgradeNeeded
-from ...consensus.validation import (
-    NOTHING_VERIFIED,
-    Verified,
-    check_body,
-    check_seal,
-    check_time,
-)
-from ..blocks.block_store import write_connected, write_parts, write_refused
-from ..blocks.erasures import ErasureIndex
-from ..blocks.index import ChainReader
-from ..protocol.sync_peer import Call
+from ...consensus.validation import NOTHING_VERIFIED, VerifiedCache, check_body, check_seal, check_time
+from ..index.block_store import write_connected, write_header_and_body, write_refused
+from ..index.chain_index import ChainReader
+from ..index.erasures import ErasureIndex
 from ..store.errors import StoreError
+from ..store.interface import Store, Writer
 from ..store.meta_keys import BASE_KEY, CHECKPOINT_KEY, GENESIS_KEY, NETWORK_KEY, PRUNED_KEY
-from ..store.port import Store, Writer
-from ..store.record_runs.filters import RunFilters
-from ..store.record_runs.trees import RunTrees
+from ..store.record_runs.bloom_filters import RunFilters
+from ..store.record_runs.merkle_trees import RunTrees
 from ..store.schema import Table
-from .at_once import RunWork, at_once, run_here
-from .calling import Calling, best_end
+from ..sync.sync_state import PendingCheckpoint
+from .checkpoint_switch import CheckpointSwitch, best_tip_through
+from .checkpoint_votes import CheckpointVotes
 from .clock_watch import ClockWatch
-from .execution import Execution
 from .header_load import load_headers
-from .moves import Moves
-from .past_headers import Mark, OldHeaders, StoredPast
-from .reading import ChainReading
-from .sealing import check_sealer, find_wrongly_sealed
-from .self_check import Marks, StoreUnsound, check_genesis, check_tip, read_mark
+from .past_headers import ChainworkMark, HeaderEviction, StoredPast
+from .pending_blocks import PendingBlocks
+from .plan_execution import PlanExecution
+from .producer_eligibility import check_producer_eligible, find_unauthorized_headers
+from .read_methods import ChainReading
+from .startup_check import StoredHeights, StoreUnsound, check_genesis, check_tip, read_stored_height
+from .synchronous import RunWork, run_here, run_synchronously
 from .template import Template, build_template
-from .update import ChainUpdate, Executed, InvalidBlock
-from .votes import Votes
-from .waiting import Waiting
+from .update import ChainUpdate, ExecutedPlan, InvalidBlock
+from .update_accumulator import UpdateAccumulator
 
 PENDING_BYTES_MAX = 64 * 2**20
 """Maximum number of bytes of unconnected block bodies kept in memory. Beyond this they are flushed to the store."""
@@ -116,7 +110,7 @@ class ChainState(ChainReading):
         """The schedule of protocol versions as of the tip."""
         self._genesis_block, self._genesis_delta = genesis_block(genesis)
         self.tree = BlockTree(self._genesis_block.sealed, genesis.params, versions=versions)
-        self.waiting = Waiting()
+        self.waiting = PendingBlocks()
         self.trees = RunTrees()
         """Cache of the Merkle trees over the record index, whose roots blocks commit to."""
         self.filters = RunFilters()
@@ -124,10 +118,10 @@ class ChainState(ChainReading):
         self.headers_limit = HEADERS_WAITING_MAX
         self.passed_over: StoreError | None = None
         """A store error that did not interrupt the operation. `ChainRunner` reports and clears it."""
-        self.old_headers = OldHeaders()
+        self.old_headers = HeaderEviction()
         self.clock_watch = ClockWatch(genesis.params)
-        self.votes = Votes(self.params.quorum, self.network_id)
-        self._switch = Calling(self.tree, policy.max_reorg)
+        self.votes = CheckpointVotes(self.params.quorum, self.network_id)
+        self._switch = CheckpointSwitch(self.tree, policy.max_reorg)
         self.checkpoint_height = 0
         """Height of the highest checkpoint that was ever in force here; nothing is reorganised below it."""
         self.pruned_below = 0
@@ -174,7 +168,7 @@ class ChainState(ChainReading):
     def _write_genesis(self, writer: Writer) -> None:
         writer.put(Table.META, NETWORK_KEY, self.network_id)
         writer.put(Table.META, GENESIS_KEY, self.genesis.encode())
-        write_parts(writer, self._genesis_block)
+        write_header_and_body(writer, self._genesis_block)
         write_connected(writer, self._genesis_block, self._genesis_delta, ())
 
     def _load(self) -> None:
@@ -185,10 +179,10 @@ class ChainState(ChainReading):
                 reader, self.tree, StoredPast(self.store), keep=self.old_headers.keep
             )
             height = self.tree.tip.height
-            marks = Marks(
-                checkpoint=read_mark(reader, CHECKPOINT_KEY, highest=height),
-                pruned_below=read_mark(reader, PRUNED_KEY, highest=height),
-                base=read_mark(reader, BASE_KEY, highest=height),
+            marks = StoredHeights(
+                checkpoint=read_stored_height(reader, CHECKPOINT_KEY, highest=height),
+                pruned_below=read_stored_height(reader, PRUNED_KEY, highest=height),
+                base=read_stored_height(reader, BASE_KEY, highest=height),
             )
             check_tip(reader, self.tree.active, marks)
             self.schedule = StateView(reader).schedule()
@@ -207,13 +201,13 @@ class ChainState(ChainReading):
     # Votes of administrators.
 
     @property
-    def call(self) -> Call | None:
+    def call(self) -> PendingCheckpoint | None:
         """The change of branch needed to reach a checkpoint, or None if none is needed or this node refuses it."""
         call = self._switch.look(self.votes.final, self.lowest_fork)
         return None if call is None or call.is_refused else call
 
     def take_votes(self, votes: Iterable[Statement]) -> None:
-        """Count checkpoint votes that :meth:`Votes.select` returned. :meth:`advance` then switches branch if needed."""
+        """Count checkpoint votes that :meth:`CheckpointVotes.select` returned. :meth:`advance` then switches branch if needed."""
         self.votes.add(votes)
         self.checkpoint_height = max(self.checkpoint_height, self._switch.held(self.votes.final))
 
@@ -283,7 +277,7 @@ class ChainState(ChainReading):
             check_seal(sealed, self.network_id)
         parent = self.tree.get(sealed.header.previous)
         if parent is not None:
-            check_sealer(self.tree, self.store, parent, sealed.header.producer)
+            check_producer_eligible(self.tree, self.store, parent, sealed.header.producer)
 
     def _forget_headers(self, newest: HeaderNode) -> None:
         """Free memory by dropping bodiless headers on branches with less work than the tip."""
@@ -312,7 +306,7 @@ class ChainState(ChainReading):
         return node
 
     def accept_block(
-        self, block: Block, *, now_ms: int, verified: Verified = NOTHING_VERIFIED
+        self, block: Block, *, now_ms: int, verified: VerifiedCache = NOTHING_VERIFIED
     ) -> ChainUpdate:
         """Check and add a whole block, and move to the best tip.
 
@@ -328,23 +322,23 @@ class ChainState(ChainReading):
 
     # Changing the tip.
 
-    def advance(self, *, verified: Verified = NOTHING_VERIFIED) -> ChainUpdate:
+    def advance(self, *, verified: VerifiedCache = NOTHING_VERIFIED) -> ChainUpdate:
         """Move to the best tip, all in this thread; see :meth:`advance_with`."""
-        return at_once(self.advance_with(run_here, verified=verified))
+        return run_synchronously(self.advance_with(run_here, verified=verified))
 
     async def advance_with(
         self,
         run: RunWork,
         *,
-        verified: Verified = NOTHING_VERIFIED,
-        on_settled: Callable[[Executed], None] = lambda _done: None,
+        verified: VerifiedCache = NOTHING_VERIFIED,
+        on_settled: Callable[[ExecutedPlan], None] = lambda _done: None,
     ) -> ChainUpdate:
         """Move to the best tip, marking blocks that turn out invalid on the way.
 
         `run` executes the steps that use only the store. `on_settled` is called after each committed
         transaction, even if a later one fails.
         """
-        moves = Moves(self.stored)
+        moves = UpdateAccumulator(self.stored)
         while (plan := self.next_plan()) is not None:
             if plan.disconnect and self.waiting.body_bytes > MOVE_BYTES_MAX:
                 await self._flush(run)
@@ -364,7 +358,7 @@ class ChainState(ChainReading):
                 self.waiting.drop(block_hash)
         return moves.update()
 
-    async def _flush(self, run: RunWork, marks: Sequence[Mark] = ()) -> None:
+    async def _flush(self, run: RunWork, marks: Sequence[ChainworkMark] = ()) -> None:
         await run(lambda: self.store.transact(partial(self.flush_pending, marks=marks)))
         self.forget_flushed()
 
@@ -384,7 +378,7 @@ class ChainState(ChainReading):
         large for one transaction (see `execution`).
         """
         limits = {"checkpoint_height": self.lowest_fork, "max_reorg": self.policy.max_reorg}
-        called = None if self.call is None else best_end(self.call.node)
+        called = None if self.call is None else best_tip_through(self.call.node)
         target = called or self.tree.best_candidate(**limits)
         if target is None:
             return None
@@ -410,14 +404,14 @@ class ChainState(ChainReading):
             count += 1
         return tuple(nodes[:count])
 
-    def execute(self, plan: ReorgPlan, *, verified: Verified = NOTHING_VERIFIED) -> Executed:
+    def execute(self, plan: ReorgPlan, *, verified: VerifiedCache = NOTHING_VERIFIED) -> ExecutedPlan:
         """Validate and write a plan in one durable transaction, without changing the header tree.
 
         Raises:
             InvalidBlock: a block broke a rule; nothing was written.
             StoreError: the store failed or is damaged; nothing was written.
         """
-        execution = Execution(
+        execution = PlanExecution(
             params=self.params,
             network_id=self.network_id,
             versions=self.versions,
@@ -430,7 +424,7 @@ class ChainState(ChainReading):
         )
         return self.store.transact(lambda writer: execution.write(writer, plan))
 
-    def settle(self, done: Executed) -> None:
+    def settle(self, done: ExecutedPlan) -> None:
         """Update the in-memory tip, schedule and votes after :meth:`execute` has committed a plan."""
         self.tree.set_tip(done.target)
         self.checkpoint_height = done.checkpoint_height
@@ -442,7 +436,7 @@ class ChainState(ChainReading):
         self._refuse_unauthorized([self.tree.nodes[block.hash] for block in done.connected])
 
     def _refuse_unauthorized(self, connected: Sequence[HeaderNode]) -> None:
-        for node, error in find_wrongly_sealed(self.tree, self.store, connected):
+        for node, error in find_unauthorized_headers(self.tree, self.store, connected):
             self.mark_refused(InvalidBlock(node, error))
 
     def refuse(self, found: InvalidBlock) -> None:
@@ -468,7 +462,7 @@ class ChainState(ChainReading):
         """Whether pending block bodies use so much memory that they should be written to the store."""
         return self.waiting.body_bytes > PENDING_BYTES_MAX
 
-    def flush_pending(self, writer: Writer, marks: Sequence[Mark] = ()) -> None:
+    def flush_pending(self, writer: Writer, marks: Sequence[ChainworkMark] = ()) -> None:
         """Write the unconnected blocks that are in memory, and the chainwork rows `marks`, to the store."""
         self.waiting.write(writer, self.tree.nodes)
         writer.put_many(Table.META, marks)
@@ -483,7 +477,7 @@ class ChainState(ChainReading):
         *,
         producer: bytes,
         now_ms: int,
-        verified: Verified = NOTHING_VERIFIED,
+        verified: VerifiedCache = NOTHING_VERIFIED,
     ) -> Template:
         """Build the next block on the store's tip, complete except for its nonce and signature.
 

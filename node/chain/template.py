@@ -9,19 +9,19 @@ from __future__ import annotations
 from collections.abc import Container, Sequence
 from dataclasses import dataclass
 
-from ...consensus.apply import Transition
 from ...consensus.base.errors import RuleViolation
 from ...consensus.base.kv import Overlay, StateReader
 from ...consensus.block import Body, Header
 from ...consensus.kinds import SEALING_ROLE
 from ...consensus.params import Params
 from ...consensus.record_runs import RunSource
+from ...consensus.state_transition import Transition
 from ...consensus.statement import Statement
 from ...consensus.upgrade import SUPPORTED_VERSIONS
 from ...consensus.validation import (
     NOTHING_VERIFIED,
     HeaderContext,
-    Verified,
+    VerifiedCache,
     check_producer,
     check_statement,
 )
@@ -71,7 +71,7 @@ def build_template(
     *,
     producer: bytes,
     now_ms: int,
-    verified: Verified = NOTHING_VERIFIED,
+    verified: VerifiedCache = NOTHING_VERIFIED,
 ) -> Template:
     """Build the next block.
 

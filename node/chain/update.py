@@ -36,7 +36,7 @@ class InvalidBlock(Exception):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Executed:
+class ExecutedPlan:
     """The result of a committed reorganisation plan. `ChainState.settle` applies it to the in-memory state."""
 
     target: HeaderNode

@@ -17,10 +17,10 @@ from .state import ChainState
 
 _log = logging.getLogger(__name__)
 
-LOOK_SPACINGS: Final = 2
+GRACE_SPACINGS: Final = 2
 """Number of target block intervals to wait for a better branch before the node stops."""
-LOOK_SECONDS_MAX: Final = 20.0
-LOOKS: Final = 20
+GRACE_SECONDS_MAX: Final = 20.0
+GRACE_POLLS: Final = 20
 
 
 class VersionWatch:
@@ -82,7 +82,7 @@ class VersionWatch:
         The wait is extended as long as a better branch is being downloaded.
         """
         tree = self._chain.tree
-        patience = min(LOOK_SPACINGS * self._chain.params.spacing_ms / 1_000, LOOK_SECONDS_MAX)
+        patience = min(GRACE_SPACINGS * self._chain.params.spacing_ms / 1_000, GRACE_SECONDS_MAX)
         _log.warning(
             "the next block follows rules that this software does not know: stopping in %g s unless the network "
             "is on another branch",
@@ -97,5 +97,5 @@ class VersionWatch:
             seen = news
             if time.monotonic() - quiet_since >= patience:
                 return False
-            await asyncio.sleep(patience / LOOKS)
+            await asyncio.sleep(patience / GRACE_POLLS)
         return True

@@ -1,7 +1,7 @@
 """The Python client of a node: `from facechain.node.client import NodeClient` (docs/client.md).
 
 The commands and other programs use this package to call a node's HTTP API. The node itself uses it in
-`node.registrar`, to register the images that it marks.
+`node.upload_registration`, to register the images that it marks.
 
     asynchronous, synchronous   `AsyncNodeClient` and its blocking wrapper `NodeClient`
     marking                     marking and registering an image in one call
@@ -19,28 +19,18 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from ...consensus.audit.judged_absence import JudgedAbsence
     from ...consensus.audit.outcome import Result
+    from ...consensus.audit.verify_absence import JudgedAbsence
     from ...consensus.base.signing import LedgerKey
     from ...consensus.params import Genesis, Params
     from ...consensus.statement import Statement
-    from ...media.files.finder import LeftOut
-    from ...media.marks.trustmark_reader import TrustMarkReader
+    from ...media.files.image_finder import LeftOut
     from ...media.verdict.results import Detection, Finding
+    from ...media.watermark.trustmark_reader import TrustMarkReader
     from .asynchronous import AsyncNodeClient
     from .auditing.audit import Audit
-    from .auditing.many import Audited
+    from .auditing.bulk import Audited
     from .auditing.proofs import Proof, verify_proof
-    from .base.answers import (
-        Account,
-        BlockName,
-        NodeStatus,
-        Proposals,
-        Receipt,
-        Roles,
-        StatementStatus,
-        Upgrades,
-    )
     from .base.api import NodeApi
     from .base.checkpoints import Checkpoints
     from .base.errors import (
@@ -53,8 +43,18 @@ if TYPE_CHECKING:
     )
     from .base.events import Event, ReceiptEvent, TipEvent
     from .base.http import NodeBusy, NodeRefused
-    from .base.images import PerceptualMatch, PerceptualSearch, Registration
-    from .base.registry import BatchImage, ImageStatus, RegisteredStep
+    from .base.image_responses import PerceptualMatch, PerceptualSearch, Registration
+    from .base.listing_responses import BatchImage, ImageStatus, RegisteredStep
+    from .base.responses import (
+        Account,
+        BlockName,
+        NodeStatus,
+        Proposals,
+        Receipt,
+        Roles,
+        StatementStatus,
+        Upgrades,
+    )
     from .compliance.report import Compliance
     from .detecting import Detected
     from .keys import read_key, read_view_key
@@ -63,9 +63,9 @@ if TYPE_CHECKING:
     from .marking.results import ImageReceipt, MarkedImage
     from .marking.synchronous import MarkingClient
     from .submitting.erasure import ErasureReceipt
+    from .submitting.parts_and_receipts import SubmissionReceipt
     from .submitting.planning import BatchPlan
-    from .submitting.sequence import ResumedBatch
-    from .submitting.submission import SubmissionReceipt
+    from .submitting.submitter import ResumedBatch
     from .synchronous import NodeClient
     from .viewing import SavedImages
 

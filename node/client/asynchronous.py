@@ -16,40 +16,40 @@ from typing import TYPE_CHECKING, Final, Self, TypeAlias
 
 from ...media.files.temporary import temporary_folder
 from ..settings.data_dir import DataDir
-from .auditing.asked import each_asked, read_digest, read_target
 from .auditing.audit import Audit, audit_hash, audit_image
 from .auditing.audited_image import AuditedImage, open_image, read_image, read_image_file
-from .auditing.many import audit_each
-from .auditing.trust_store import Keeper, read_network
-from .base.access import api_token
+from .auditing.bulk import audit_each
+from .auditing.inputs import each_input, read_digest, read_target
+from .auditing.trust_store import TrustStore, read_network
 from .base.address import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
 from .base.api import NodeApi
+from .base.api_tokens import api_token
 from .base.errors import CheckFailedError
 from .base.events import follow
 from .base.threads import in_thread
 from .compliance import SAMPLE_IMAGES
-from .detecting import Detected, Detector
-from .submitting.authoring import Author
+from .detecting import Detected, MarkDetector
 from .submitting.outbox import Outbox
 from .submitting.planning import BatchPlan, draft_batch, load_batch, plan_batch
+from .submitting.statement_signing import Author
 
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
-    from ...media.files.finder import LeftOut
-    from ...media.marks.model import Model
-    from ...media.marks.trustmark_reader import TrustMarkReader
-    from .auditing.asked import Given
-    from .auditing.many import Audited
+    from ...media.files.image_finder import LeftOut
+    from ...media.marks.generator_model import Model
+    from ...media.watermark.trustmark_reader import TrustMarkReader
+    from .auditing.bulk import Audited
+    from .auditing.inputs import AuditSource
     from .auditing.proofs import Proof
-    from .base.answers import NodeStatus, StatementStatus
     from .base.events import Event
-    from .base.images import Registration
+    from .base.image_responses import Registration
+    from .base.responses import NodeStatus, StatementStatus
     from .compliance.report import Compliance
     from .submitting.delivery import Progress
     from .submitting.erasure import ErasureReceipt
-    from .submitting.sequence import DeliveryOptions, ResumedBatch
-    from .submitting.submission import SubmissionReceipt
-    from .viewing import Opener, SavedImages
+    from .submitting.parts_and_receipts import SubmissionReceipt
+    from .submitting.submitter import DeliveryOptions, ResumedBatch
+    from .viewing import DecryptionKey, SavedImages
 
 PATIENCE_SECONDS: Final = 60.0
 WAIT_SECONDS: Final = 300.0
@@ -141,12 +141,12 @@ class AsyncNodeClient:
         found = await in_thread(_read, image)
         return await audit_image(self.api, found, trusted=self._trusted, keeper=keeper)
 
-    def audit_many(self, images: Path | Iterable[Given]) -> AsyncGenerator[Audited, None]:
+    def audit_many(self, images: Path | Iterable[AuditSource]) -> AsyncGenerator[Audited, None]:
         """Audit folders, zip archives, files, bytes and hashes, and yield one result for each image, in order.
 
         An unreadable image yields a result with an error. The next images are read in the background.
         """
-        return audit_each(self.api, each_asked(images), trusted=self._trusted, keeper=self._trust_store())
+        return audit_each(self.api, each_input(images), trusted=self._trusted, keeper=self._trust_store())
 
     async def detect(
         self,
@@ -185,10 +185,10 @@ class AsyncNodeClient:
         given = [images] if isinstance(images, Path) else images
         return self._detector(roots, tsa_roots, trustmarks).detect_each(given, on_left_out)
 
-    def _detector(self, roots: bytes, tsa_roots: bytes, trustmarks: TrustMarkReader | None) -> Detector:
-        from ...media.marks.facts.trust import TrustLists
+    def _detector(self, roots: bytes, tsa_roots: bytes, trustmarks: TrustMarkReader | None) -> MarkDetector:
+        from ...media.marks.facts.trust_lists import TrustLists
 
-        return Detector(
+        return MarkDetector(
             client=self.api,
             trust=TrustLists(signers=roots, time_stamps=tsa_roots),
             trustmarks=trustmarks,
@@ -230,7 +230,7 @@ class AsyncNodeClient:
                 installed.
             originals: a folder or archive with the files as they were before marking, named as in `images`.
         """
-        from ...media.marks.facts.trust import TrustLists
+        from ...media.marks.facts.trust_lists import TrustLists
         from .compliance.report import check_compliance
 
         return await check_compliance(
@@ -245,11 +245,11 @@ class AsyncNodeClient:
             keeper=self._trust_store(),
         )
 
-    def _trust_store(self) -> Keeper | None:
+    def _trust_store(self) -> TrustStore | None:
         """Return the trusted network's trust store, in the data directory or else a temporary folder."""
         if self._trusted is None:
             return None
-        return Keeper(
+        return TrustStore(
             self._temporary_folder() if self._data_dir is None else self._data_dir.audits, self._trusted
         )
 
@@ -296,7 +296,7 @@ class AsyncNodeClient:
             on_progress: called with the step's name, the count done and the total. While images are read, it
                 is called from another thread.
         """
-        from .submitting.sequence import submit_batch
+        from .submitting.submitter import submit_batch
 
         return await submit_batch(
             self.api,
@@ -339,7 +339,7 @@ class AsyncNodeClient:
 
         The arguments are those of `submit`; the timeout applies to each batch.
         """
-        from .submitting.sequence import resume_batches
+        from .submitting.submitter import resume_batches
 
         delivery: DeliveryOptions = {"timeout_seconds": timeout_seconds, "on_progress": lambda *_: None}
         batches = resume_batches(
@@ -444,7 +444,7 @@ class AsyncNodeClient:
         author = Author(key=key, network_id=self._trusted)
         return await author.say(self.api, Kind.VIEW_GRANT, payload, wait=wait, timeout=timeout_seconds)
 
-    async def save_images(self, subject: Id | Path, folder: Path, *, key: Opener) -> SavedImages:
+    async def save_images(self, subject: Id | Path, folder: Path, *, key: DecryptionKey) -> SavedImages:
         """Decrypt a private batch into a folder, and check each image against its record on the chain.
 
         Args:

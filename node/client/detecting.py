@@ -15,14 +15,14 @@ from .base.errors import ClientError, ExitCode, UnreachableError, UsageError
 from .base.threads import in_thread
 
 if TYPE_CHECKING:
-    from ...media.files.finder import LeftOut
-    from ...media.marks.facts.trust import TrustLists
-    from ...media.marks.trustmark_reader import TrustMarkReader
+    from ...media.files.image_finder import LeftOut
+    from ...media.marks.facts.trust_lists import TrustLists
     from ...media.verdict.audited_image import AuditedImage
     from ...media.verdict.lookup import Lookup
     from ...media.verdict.results import Detection
     from ...media.verdict.rules import NoLookup
-    from .auditing.trust_store import Keeper
+    from ...media.watermark.trustmark_reader import TrustMarkReader
+    from .auditing.trust_store import TrustStore
     from .base.api import NodeApi
 
 
@@ -37,14 +37,14 @@ class Detected:
 
 
 @dataclass(slots=True, kw_only=True)
-class Detector:
+class MarkDetector:
     """Checks images for marks of AI generation, and looks them up through one node."""
 
     client: NodeApi
     trust: TrustLists
     trustmarks: TrustMarkReader | None
     network_id: bytes | None
-    keeper: Keeper | None
+    keeper: TrustStore | None
     unreachable: str = ""
     """The connection error after which the node is no longer asked; empty while the node responds."""
 
@@ -59,7 +59,7 @@ class Detector:
 
     async def detect(self, data: bytes, name: str) -> Detected:
         """Check one image file, given as bytes. `name` identifies it in the result."""
-        from ...media.pixels.image import ImageRejected
+        from ...media.pixels.pixel_hashing import ImageRejected
         from ...media.verdict.detect import detect_image
         from ...media.verdict.results import Finding
 
@@ -79,7 +79,7 @@ class Detector:
     async def _look_up(self, image: AuditedImage) -> Lookup | NoLookup:
         from ...media.verdict.lookup import look_up
         from ...media.verdict.rules import NoLookup
-        from .auditing.registry import RemoteRegistry
+        from .auditing.remote_registry import RemoteRegistry
 
         registry = RemoteRegistry(
             client=self.client,
@@ -106,7 +106,7 @@ def _each_file(
     given: Iterable[Path | bytes], on_left_out: Callable[[LeftOut], object] | None
 ) -> Iterator[tuple[str, bytes | ClientError]]:
     """Yield name and bytes of each file, and of all images in a folder or archive."""
-    from ...media.files.finder import each_image
+    from ...media.files.image_finder import each_image
     from .batch.source import BatchRejected
 
     for item in given:

@@ -44,7 +44,7 @@ def read_view_key(path: Path, passphrase: str | None = None) -> X25519PrivateKey
 def _load_key(read: Callable[[Callable[[str], bytes]], _Key], passphrase: str | None) -> _Key:
     """Call a key file reader with the passphrase, and convert its errors to `ClientError`s."""
     from ..keys.keystore import KeyFileInvalid, KeyNotFound, KeystoreError
-    from ..keys.private_files import TooOpen
+    from ..keys.private_files import UnsafePermissions
 
     def given(name: str) -> bytes:
         if passphrase is None:
@@ -53,7 +53,7 @@ def _load_key(read: Callable[[Callable[[str], bytes]], _Key], passphrase: str | 
 
     try:
         return read(given)
-    except TooOpen as error:
+    except UnsafePermissions as error:
         raise RefusedError(error.diagnostics()) from error
     except KeystoreError as error:
         kinds = {KeyNotFound: NotFoundError, KeyFileInvalid: UsageError}

@@ -15,27 +15,27 @@ from .compliance import SAMPLE_IMAGES
 
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
-    from ...media.files.finder import LeftOut
-    from ...media.marks.model import Model
-    from ...media.marks.trustmark_reader import TrustMarkReader
-    from .auditing.asked import Given
+    from ...media.files.image_finder import LeftOut
+    from ...media.marks.generator_model import Model
+    from ...media.watermark.trustmark_reader import TrustMarkReader
     from .auditing.audit import Audit
-    from .auditing.many import Audited
+    from .auditing.bulk import Audited
+    from .auditing.inputs import AuditSource
     from .auditing.proofs import Proof
-    from .base.answers import NodeStatus, StatementStatus
     from .base.api import NodeApi
     from .base.events import Event
-    from .base.images import Registration
+    from .base.image_responses import Registration
+    from .base.responses import NodeStatus, StatementStatus
     from .compliance.report import Compliance
     from .detecting import Detected
     from .submitting.delivery import Progress
     from .submitting.erasure import ErasureReceipt
+    from .submitting.parts_and_receipts import SubmissionReceipt
     from .submitting.planning import BatchPlan
-    from .submitting.sequence import ResumedBatch
-    from .submitting.submission import SubmissionReceipt
-    from .viewing import Opener, SavedImages
+    from .submitting.submitter import ResumedBatch
+    from .viewing import DecryptionKey, SavedImages
 
-Found = TypeVar("Found")
+ResultT = TypeVar("ResultT")
 
 
 class NodeClient:
@@ -78,16 +78,16 @@ class NodeClient:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _run(self, work: Coroutine[Any, Any, Found]) -> Found:
+    def _run(self, work: Coroutine[Any, Any, ResultT]) -> ResultT:
         if self._thread is None:
             work.close()
             raise RuntimeError("the client is not open; use `with NodeClient(…) as node`, or call `open()`")
         return self._thread.run(work)
 
-    def ask(self, question: Callable[[NodeApi], Awaitable[Found]]) -> Found:
+    def ask(self, question: Callable[[NodeApi], Awaitable[ResultT]]) -> ResultT:
         """Call a method of the low-level `NodeApi` and wait for it, as in `node.ask(lambda api: api.roles())`."""
 
-        async def run() -> Found:
+        async def run() -> ResultT:
             return await question(self._client.api)
 
         return self._run(run())
@@ -104,7 +104,7 @@ class NodeClient:
         """Trace an image to its origin and verify the evidence locally; see `AsyncNodeClient.audit`."""
         return self._run(self._client.audit(image))
 
-    def audit_many(self, images: Path | Iterable[Given]) -> Iterator[Audited]:
+    def audit_many(self, images: Path | Iterable[AuditSource]) -> Iterator[Audited]:
         """Audit many images and yield one result for each; see `AsyncNodeClient.audit_many`."""
         yield from self._iterate(self._client.audit_many(images))
 
@@ -273,7 +273,7 @@ class NodeClient:
             )
         )
 
-    def save_images(self, subject: Id | Path, folder: Path, *, key: Opener) -> SavedImages:
+    def save_images(self, subject: Id | Path, folder: Path, *, key: DecryptionKey) -> SavedImages:
         """Decrypt a private batch into a folder; see `AsyncNodeClient.save_images`."""
         return self._run(self._client.save_images(subject, folder, key=key))
 
@@ -281,10 +281,10 @@ class NodeClient:
         """Yield the node's events, such as new tips and receipts, indefinitely; see `AsyncNodeClient.events`."""
         yield from self._iterate(self._client.events(statement=statement))
 
-    def _iterate(self, items: AsyncGenerator[Found, None]) -> Iterator[Found]:
+    def _iterate(self, items: AsyncGenerator[ResultT, None]) -> Iterator[ResultT]:
         """Iterate over an asynchronous generator from blocking code, by running it in the client's thread."""
 
-        async def next_item() -> tuple[Found] | None:
+        async def next_item() -> tuple[ResultT] | None:
             async for item in items:
                 return (item,)
             return None

@@ -14,8 +14,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from .base.answers import Fields
 from .base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError
+from .base.responses import Fields
 from .base.threads import in_thread
 
 if TYPE_CHECKING:
@@ -29,12 +29,12 @@ if TYPE_CHECKING:
 
 FETCHED_AT_ONCE: Final = 8
 
-Opener: TypeAlias = "bytes | X25519PrivateKey | LedgerKey"
+DecryptionKey: TypeAlias = "bytes | X25519PrivateKey | LedgerKey"
 """A key that can decrypt a private batch: its content key, a viewer's key, or its author's ledger key."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SealedBatch:
+class PrivateBatch:
     """A private batch whose author's signature has been verified."""
 
     id: bytes
@@ -44,7 +44,7 @@ class SealedBatch:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class OpenedImage:
+class DecryptedImage:
     """The result of fetching and decrypting one image of a private batch."""
 
     number: int
@@ -138,7 +138,7 @@ async def find_grant(client: NodeApi, grant_id: bytes, network_id: bytes, height
     return payload
 
 
-async def find_batch(client: NodeApi, batch_id: bytes, network_id: bytes) -> SealedBatch:
+async def find_batch(client: NodeApi, batch_id: bytes, network_id: bytes) -> PrivateBatch:
     """Fetch a private batch by its id. Raise UsageError if the statement is anything else."""
     from ...consensus.payloads import ImageBatch
 
@@ -147,7 +147,7 @@ async def find_batch(client: NodeApi, batch_id: bytes, network_id: bytes) -> Sea
     if header is None or header.public or not isinstance(payload, ImageBatch):
         got = "a public batch" if header is not None else f"a statement of kind {statement.kind.label}"
         raise UsageError(f"{batch_id.hex()} is {got}, not a private batch")
-    return SealedBatch(id=batch_id, author=statement.author, header=header, payload=payload)
+    return PrivateBatch(id=batch_id, author=statement.author, header=header, payload=payload)
 
 
 async def granted_key(client: NodeApi, batch: bytes, viewer: X25519PrivateKey, network_id: bytes) -> bytes:
@@ -162,7 +162,7 @@ async def granted_key(client: NodeApi, batch: bytes, viewer: X25519PrivateKey, n
     answer = Fields.of("grants", await client.get(f"/v1/batches/{batch.hex()}/grants"))
     height, ended = answer.number("height"), None
     for item in reversed(answer.objects("grants")):
-        about = view_keys.Grant(network_id=network_id, batch=batch, viewer=item.hash("viewer"))
+        about = view_keys.KeyWrapContext(network_id=network_id, batch=batch, viewer=item.hash("viewer"))
         try:
             wrapped = bytes.fromhex(item.text("wrapped_key"))
             key = view_keys.unwrap(wrapped, viewer, about)
@@ -188,8 +188,8 @@ async def granted_key(client: NodeApi, batch: bytes, viewer: X25519PrivateKey, n
 
 
 async def open_images(
-    client: NodeApi, batch: SealedBatch, key: bytes, numbers: Iterable[int]
-) -> AsyncGenerator[OpenedImage, None]:
+    client: NodeApi, batch: PrivateBatch, key: bytes, numbers: Iterable[int]
+) -> AsyncGenerator[DecryptedImage, None]:
     """Fetch and decrypt the batch's images with the given record numbers, and yield them in order."""
     waiting = list(numbers)
     while waiting:
@@ -198,36 +198,36 @@ async def open_images(
             yield image
 
 
-async def _open_image(client: NodeApi, batch: SealedBatch, key: bytes, number: int) -> OpenedImage:
+async def _open_image(client: NodeApi, batch: PrivateBatch, key: bytes, number: int) -> DecryptedImage:
     record = batch.payload.records[number]
     data = await client.image_object(record.file_hash)
     if data is None:
-        return OpenedImage(number=number, record=record, data=None)
+        return DecryptedImage(number=number, record=record, data=None)
     return await asyncio.to_thread(_decrypt_and_check, number, record, data, key)
 
 
-def _decrypt_and_check(number: int, record: Record, sealed: bytes, key: bytes) -> OpenedImage:
+def _decrypt_and_check(number: int, record: Record, sealed: bytes, key: bytes) -> DecryptedImage:
     """Decrypt one file, and check its file hash and pixel hash against its record."""
     from ...consensus.base.hashing import sha256
-    from ...media.files.formats import format_of
-    from ...media.pixels.image import ImageRejected, decode_image, pixel_hash
-    from ..keys.sealed_files import SealedFileInvalid, unseal
+    from ...media.formats.identification import format_of
+    from ...media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
+    from ..keys.encrypted_files import EncryptedFileInvalid, decrypt_image
 
     fault = None
     if sha256(sealed) != record.file_hash:
         fault = f"the node's file is not the registered one, {record.file_hash.hex()}"
     else:
         try:
-            data = unseal(sealed, key)
+            data = decrypt_image(sealed, key)
             if pixel_hash(decode_image(data)) != record.pixel_hash:
                 fault = f"the decrypted pixels are not the registered ones, {record.pixel_hash.hex()}"
-        except (SealedFileInvalid, ImageRejected) as error:
+        except (EncryptedFileInvalid, ImageRejected) as error:
             fault = str(error)
     if fault is not None:
-        return OpenedImage(number=number, record=record, data=None, fault=fault)
+        return DecryptedImage(number=number, record=record, data=None, fault=fault)
     found = format_of(data)
     suffix = "" if found is None else min(found.suffixes)
-    return OpenedImage(number=number, record=record, data=data, suffix=suffix)
+    return DecryptedImage(number=number, record=record, data=data, suffix=suffix)
 
 
 async def authors_key(client: NodeApi, batch_id: bytes, author: LedgerKey, network_id: bytes) -> bytes:
@@ -238,7 +238,7 @@ async def authors_key(client: NodeApi, batch_id: bytes, author: LedgerKey, netwo
         CheckFailedError: the derived key does not decrypt the image.
         NotFoundError: the node does not have the image, so the key cannot be tested.
     """
-    from ..keys.sealed_files import content_key
+    from ..keys.encrypted_files import content_key
 
     batch = await find_batch(client, batch_id, network_id)
     if batch.author != author.public:
@@ -261,7 +261,7 @@ async def authors_key(client: NodeApi, batch_id: bytes, author: LedgerKey, netwo
 
 
 async def save_images(
-    client: NodeApi, subject: Path | bytes, opener: Opener, folder: Path, *, trusted: bytes | None
+    client: NodeApi, subject: Path | bytes, opener: DecryptionKey, folder: Path, *, trusted: bytes | None
 ) -> SavedImages:
     """Decrypt a batch (by its id) or one image of it (by its hash or file) into a folder."""
     network_id = trusted or (await client.status()).network_id
@@ -281,7 +281,7 @@ async def save_images(
 
 async def _resolve_subject(
     client: NodeApi, subject: Path | bytes, network_id: bytes
-) -> tuple[SealedBatch, range]:
+) -> tuple[PrivateBatch, range]:
     """Resolve a batch id, image hash or image file to a private batch and the record numbers to save."""
     from .auditing.audited_image import open_image
 
@@ -301,7 +301,9 @@ async def _resolve_subject(
     raise NotFoundError(f"{digest.hex()} is neither a private batch nor an image of one")
 
 
-async def _content_key(client: NodeApi, batch: SealedBatch, opener: Opener, network_id: bytes) -> bytes:
+async def _content_key(
+    client: NodeApi, batch: PrivateBatch, opener: DecryptionKey, network_id: bytes
+) -> bytes:
     from ...consensus.base.signing import LedgerKey
 
     if isinstance(opener, bytes):
@@ -311,7 +313,7 @@ async def _content_key(client: NodeApi, batch: SealedBatch, opener: Opener, netw
     return await granted_key(client, batch.id, opener, network_id)
 
 
-def _write(folder: Path, image: OpenedImage, data: bytes) -> str:
+def _write(folder: Path, image: DecryptedImage, data: bytes) -> str:
     """Write one image with owner-only permissions and return its name. Never overwrite a different file."""
     from ..keys.private_files import create_private_file
 
@@ -350,7 +352,7 @@ async def draft_grant(
         )
     network_id = trusted or (await client.status()).network_id
     secret = key if isinstance(key, bytes) else await authors_key(client, batch, key, network_id)
-    about = view_keys.Grant(network_id=network_id, batch=batch, viewer=viewer)
+    about = view_keys.KeyWrapContext(network_id=network_id, batch=batch, viewer=viewer)
     try:
         wrapped = view_keys.wrap(secret, encryption_key, about)
     except ValueError as error:

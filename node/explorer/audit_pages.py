@@ -12,9 +12,9 @@ from ...media.verdict.results import Detection
 from ..api.base.problems import ApiProblem
 from ..api.handlers.context import ApiContext, context_of
 from ..api.handlers.detection import Upload, check_upload
-from .audit import audit_view, data_url
-from .faces import is_held
-from .frame import show_page, uploaded_files
+from .audit_result import audit_view, data_url
+from .image_grid import is_held
+from .page_layout import show_page, uploaded_files
 from .proof_check import check_proof, is_proof
 
 

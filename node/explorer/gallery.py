@@ -18,20 +18,20 @@ from ...consensus.audit.outcome import result_of
 from ...consensus.kinds import Kind, Role, StageType
 from ...consensus.payloads import Stage
 from ...consensus.records import NO_CLUSTER, RECORD_BYTES
-from ...media.pixels.perceptual import HASH_BYTES as LOOK_BYTES
-from ..api.base.objects import ObjectFolder
-from ..api.base.snapshot import Snapshot
+from ...media.pixels.perceptual_hashing import HASH_BYTES as LOOK_BYTES
+from ..api.base.chain_snapshot import ChainSnapshot
+from ..api.base.image_files import ObjectFolder
 from ..api.views.accounts import role_entries
-from ..api.views.standing import reasons_view
+from ..api.views.revocation_status import reasons_view
 from ..api.views.statements import stage_view
-from ..blocks.index import Place
-from ..proofs.mentions import Mentions
-from ..proofs.open_batches import OpenBatch
-from ..proofs.standing import Standings
+from ..index.chain_index import Place
+from ..proofs.batch_cache import CachedBatch
+from ..proofs.related_statements import RelatedStatements
+from ..proofs.revocation_status import RevocationReader
 from ..store.schema import Table
-from .catalogue import Catalogue, Entry
-from .face_standings import FaceStandings
-from .faces import face_view, standing
+from .batch_catalogue import Catalogue, CatalogueEntry
+from .image_grid import face_view, verified_indexes
+from .revocation_status import ImageStatuses
 
 FACES_OF_A_BATCH: Final = 12
 FACES_OF_A_MODEL: Final = 8
@@ -47,10 +47,10 @@ MAKERS: Final = frozenset({Role.PRODUCER, Role.SUBMITTER})
 class Gallery:
     """Builds the cards for batches, clusters and models from one snapshot of the chain."""
 
-    def __init__(self, snapshot: Snapshot, objects: ObjectFolder | None) -> None:
+    def __init__(self, snapshot: ChainSnapshot, objects: ObjectFolder | None) -> None:
         self._snapshot = snapshot
         self._objects = objects
-        self._faces = FaceStandings(snapshot)
+        self._faces = ImageStatuses(snapshot)
 
     def batch(self, batch: bytes, *, faces: int = FACES_OF_A_BATCH) -> dict[str, Any]:
         """Return the template values of a batch's card: its counts, and sample images from different clusters."""
@@ -75,7 +75,7 @@ class Gallery:
         shown: list[int] = []
         if opened.batch.public:
             order = dict.fromkeys((*map(int, first), *range(min(TRIED_MAX, len(clusters)))))
-            shown = list(islice(standing(order, opened, self._faces), faces))
+            shown = list(islice(verified_indexes(order, opened, self._faces), faces))
         return {
             **card,
             "images": len(clusters),
@@ -84,13 +84,13 @@ class Gallery:
             "faces": [face_view(opened, number, self._objects) for number in shown],
         }
 
-    def clusters(self, place: Place, opened: OpenBatch) -> list[dict[str, Any]]:
+    def clusters(self, place: Place, opened: CachedBatch) -> list[dict[str, Any]]:
         """Return the clusters of a batch, largest first, each with its most typical image by perceptual hash."""
         column = self._snapshot.chain.reader.get(Table.LOOKS, place.encode())
         looks = None if column is None else np.frombuffer(column, np.uint8).reshape(-1, LOOK_BYTES)
         found = []
-        for name, numbers, spread in from_the_middle(clusters_of(opened), looks):
-            middle = next(standing(map(int, numbers[:TRIED_MAX]), opened, self._faces), None)
+        for name, numbers, spread in rank_by_typicality(clusters_of(opened), looks):
+            middle = next(verified_indexes(map(int, numbers[:TRIED_MAX]), opened, self._faces), None)
             found.append(
                 {
                     "cluster": None if name == NO_CLUSTER else name,
@@ -101,14 +101,14 @@ class Gallery:
             )
         return sorted(found, key=lambda item: -item["images"])
 
-    def model(self, entry: Entry) -> dict[str, Any]:
+    def model(self, entry: CatalogueEntry) -> dict[str, Any]:
         """Return the template values of a model's card: its description, measurements and sample images."""
         chain = self._snapshot.chain
         stored = chain.statement(entry.id)
         payload = None if stored is None else stored[1].decode_payload()
         batches = list(islice(chain.naming(entry.id, Kind.IMAGE_BATCH), BATCHES_COUNTED_MAX))
-        reasons = Standings(chain, self._snapshot.state).of_statement(entry.id)
-        own, others = Mentions(chain).measurements(entry.id, entry.author)
+        reasons = RevocationReader(chain, self._snapshot.state).of_statement(entry.id)
+        own, others = RelatedStatements(chain).measurements(entry.id, entry.author)
         return {
             "id": entry.id.hex(),
             "author": entry.author.hex(),
@@ -138,13 +138,13 @@ class Gallery:
         return []
 
 
-def clusters_of(opened: OpenBatch) -> NDArray[np.uint16]:
+def clusters_of(opened: CachedBatch) -> NDArray[np.uint16]:
     """Return the cluster number of each image in a batch, read from the last two bytes of its record."""
     records = np.frombuffer(opened.records.packed, np.uint8).reshape(-1, RECORD_BYTES)
     return records[:, -2:].copy().view(">u2")[:, 0].astype(np.uint16)
 
 
-def from_the_middle(
+def rank_by_typicality(
     clusters: NDArray[np.uint16], looks: NDArray[np.uint8] | None
 ) -> Iterator[tuple[int, NDArray[np.intp], float | None]]:
     """Yield (cluster, image indexes from most to least typical, mean distance in bits) for each cluster.
@@ -168,7 +168,7 @@ def from_the_middle(
 
 
 def producers_view(
-    snapshot: Snapshot, catalogue: Catalogue, names: Mapping[bytes, str], sealed: Counter[bytes]
+    snapshot: ChainSnapshot, catalogue: Catalogue, names: Mapping[bytes, str], sealed: Counter[bytes]
 ) -> list[dict[str, Any]]:
     """Return the table rows for all current and former producers and submitters, those with most batches first."""
     roles: dict[bytes, list[dict[str, Any]]] = {}

@@ -10,18 +10,18 @@ import numpy as np
 from aiohttp import web
 
 from ...consensus.kinds import Kind, StageType
+from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.base.limits import FACES_PER_PAGE
 from ..api.base.parameters import path_hash, query_uint, read_hash, read_uint
 from ..api.base.problems import STATEMENT_NOT_FOUND, not_found
-from ..api.base.snapshot import Snapshot
 from ..api.handlers.context import ApiContext, context_of
-from ..proofs.names import names_of
-from .catalogue import Catalogue
-from .face_standings import FaceStandings
-from .faces import Page as FacePage
-from .faces import face_view, mark_against
-from .frame import Page, show_page
+from ..proofs.key_names import names_of
+from .batch_catalogue import Catalogue
 from .gallery import Gallery, clusters_of, producers_view
+from .image_grid import Page as FacePage
+from .image_grid import add_revocation_status, face_view
+from .page_layout import Page, show_page
+from .revocation_status import ImageStatuses
 
 BATCHES_PER_PAGE: Final = 6
 MODELS_PER_PAGE: Final = 10
@@ -32,7 +32,7 @@ PAGE_MAX: Final = 1_000_000
 CATALOGUE: Final[web.AppKey[Catalogue]] = web.AppKey("catalogue", Catalogue)
 
 
-def sealed_lately(context: ApiContext, producer: bytes | None = None) -> list[tuple[int, bytes]]:
+def recently_mined(context: ApiContext, producer: bytes | None = None) -> list[tuple[int, bytes]]:
     """Return (height, producer) for the latest blocks, optionally of one producer. Call this on the event loop."""
     latest = islice(context.node.chain.tree.tip.ancestors(), BLOCKS_COUNTED)
     return [
@@ -47,7 +47,7 @@ async def gallery(request: web.Request) -> web.Response:
     text = request.query.get("author")
     author = None if text is None else read_hash(text, "author")
 
-    def compute(snapshot: Snapshot) -> tuple[list[dict[str, Any]], int]:
+    def compute(snapshot: ChainSnapshot) -> tuple[list[dict[str, Any]], int]:
         skip = (number - 1) * BATCHES_PER_PAGE
         found, total = catalogue.newest(snapshot, 0, author=author, skip=skip, limit=BATCHES_PER_PAGE)
         shown = Gallery(snapshot, context.objects)
@@ -67,7 +67,7 @@ async def clusters(request: web.Request) -> web.Response:
     text = request.query.get("cluster")
     cluster = None if text is None else read_uint(text, "cluster", maximum=2**16 - 1)
 
-    def compute(snapshot: Snapshot) -> tuple[Any, Any, FacePage | None]:
+    def compute(snapshot: ChainSnapshot) -> tuple[Any, Any, FacePage | None]:
         place, entry = snapshot.chain.place_of(batch), snapshot.state.stage(batch)
         opened = None if place is None else snapshot.batches.open(snapshot.chain, place)
         if place is None or opened is None or entry is None or entry.kind is not Kind.IMAGE_BATCH:
@@ -81,7 +81,7 @@ async def clusters(request: web.Request) -> web.Response:
         pages = max(-(-len(numbers) // FACES_PER_PAGE), 1)
         at = (min(number, pages) - 1) * FACES_PER_PAGE
         faces = [face_view(opened, int(item), context.objects) for item in numbers[at : at + FACES_PER_PAGE]]
-        mark_against(faces, FaceStandings(snapshot))
+        add_revocation_status(faces, ImageStatuses(snapshot))
         page = FacePage(faces=faces, number=min(number, pages), pages=pages, total=len(numbers))
         return shown.batch(batch, faces=0), [], page
 
@@ -94,7 +94,7 @@ async def models(request: web.Request) -> web.Response:
     context, catalogue = context_of(request), request.app[CATALOGUE]
     number = query_uint(request, "page", 1, maximum=PAGE_MAX, minimum=1)
 
-    def compute(snapshot: Snapshot) -> tuple[list[dict[str, Any]], int]:
+    def compute(snapshot: ChainSnapshot) -> tuple[list[dict[str, Any]], int]:
         skip = (number - 1) * MODELS_PER_PAGE
         found, total = catalogue.newest(snapshot, StageType.TRAINING, skip=skip, limit=MODELS_PER_PAGE)
         shown = Gallery(snapshot, context.objects)
@@ -108,9 +108,9 @@ async def models(request: web.Request) -> web.Response:
 async def producers(request: web.Request) -> web.Response:
     """Show the organisations that may register images or mine blocks."""
     context, catalogue = context_of(request), request.app[CATALOGUE]
-    sealed = Counter(producer for _, producer in sealed_lately(context))
+    sealed = Counter(producer for _, producer in recently_mined(context))
 
-    def compute(snapshot: Snapshot) -> list[dict[str, Any]]:
+    def compute(snapshot: ChainSnapshot) -> list[dict[str, Any]]:
         return producers_view(snapshot, catalogue, names_of(snapshot.chain, snapshot.state), sealed)
 
     found = await context.reader.view(compute)

@@ -12,33 +12,33 @@ from typing import Any, Final
 from aiohttp import web
 
 from ...consensus.audit.outcome import result_of
+from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.base.limits import FACES_PER_PAGE, SEARCH_CHARACTERS_MAX
+from ..api.base.not_registered import judge_missing, search_of
 from ..api.base.parameters import path_hash, query_uint, read_uint
 from ..api.base.problems import bad_request, not_found
-from ..api.base.searching import judge_missing, search_of
-from ..api.base.snapshot import Snapshot
 from ..api.handlers.context import CONTEXT, ApiContext, context_of
 from ..api.handlers.read_handlers import read_block_name
 from ..api.views.accounts import account_view, proposals_view, roles_view
 from ..api.views.blocks import block_view, find_block
 from ..api.views.equivocations import counts_view, equivocations_view, key_view
 from ..api.views.images import image_view
-from ..api.views.network import peer_view, stored_status
-from ..api.views.standing import reasons_view, standing_view
-from ..api.views.statements import Pooled, statement_view
-from ..api.views.trail import trail_view
-from ..proofs.standing import Standings
+from ..api.views.node_status import peer_view, stored_status
+from ..api.views.provenance import provenance_view
+from ..api.views.revocation_status import reasons_view, revocation_status_view
+from ..api.views.statements import MempoolStatus, statement_view
+from ..proofs.revocation_status import RevocationReader
 from ..settings.genesis_file import params_to_json
-from . import detection, gallery_pages
+from . import detect_page, gallery_pages
 from .audit_pages import audit_form, audit_image
-from .catalogue import Catalogue
-from .faces import face_page, is_held, newest_faces
-from .folding import Folding
-from .frame import Page, as_page, root_of, show_page
+from .batch_catalogue import Catalogue
+from .block_list import BlockList
 from .gallery import Gallery
-from .gallery_pages import CATALOGUE, sealed_lately
+from .gallery_pages import CATALOGUE, recently_mined
+from .image_grid import face_page, is_held, newest_faces
+from .page_layout import Page, as_page, root_of, show_page
 from .rendering import static_files
-from .searching import find
+from .search import find
 from .thumbnails import add_thumbnails
 
 PAGE_MAX: Final = 10_000_000
@@ -48,17 +48,17 @@ STATIC_CACHE: Final = "public, max-age=31536000, immutable"
 
 
 @dataclass(slots=True)
-class FirstPage:
+class HomePageCache:
     """The cached HTML of the home page. It is reused as long as its cache key, `shown`, stays the same."""
 
     shown: tuple[object, ...] = ()
     body: bytes = b""
-    folding: Folding = field(default_factory=Folding)
+    folding: BlockList = field(default_factory=BlockList)
     making: asyncio.Lock = field(default_factory=asyncio.Lock)
     """Lock that makes concurrent requests share one rendering of the home page."""
 
 
-FIRST_PAGE: Final[web.AppKey[FirstPage]] = web.AppKey("first-page", FirstPage)
+FIRST_PAGE: Final[web.AppKey[HomePageCache]] = web.AppKey("first-page", HomePageCache)
 
 
 async def index(request: web.Request) -> web.Response:
@@ -67,7 +67,7 @@ async def index(request: web.Request) -> web.Response:
     before = None if text is None else read_uint(text, "before")
     context, last = context_of(request), request.app[FIRST_PAGE]
 
-    def compute(snapshot: Snapshot) -> tuple[Any, Any]:
+    def compute(snapshot: ChainSnapshot) -> tuple[Any, Any]:
         listed = last.folding.rows(snapshot, before)
         return listed, newest_faces(snapshot, context.objects) if before is None else []
 
@@ -102,7 +102,7 @@ async def block(request: web.Request) -> web.Response:
     number = query_uint(request, "page", 1, maximum=PAGE_MAX, minimum=1)
     context = context_of(request)
 
-    def compute(snapshot: Snapshot) -> tuple[Any, Any]:
+    def compute(snapshot: ChainSnapshot) -> tuple[Any, Any]:
         found = find_block(snapshot, at)[1]
         statements = () if found is None else found.body.statements
         faces = face_page(
@@ -120,14 +120,14 @@ async def statement(request: web.Request) -> web.Response:
     number = query_uint(request, "page", 1, maximum=PAGE_MAX, minimum=1)
     context = context_of(request)
 
-    def compute(snapshot: Snapshot, pooled: Pooled) -> tuple[Any, Any, Any]:
+    def compute(snapshot: ChainSnapshot, pooled: MempoolStatus) -> tuple[Any, Any, Any]:
         stored = snapshot.chain.statement(statement_id)
         held = pooled.statement if stored is None else stored[1]
         statements = () if held is None else (held,)
         faces = face_page(
             statements, context.objects, number=number, per_page=FACES_PER_PAGE, snapshot=snapshot
         )
-        reasons = Standings(snapshot.chain, snapshot.state).of_statement(statement_id)
+        reasons = RevocationReader(snapshot.chain, snapshot.state).of_statement(statement_id)
         return statement_view(snapshot, statement_id, pooled), faces, reasons
 
     view, faces, reasons = await context.statement_view(statement_id, compute)
@@ -147,13 +147,13 @@ async def image(request: web.Request) -> web.Response:
     context = context_of(request)
     asked = search_of(context.node)
 
-    def compute(snapshot: Snapshot) -> tuple[Any, Any, Any, bool]:
+    def compute(snapshot: ChainSnapshot) -> tuple[Any, Any, Any, bool]:
         view = image_view(snapshot, digest, asked)
         first = _deciding_claim(view)
         if first is None:
             return view, None, {"steps": []}, False
         view["file_state"] = snapshot.files.state(snapshot.chain, bytes.fromhex(first["file_hash"]))
-        trail = trail_view(snapshot, bytes.fromhex(first["batch"]))
+        trail = provenance_view(snapshot, bytes.fromhex(first["batch"]))
         return view, first, trail, is_held(context.objects, bytes.fromhex(first["file_hash"]))
 
     view, first, trail, held = await context.reader.view(compute)
@@ -168,7 +168,7 @@ def _deciding_claim(image: Any) -> Any | None:
     if image["result"] is None:
         return None
     kept = [claim for claim in image["claims"] if not claim["pruned"]]
-    same_status = (item for item in kept if standing_view([item])["result"] == image["result"])
+    same_status = (item for item in kept if revocation_status_view([item])["result"] == image["result"])
     return next(same_status, next(iter(kept), None))
 
 
@@ -179,9 +179,9 @@ async def account(request: web.Request) -> web.Response:
     view = await context.reader.view(
         lambda snapshot: account_view(snapshot, key, pooled_sequence=context.next_sequence(key, snapshot))
     )
-    sealed, catalogue = sealed_lately(context, key), request.app[CATALOGUE]
+    sealed, catalogue = recently_mined(context, key), request.app[CATALOGUE]
 
-    def made(snapshot: Snapshot) -> tuple[Any, int]:
+    def made(snapshot: ChainSnapshot) -> tuple[Any, int]:
         found, total = catalogue.newest(snapshot, 0, author=key, limit=BATCHES_OF_A_KEY)
         shown = Gallery(snapshot, context.objects)
         return [shown.batch(entry.id) for entry in found], total
@@ -262,11 +262,11 @@ PAGES: Final[tuple[tuple[str, str, Page], ...]] = (
 
 def add_pages(app: web.Application) -> None:
     """Add the explorer's pages, thumbnails and static files."""
-    app[FIRST_PAGE] = FirstPage()
+    app[FIRST_PAGE] = HomePageCache()
     app[CATALOGUE] = Catalogue()
     add_thumbnails(app)
     is_whole = not app[CONTEXT].config.detect_only
-    others = (*PAGES, *gallery_pages.PAGES) if is_whole else (("GET", "/", detection.detect_form),)
-    for method, path, handler in (*others, *detection.PAGES):
+    others = (*PAGES, *gallery_pages.PAGES) if is_whole else (("GET", "/", detect_page.detect_form),)
+    for method, path, handler in (*others, *detect_page.PAGES):
         app.router.add_route(method, path, as_page(handler))
     app.router.add_get("/static/{name}", static)

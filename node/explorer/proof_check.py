@@ -9,16 +9,16 @@ from typing import Any, Final
 
 from ...consensus.audit.absence_file import MAGIC as ABSENCE_MAGIC
 from ...consensus.audit.evidence import MAGIC, Evidence
-from ...consensus.audit.judgement import Own, judge
-from ...consensus.audit.proofs import Subject
+from ...consensus.audit.evidence_verification import Subject
+from ...consensus.audit.judgement import TrustAnchors, judge
 from ...consensus.base.errors import DecodeError
 from ...consensus.records import Record
-from ..api.base.snapshot import Snapshot
-from ..api.views.standing import reasons_view
-from .audit import Upload
+from ..api.base.chain_snapshot import ChainSnapshot
+from ..api.views.revocation_status import reasons_view
+from .audit_result import Upload
 
 MAGICS: Final = (MAGIC, ABSENCE_MAGIC)
-OF_ANOTHER_PICTURE: Final = frozenset({"file bytes", "pixels"})
+WRONG_IMAGE_CHECKS: Final = frozenset({"file bytes", "pixels"})
 """Names of the checks that fail when a proof is valid but belongs to a different image."""
 
 
@@ -27,7 +27,7 @@ def is_proof(data: bytes) -> bool:
     return data.startswith(MAGICS)
 
 
-def check_proof(snapshot: Snapshot, data: bytes, upload: Upload | None) -> dict[str, Any]:
+def check_proof(snapshot: ChainSnapshot, data: bytes, upload: Upload | None) -> dict[str, Any]:
     """Verify a proof file, against the uploaded image if there is one, and return the template values."""
     try:
         evidence = Evidence.decode(data)
@@ -41,13 +41,13 @@ def check_proof(snapshot: Snapshot, data: bytes, upload: Upload | None) -> dict[
         }
     anchor = evidence.anchor
     is_known = snapshot.chain.block_hash(anchor.height) == anchor.hash
-    own = Own(network_id=snapshot.genesis.network_id, block=anchor.hash if is_known else None)
+    own = TrustAnchors(network_id=snapshot.genesis.network_id, block=anchor.hash if is_known else None)
     judgement = judge([evidence], _subject(record, upload), own)
     claim = judgement.claims[0]
     failure = claim.verdict.failure
     return {
         "verdict": judgement.result.value,
-        "is_other_picture": failure is not None and failure.name in OF_ANOTHER_PICTURE,
+        "is_other_picture": failure is not None and failure.name in WRONG_IMAGE_CHECKS,
         "detail": "" if failure is None else f"{failure.name}: {failure.detail}",
         "reasons": reasons_view(judgement.reasons),
         "pixel_hash": record.pixel_hash.hex(),

@@ -15,10 +15,10 @@ from typing import Any, Final
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined, select_autoescape
 
-from ...media.marks.model import VERSION_DETAIL, model_label
+from ...media.marks.generator_model import VERSION_DETAIL, model_label
 from ...media.verdict.wording import on_date, sentence, short, short_hashes
-from ..api.views.standing import claims_replaced_faces
-from .terms import TERMS
+from ..api.views.revocation_status import claims_replaced_faces
+from .glossary import TERMS
 
 FOLDER: Final = Path(__file__).parent
 MEDIA_TYPES: Final = MappingProxyType({".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"})

@@ -12,12 +12,12 @@ from typing import Final
 from aiohttp import web
 from PIL import Image
 
-from ...media.pixels.image import Pixels, decode_for_look
+from ...media.pixels.pixel_hashing import Pixels, decode_as_displayed
 from ...media.pixels.scaling import reduced
-from ..api.base.objects import ObjectFolder
+from ..api.base.image_files import ObjectFolder
 from ..api.base.parameters import path_hash
 from ..api.base.problems import ApiProblem, not_found
-from ..api.base.uploads import Uploads
+from ..api.base.upload_decoding import UploadDecoder
 from ..api.handlers.context import CONTEXT, context_of
 
 SIDE_PIXELS: Final = 256
@@ -45,7 +45,7 @@ class Thumbnail:
 
 def make_thumbnail(data: bytes) -> Thumbnail | None:
     """Return a metadata-free thumbnail of an image file, or None if the file cannot be decoded."""
-    pixels = decode_for_look(data)
+    pixels = decode_as_displayed(data)
     return None if pixels is None else small_copy(pixels)
 
 
@@ -72,7 +72,7 @@ class Thumbnails:
     _waiting: int = 0
     _thread: ThreadPoolExecutor = field(default_factory=lambda: ThreadPoolExecutor(1, "thumbnails"))
     _making: asyncio.Lock = field(default_factory=asyncio.Lock)
-    uploads: Uploads = field(default_factory=Uploads)
+    uploads: UploadDecoder = field(default_factory=UploadDecoder)
     """The limiter shared with uploads, so that only one large image is decoded at a time."""
 
     async def get(self, objects: ObjectFolder, digest: bytes) -> Thumbnail | None:

@@ -10,14 +10,14 @@ from pathlib import Path
 from typing import Final
 
 from ...consensus.base.exit_codes import ReportedError
-from ...media.files.writing import Durability, write_file
+from ...media.files.atomic_write import Durability, write_file
 
 FILE_MODE: Final = 0o600
 DIRECTORY_MODE: Final = 0o700
 OPEN_TO_OTHERS: Final = 0o077
 
 
-class TooOpen(ReportedError):
+class UnsafePermissions(ReportedError):
     """A file or folder that must be private has permissions that give other users access."""
 
     def __init__(self, path: Path, mode: int, wanted: int) -> None:
@@ -55,4 +55,4 @@ def read_private_file(path: Path, *, max_bytes: int) -> bytes:
 
 def _check_mode(path: Path, mode: int, wanted: int) -> None:
     if stat.S_IMODE(mode) & OPEN_TO_OTHERS:
-        raise TooOpen(path, stat.S_IMODE(mode), wanted)
+        raise UnsafePermissions(path, stat.S_IMODE(mode), wanted)

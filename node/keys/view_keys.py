@@ -38,7 +38,7 @@ Ask = Callable[[str], bytes]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Grant:
+class KeyWrapContext:
     """The network, batch and viewer for which a private batch's key is encrypted. Decryption needs the same three."""
 
     network_id: bytes
@@ -97,12 +97,12 @@ def read_view_key(path: Path, ask: Ask) -> X25519PrivateKey:
         raise KeyFileInvalid(f"{path} is not a view key file: {error}") from error
 
 
-def wrap(content_key: bytes, encryption_key: bytes, grant: Grant) -> bytes:
+def wrap(content_key: bytes, encryption_key: bytes, grant: KeyWrapContext) -> bytes:
     """Encrypt a 32-byte content key to a viewer's public X25519 key. Raises ValueError if that key is weak."""
     return _SUITE.encrypt(content_key, X25519PublicKey.from_public_bytes(encryption_key), grant.info)
 
 
-def unwrap(wrapped: bytes, key: X25519PrivateKey, grant: Grant) -> bytes:
+def unwrap(wrapped: bytes, key: X25519PrivateKey, grant: KeyWrapContext) -> bytes:
     """Decrypt and return a private batch's key, using the viewer's private `key`.
 
     Raises WrappedKeyInvalid unless it was encrypted for that key and for the network, batch and viewer in

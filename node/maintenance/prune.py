@@ -13,19 +13,19 @@ from pathlib import Path
 from typing import Final
 
 from ...consensus.block import Body, SealedHeader
-from ..blocks.damage import StoreDamaged
-from ..blocks.index import BODY_DECODE_BYTES_MAX, payload_rows
-from ..blocks.pruned_body import PRUNED_ROWS_KEY, PrunedBody, RowSum
 from ..chain.state import GROUP_BLOCKS_MAX
+from ..index.chain_index import BODY_DECODE_BYTES_MAX, payload_rows
+from ..index.errors import StoreDamaged
+from ..index.pruned_body import PRUNED_ROWS_KEY, PrunedBody, RowSum
+from ..store.interface import Reader, Store, Writer
 from ..store.lmdb_file import DATA_NAME
 from ..store.lmdb_store import LmdbStore
 from ..store.meta_keys import PRUNED_KEY
-from ..store.port import Reader, Store, Writer
 from ..store.schema import Table, height_key
-from .damage import at
-from .offline import alone, require_store
+from .errors import damage_at
 from .progress import Progress, silent
-from .replace import compact
+from .read_only_store import exclusive_access, require_store
+from .replace_data_file import compact
 from .verify_index import decoded
 
 KEEP_MIN: Final = 1
@@ -53,7 +53,7 @@ def prune(folder: Path, keep: int, *, shrink: bool = False, progress: Progress =
     with LmdbStore.open(folder) as store:
         done = prune_store(store, keep, progress=progress)
     if shrink:
-        with alone(folder):
+        with exclusive_access(folder):
             compact(folder)
     return replace(done, file_bytes=(folder / DATA_NAME).stat().st_size)
 
@@ -91,7 +91,7 @@ def _drop(start: int, stop: int) -> Callable[[Writer], int]:
             data = writer.get(Table.BODIES, block_hash)
             if data is None:
                 raise StoreDamaged(block_hash, "body")
-            with at(f"body of block {block_hash.hex()}"):
+            with damage_at(f"body of block {block_hash.hex()}"):
                 body = Body.decode(data, max_bytes=BODY_DECODE_BYTES_MAX)
                 kept_sum = kept_sum.add(payload_rows(height, block_hash, decoded(body)))
             stubs = PrunedBody.of(body).encode()

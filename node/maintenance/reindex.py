@@ -15,18 +15,18 @@ from ...consensus.block import Block, Body, SealedHeader
 from ...consensus.params import Genesis
 from ...consensus.statement import Statement
 from ...consensus.validation import check_payload_hash
-from ..blocks.index import BODY_DECODE_BYTES_MAX, HEADER_FLAG_BODY, HEADER_FLAG_INVALID, TIP_KEY
 from ..chain.state import ChainState
+from ..index.chain_index import BODY_DECODE_BYTES_MAX, HEADER_FLAG_BODY, HEADER_FLAG_INVALID, TIP_KEY
 from ..store.errors import INTACT, StoreCorrupt
+from ..store.interface import Reader, Writer
 from ..store.lmdb_file import DATA_NAME, check_file, find_damage
 from ..store.lmdb_store import LmdbStore
 from ..store.meta_keys import CHECKPOINT_KEY, GENESIS_KEY, PRUNED_KEY
-from ..store.port import Reader, Writer
 from ..store.schema import OLDEST_SCHEMA, Table
-from .damage import MaintenanceRefused, at
-from .offline import ReadOnlyStore, alone
+from .errors import MaintenanceRefused, damage_at
 from .progress import STEP_ROWS, Progress, silent
-from .replace import new_file
+from .read_only_store import ReadOnlyStore, exclusive_access
+from .replace_data_file import new_file
 
 NAMED_MAX: Final = 20
 """Maximum number of omitted items that the report lists individually."""
@@ -65,7 +65,7 @@ def reindex(folder: Path, progress: Progress = silent) -> Reindexed:
     Raises StoreLocked, StoreCorrupt (unreadable pages), MaintenanceRefused (no store, pruned, no disk space)
     or StoreError. The old file is then unchanged.
     """
-    with alone(folder):
+    with exclusive_access(folder):
         check_file(folder)
         if problem := find_damage(folder):
             raise StoreCorrupt(folder / DATA_NAME, expected=INTACT, got=problem)
@@ -83,7 +83,7 @@ def _rebuild(reader: Reader, target: LmdbStore, progress: Progress) -> Reindexed
         raise MaintenanceRefused(
             "a pruned store cannot be reindexed, because block bodies are missing; remove it and sync again"
         )
-    with at("meta 'genesis'"):
+    with damage_at("meta 'genesis'"):
         genesis = Genesis.decode(reader.get(Table.META, GENESIS_KEY) or b"")
     done = Reindexed()
     stored = _read_headers(reader, done)

@@ -12,10 +12,10 @@ from typing import Final
 from ...consensus import record_runs as rules
 from ...consensus.base.hashing import HASH_BYTES
 from ...consensus.record_runs import Run, run_root, sorted_hashes
-from ..store.port import Reader
-from ..store.record_runs.trees import rows_of
+from ..store.interface import Reader
+from ..store.record_runs.merkle_trees import rows_of
 
-KEPT_ROWS_MAX: Final = rules.MAX_RUN_ROWS // rules.FAN
+KEPT_ROWS_MAX: Final = rules.MAX_RUN_ROWS // rules.MERGE_FAN_IN
 """Maximum number of rows of a sorted run that stays in memory. Larger runs are unlikely to be merged again."""
 
 
@@ -37,9 +37,9 @@ class ReplayedRuns:
         self._evict_large_run()
         self._live.append(Run.of_block(height, len(hashes) // HASH_BYTES))
         self._hashes[height] = hashes
-        while rules.is_due(group := self._live[-rules.FAN :]):
+        while rules.is_merge_due(group := self._live[-rules.MERGE_FAN_IN :]):
             parts = [self._take(run) for run in group]
-            self._live[-rules.FAN :] = [Run.over(group)]
+            self._live[-rules.MERGE_FAN_IN :] = [Run.over(group)]
             self._hashes[group[0].first] = sorted_hashes(
                 part[at : at + HASH_BYTES] for part in parts for at in range(0, len(part), HASH_BYTES)
             )

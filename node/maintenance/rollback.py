@@ -21,16 +21,16 @@ from ...consensus.block import SealedHeader
 from ...consensus.kinds import Kind
 from ...consensus.state import StateView
 from ...consensus.statement import Statement
-from ..blocks.block_store import stored_block, write_disconnected
-from ..blocks.index import HEADER_FLAG_INVALID, ChainReader
 from ..chain.state import GROUP_BLOCKS_MAX
+from ..index.block_store import stored_block, write_disconnected
+from ..index.chain_index import HEADER_FLAG_INVALID, ChainReader
+from ..store.interface import Reader, Store, Writer
 from ..store.lmdb_store import LmdbStore
 from ..store.meta_keys import BASE_KEY, CHECKPOINT_KEY, PRUNED_KEY
-from ..store.port import Reader, Store, Writer
 from ..store.schema import Table, height_key
-from .damage import MaintenanceRefused
-from .offline import require_store
+from .errors import MaintenanceRefused
 from .progress import Progress, silent
+from .read_only_store import require_store
 
 DECISIONS: Final = frozenset({Kind.ROLE_PROPOSAL, Kind.ROLE_APPROVAL, Kind.PROTOCOL_UPGRADE})
 """Kinds of statement that can halt a chain. They are discarded with a refused block, and must be signed again."""

@@ -19,7 +19,6 @@ from itertools import chain, islice
 from pathlib import Path
 from typing import Final
 
-from ...consensus.apply import genesis_block
 from ...consensus.base.encoding import as_array, as_bytes, pack, unpack
 from ...consensus.base.errors import DecodeError
 from ...consensus.base.kv import Bucket
@@ -28,22 +27,23 @@ from ...consensus.chain import BlockTree
 from ...consensus.kinds import SEALING_ROLE
 from ...consensus.params import Genesis
 from ...consensus.state import TREES, StateView, state_root, sub_roots
+from ...consensus.state_transition import genesis_block
 from ...consensus.validation import check_body, check_header, check_seal
-from ...media.files.writing import staged
-from ..blocks.block_store import write_parts
-from ..blocks.index import BODY_DECODE_BYTES_MAX, TIP_KEY, block_rows, write_index, write_rows
+from ...media.files.atomic_write import staged
+from ..index.block_store import write_header_and_body
+from ..index.chain_index import BODY_DECODE_BYTES_MAX, TIP_KEY, block_rows, write_index, write_rows
+from ..store.instance_lock import InstanceLock
+from ..store.interface import Writer
 from ..store.lmdb_file import DATA_NAME
 from ..store.lmdb_store import LmdbStore
-from ..store.lock import InstanceLock
 from ..store.meta_keys import BASE_KEY, CHECKPOINT_KEY, GENESIS_KEY, NETWORK_KEY
-from ..store.port import Writer
 from ..store.schema import Table, height_key
-from .damage import MaintenanceRefused, SnapshotDamage, StoreDamage, at, check_same
-from .offline import ReadOnlyStore
+from .errors import MaintenanceRefused, SnapshotDamage, StoreDamage, check_same, damage_at
 from .progress import STEP_ROWS, Progress, silent
-from .replace import new_file, sync_file
-from .snapshot_dropped import check_dropped, read_dropped, write_dropped
-from .snapshot_file import Frame, SnapshotWriter, read_frames
+from .read_only_store import ReadOnlyStore
+from .replace_data_file import new_file, sync_file
+from .snapshot_file import SnapshotFrame, SnapshotWriter, read_frames
+from .snapshot_pruned import check_dropped, read_dropped, write_dropped
 from .verify_index import decoded
 from .verify_runs import check_committed
 from .verify_state import rebuild_trees
@@ -56,7 +56,7 @@ ENTRIES: Final = (*TREES, Bucket.RECORD_INDEX)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Snapshot:
+class SnapshotSummary:
     """A summary of a snapshot file: its network, last block, state root and size."""
 
     network: bytes
@@ -67,7 +67,7 @@ class Snapshot:
     chainwork: int = 0
 
 
-def export_snapshot(folder: Path, out: Path, progress: Progress = silent) -> Snapshot:
+def export_snapshot(folder: Path, out: Path, progress: Progress = silent) -> SnapshotSummary:
     """Export the current chain of the store in `folder` to the new file `out`.
 
     A node may be running. Raises MaintenanceRefused (no store, `out` exists) or StoreError.
@@ -82,25 +82,25 @@ def export_snapshot(folder: Path, out: Path, progress: Progress = silent) -> Sna
             target = SealedHeader.decode(rows[-1][:-1]).header
             genesis = reader.get(Table.META, GENESIS_KEY) or b""
             writer = SnapshotWriter(file)
-            writer.put(Frame.GENESIS, genesis)
-            writer.put(Frame.TARGET, _TARGET.pack(height, target.hash, target.state_root))
+            writer.put(SnapshotFrame.GENESIS, genesis)
+            writer.put(SnapshotFrame.TARGET, _TARGET.pack(height, target.hash, target.state_root))
             for row in rows[1:]:
-                writer.put(Frame.HEADER, row[:-1])
+                writer.put(SnapshotFrame.HEADER, row[:-1])
             for bucket in ENTRIES:
                 for key, value in reader.scan(bucket):
-                    writer.put(Frame.ENTRY, pack([bucket.value, key, value]))
+                    writer.put(SnapshotFrame.ENTRY, pack([bucket.value, key, value]))
             first = write_dropped(reader, writer, hashes)
             for number, block_hash in enumerate(hashes[first:], start=first):
                 body = reader.get(Table.BODIES, block_hash)
                 if body is None:
                     raise StoreDamage(f"body of block {block_hash.hex()}", expected="a body", got="nothing")
-                writer.put(Frame.BODY, body)
+                writer.put(SnapshotFrame.BODY, body)
                 if number % STEP_ROWS == 0:
                     progress("bodies", number, height)
             writer.end()
         progress("bodies", height, height)
         sync_file(partial)
-    return Snapshot(
+    return SnapshotSummary(
         network=Genesis.decode(genesis).network_id,
         height=height,
         block_hash=target.hash,
@@ -126,7 +126,7 @@ class _Import:
 
 def import_snapshot(
     folder: Path, file: Path, *, expected: bytes, network: bytes | None = None, progress: Progress = silent
-) -> Snapshot:
+) -> SnapshotSummary:
     """Create a store in `folder` from a snapshot whose last block has the hash `expected`.
 
     `network` is the id from the data directory's genesis file, if it has one. Raises StoreLocked,
@@ -142,7 +142,7 @@ def import_snapshot(
                 imported = _begin(frames, expected, network)
                 with LmdbStore.open(work) as store:
                     _fill(store, imported, frames, progress)
-    return Snapshot(
+    return SnapshotSummary(
         network=imported.genesis.network_id,
         height=imported.height,
         block_hash=imported.target,
@@ -156,7 +156,7 @@ def import_snapshot(
 def _as_snapshot_damage(file: Path) -> Iterator[None]:
     """Convert validation and decoding errors in the `with` block into `SnapshotDamage` that names `file`."""
     try:
-        with at(str(file)):
+        with damage_at(str(file)):
             try:
                 yield
             except DecodeError as error:
@@ -170,14 +170,14 @@ def _as_snapshot_damage(file: Path) -> Iterator[None]:
         raise SnapshotDamage(place, expected=damage.expected, got=damage.got) from damage
 
 
-def _begin(frames: Iterator[tuple[Frame, bytes]], expected: bytes, network: bytes | None) -> _Import:
-    genesis = Genesis.decode(_take(frames, Frame.GENESIS))
+def _begin(frames: Iterator[tuple[SnapshotFrame, bytes]], expected: bytes, network: bytes | None) -> _Import:
+    genesis = Genesis.decode(_take(frames, SnapshotFrame.GENESIS))
     if network is not None and genesis.network_id != network:
         raise MaintenanceRefused(
             f"the snapshot is of network {genesis.network_id.hex()}, but this data directory belongs to "
             f"{network.hex()}; check --data-dir"
         )
-    bound = _take(frames, Frame.TARGET)
+    bound = _take(frames, SnapshotFrame.TARGET)
     if len(bound) != _TARGET.size:
         raise DecodeError("snapshot", expected=f"{_TARGET.size} bytes of a target", got=f"{len(bound)} bytes")
     height, target, root = _TARGET.unpack(bound)
@@ -189,7 +189,7 @@ def _begin(frames: Iterator[tuple[Frame, bytes]], expected: bytes, network: byte
     return _Import(genesis, BlockTree(sealed, genesis.params), height, target, root, [sealed])
 
 
-def _take(frames: Iterator[tuple[Frame, bytes]], kind: Frame) -> bytes:
+def _take(frames: Iterator[tuple[SnapshotFrame, bytes]], kind: SnapshotFrame) -> bytes:
     found, content = next(frames, (None, b""))
     if found is not kind:
         raise DecodeError("snapshot", expected=f"a frame of kind {kind.name.lower()}", got=str(found))
@@ -197,14 +197,14 @@ def _take(frames: Iterator[tuple[Frame, bytes]], kind: Frame) -> bytes:
 
 
 def _fill(
-    store: LmdbStore, imported: _Import, frames: Iterator[tuple[Frame, bytes]], progress: Progress
+    store: LmdbStore, imported: _Import, frames: Iterator[tuple[SnapshotFrame, bytes]], progress: Progress
 ) -> None:
     for _ in range(imported.height):
-        _add_header(imported, SealedHeader.decode(_take(frames, Frame.HEADER)))
+        _add_header(imported, SealedHeader.decode(_take(frames, SnapshotFrame.HEADER)))
     check_same("hash of the last header", imported.target, imported.headers[-1].hash)
     check_same("state root of the last header", imported.root, imported.headers[-1].header.state_root)
     for kind, content in frames:
-        if kind is not Frame.ENTRY:
+        if kind is not SnapshotFrame.ENTRY:
             frames = chain([(kind, content)], frames)
             break
         _add_entry(imported, content)
@@ -230,9 +230,9 @@ def _fill(
         check_dropped(store)
 
 
-def _bodies(frames: Iterator[tuple[Frame, bytes]]) -> Iterator[bytes]:
+def _bodies(frames: Iterator[tuple[SnapshotFrame, bytes]]) -> Iterator[bytes]:
     for kind, content in frames:
-        if kind is not Frame.BODY:
+        if kind is not SnapshotFrame.BODY:
             raise DecodeError("snapshot", expected="bodies up to the end", got=kind.name.lower())
         yield content
 
@@ -267,7 +267,7 @@ def _write_state(writer: Writer, imported: _Import) -> None:
         writer.put(Bucket.META_STATE, _HISTORY_SIZE, size)
     check_same("state root of the entries", imported.root, state_root(sub_roots(writer)))
     genesis, delta = genesis_block(imported.genesis)
-    write_parts(writer, genesis)
+    write_header_and_body(writer, genesis)
     if not ancestors:
         writer.put(Table.UNDO, genesis.hash, delta.encode())
     else:
@@ -309,7 +309,7 @@ def _write_blocks(writer: Writer, *, blocks: list[Block], with_runs: bool) -> No
     `with_runs` also indexes their images by hash. It is False for a pruned snapshot, which brings that index.
     """
     for block in blocks:
-        write_parts(writer, block)
+        write_header_and_body(writer, block)
         if with_runs:
             write_index(writer, block.header.height, block.hash, decoded(block.body))
         else:

@@ -13,13 +13,13 @@ from enum import IntEnum
 from typing import BinaryIO, Final
 
 from ...consensus.base.errors import DecodeError
-from ..blocks.index import BODY_DECODE_BYTES_MAX
+from ..index.chain_index import BODY_DECODE_BYTES_MAX
 
 MAGIC: Final = b"facechain snapshot 1\n"
 _FRAME: Final = struct.Struct(">BQ")
 
 
-class Frame(IntEnum):
+class SnapshotFrame(IntEnum):
     """The kinds of frame in a snapshot file."""
 
     GENESIS = 1
@@ -40,7 +40,7 @@ class Frame(IntEnum):
     """A pruned body. These come in order of height from 1, before the complete bodies."""
 
 
-_KINDS: Final = frozenset(map(int, Frame))
+_KINDS: Final = frozenset(map(int, SnapshotFrame))
 
 
 class SnapshotWriter:
@@ -56,17 +56,17 @@ class SnapshotWriter:
         self._file.write(data)
         self._digest.update(data)
 
-    def put(self, kind: Frame, content: bytes) -> None:
+    def put(self, kind: SnapshotFrame, content: bytes) -> None:
         """Append a frame."""
         self._write(_FRAME.pack(kind, len(content)))
         self._write(content)
 
     def end(self) -> None:
         """Append the checksum."""
-        self.put(Frame.END, self._digest.digest())
+        self.put(SnapshotFrame.END, self._digest.digest())
 
 
-def read_frames(file: BinaryIO) -> Iterator[tuple[Frame, bytes]]:
+def read_frames(file: BinaryIO) -> Iterator[tuple[SnapshotFrame, bytes]]:
     """Yield the (kind, content) of each frame, then verify the checksum. Raises DecodeError.
 
     `file` must be seekable. Each frame's length is compared with the remaining file size before it is read,
@@ -93,9 +93,9 @@ def read_frames(file: BinaryIO) -> Iterator[tuple[Frame, bytes]]:
         if number not in _KINDS or size > BODY_DECODE_BYTES_MAX:
             raise DecodeError("snapshot frame", expected="a known kind and length", got=f"{number}, {size}")
         content = take(size)
-        if number == Frame.END:
+        if number == SnapshotFrame.END:
             break
-        yield Frame(number), content
+        yield SnapshotFrame(number), content
         digest.update(head)
         digest.update(content)
     if content != digest.digest():

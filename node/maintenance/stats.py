@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
-from ..blocks.index import TIP_KEY
+from ..index.chain_index import TIP_KEY
 from ..store.lmdb_file import DATA_NAME
 from ..store.meta_keys import BASE_KEY, PRUNED_KEY
 from ..store.record_runs.directory import live_runs
 from ..store.schema import SCHEMA_VERSION, Table
-from .offline import ReadOnlyStore
+from .read_only_store import ReadOnlyStore
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -12,28 +12,28 @@ from pathlib import Path
 from typing import Final
 
 from ...consensus.params import Genesis
-from ..blocks.index import TIP_KEY
-from ..blocks.pruned_body import PRUNED_ROWS_KEY
+from ..index.chain_index import TIP_KEY
+from ..index.pruned_body import PRUNED_ROWS_KEY
 from ..store.errors import INTACT, StoreCorrupt
+from ..store.interface import Reader
 from ..store.lmdb_file import DATA_NAME, check_file, find_damage
 from ..store.meta_keys import BASE_KEY, CHECKPOINT_KEY, GENESIS_KEY, NETWORK_KEY, PRUNED_KEY, WORK_PREFIX
-from ..store.port import Reader
 from ..store.schema import LEFT_TIP_KEY, PROBE_KEY, SCHEMA_KEY, Table, height_key
-from .damage import MaintenanceRefused, StoreDamage, at, check_same
-from .offline import ReadOnlyStore, alone, never_begun
+from .errors import MaintenanceRefused, StoreDamage, check_same, damage_at
 from .progress import Progress, silent
-from .verification import Check, Job, Level, Verification
+from .read_only_store import ReadOnlyStore, exclusive_access, no_chain_error
 from .verify_chain import check_bodies, check_headers
 from .verify_index import check_indexes
+from .verify_report import Check, Level, VerifyContext, VerifyReport
 from .verify_state import check_state, replay_state
 
 __all__ = [
     "META_KEYS",
     "NOT_CHECKED",
     "Check",
-    "Job",
     "Level",
-    "Verification",
+    "VerifyContext",
+    "VerifyReport",
     "verify_reader",
     "verify_store",
 ]
@@ -48,14 +48,14 @@ NOT_CHECKED: Final = (Table.PEERS, Table.BANS)
 """Tables that cannot be verified, because no hash on the chain covers them."""
 
 
-def verify_store(folder: Path, level: Level, progress: Progress = silent) -> Verification:
+def verify_store(folder: Path, level: Level, progress: Progress = silent) -> VerifyReport:
     """Check the store in `folder` up to `level`.
 
     Raises StoreLocked if a node is using it, StoreDamage or StoreCorrupt at the first damage, StoreSchema,
     and MaintenanceRefused if there is no store or the level needs bodies that were pruned.
     """
-    report = Verification(level=level)
-    with alone(folder):
+    report = VerifyReport(level=level)
+    with exclusive_access(folder):
         check_file(folder)
         if level >= Level.FILE:
             _check_pages(folder, report, progress)
@@ -64,7 +64,7 @@ def verify_store(folder: Path, level: Level, progress: Progress = silent) -> Ver
     return report
 
 
-def verify_reader(reader: Reader, report: Verification, progress: Progress, *, name: str) -> None:
+def verify_reader(reader: Reader, report: VerifyReport, progress: Progress, *, name: str) -> None:
     """Run the checks of `db verify` on an open `reader`, and add the results to `report`.
 
     The LMDB file's pages are not checked, so any store implementation works. Raises like `verify_store`.
@@ -77,8 +77,8 @@ def verify_reader(reader: Reader, report: Verification, progress: Progress, *, n
     ]
 
 
-def _parts(level: Level) -> list[Callable[[Job], None]]:
-    wanted: list[Callable[[Job], None]] = []
+def _parts(level: Level) -> list[Callable[[VerifyContext], None]]:
+    wanted: list[Callable[[VerifyContext], None]] = []
     if level >= Level.FILE:
         wanted.append(check_headers)
     if level >= Level.BODIES:
@@ -90,7 +90,7 @@ def _parts(level: Level) -> list[Callable[[Job], None]]:
     return wanted
 
 
-def _check_pages(folder: Path, report: Verification, progress: Progress) -> None:
+def _check_pages(folder: Path, report: VerifyReport, progress: Progress) -> None:
     path = folder / DATA_NAME
     size = path.stat().st_size
     progress("pages", 0, size)
@@ -100,13 +100,13 @@ def _check_pages(folder: Path, report: Verification, progress: Progress) -> None
     report.note(Level.FILE, "data file: structure of every page in use, and the list of free pages", 1, size)
 
 
-def _check_tip(name: str, reader: Reader, report: Verification, progress: Progress) -> Job:
+def _check_tip(name: str, reader: Reader, report: VerifyReport, progress: Progress) -> VerifyContext:
     genesis_bytes = reader.get(Table.META, GENESIS_KEY)
     if genesis_bytes is None and not reader.count(Table.HEADERS) and reader.count(Table.META) == 1:
-        raise never_begun(name)
+        raise no_chain_error(name)
     if genesis_bytes is None:
         raise StoreDamage("meta 'genesis'", expected="the network's genesis", got="nothing")
-    with at("meta 'genesis'"):
+    with damage_at("meta 'genesis'"):
         genesis = Genesis.decode(genesis_bytes)
     check_same("meta 'network'", genesis.network_id, reader.get(Table.META, NETWORK_KEY))
     tip = reader.get(Table.META, TIP_KEY) or b""
@@ -127,7 +127,7 @@ def _check_tip(name: str, reader: Reader, report: Verification, progress: Progre
             f"level {int(Level.STATE)} needs all block bodies, but this store was pruned below height "
             f"{report.pruned_below}; use --level {int(Level.INDEXES)}"
         )
-    return Job(reader=reader, genesis=genesis, report=report, progress=progress)
+    return VerifyContext(reader=reader, genesis=genesis, report=report, progress=progress)
 
 
 def _height(reader: Reader, key: bytes, highest: int) -> int:

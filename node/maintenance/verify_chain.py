@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from ...consensus.apply import genesis_block
 from ...consensus.base.errors import DecodeError
 from ...consensus.base.hashing import HASH_BYTES
 from ...consensus.base.signing import Purpose, verify_signature
@@ -10,22 +9,23 @@ from ...consensus.block import Body, Header, SealedHeader
 from ...consensus.chain import BlockTree
 from ...consensus.kinds import Kind
 from ...consensus.payloads import Checkpoint
+from ...consensus.proof_of_work import meets_target
 from ...consensus.state import StateView
+from ...consensus.state_transition import genesis_block
 from ...consensus.statement import Statement
 from ...consensus.validation import check_body, check_header, check_payload_hash, check_seal, check_statement
-from ...consensus.work import meets_target
-from ..blocks.index import BODY_DECODE_BYTES_MAX, HEADER_FLAG_BODY
-from ..blocks.pruned_body import PrunedBody
 from ..chain.header_load import FLAGS, ROW_BYTES
 from ..chain.past_headers import WORK_BYTES
+from ..index.chain_index import BODY_DECODE_BYTES_MAX, HEADER_FLAG_BODY
+from ..index.pruned_body import PrunedBody
 from ..store.meta_keys import CHECKPOINT_KEY, WORK_PREFIX
 from ..store.schema import Table, height_key, prefix_stop
-from .damage import StoreDamage, at, check_same
+from .errors import StoreDamage, check_same, damage_at
 from .progress import STEP_ROWS
-from .verification import Job, Level
+from .verify_report import Level, VerifyContext
 
 
-def check_headers(job: Job) -> None:
+def check_headers(job: VerifyContext) -> None:
     """Check every stored header, and that the active chain links from block 0 to the tip."""
     rows = job.reader.scan(Table.HEADERS)
     headers = sorted((_read_header(key, row) for key, row in rows), key=lambda item: item[0].height)
@@ -34,7 +34,7 @@ def check_headers(job: Job) -> None:
         raise StoreDamage("header of block 0", expected=genesis.hash.hex(), got="another block or none")
     tree = BlockTree(genesis.sealed, job.genesis.params)
     for number, (sealed, flags) in enumerate(headers[1:], start=1):
-        with at(f"header {sealed.hash.hex()} at height {sealed.height}"):
+        with damage_at(f"header {sealed.hash.hex()} at height {sealed.height}"):
             _check_one(job, tree, sealed, flags)
         if number % STEP_ROWS == 0:
             job.progress("headers", number, len(headers))
@@ -46,7 +46,7 @@ def check_headers(job: Job) -> None:
 
 
 def _read_header(key: bytes, row: bytes) -> tuple[SealedHeader, int]:
-    with at(f"header row {key.hex()}"):
+    with damage_at(f"header row {key.hex()}"):
         sealed = SealedHeader.decode(row[:-1])
     check_same(f"header row {key.hex()}: its hash", key, sealed.hash)
     if row[-1] not in FLAGS:
@@ -56,7 +56,7 @@ def _read_header(key: bytes, row: bytes) -> tuple[SealedHeader, int]:
     return sealed, row[-1]
 
 
-def _check_one(job: Job, tree: BlockTree, sealed: SealedHeader, flags: int) -> None:
+def _check_one(job: VerifyContext, tree: BlockTree, sealed: SealedHeader, flags: int) -> None:
     """Check one header. If its parent is not stored, only its own work, signature and flags are checked."""
     check_seal(sealed, job.genesis.network_id)
     parent = tree.get(sealed.header.previous)
@@ -69,7 +69,7 @@ def _check_one(job: Job, tree: BlockTree, sealed: SealedHeader, flags: int) -> N
         raise DecodeError("flags", expected="a stored body", got="none")
 
 
-def _has_body(job: Job, header: Header) -> bool:
+def _has_body(job: VerifyContext, header: Header) -> bool:
     """Return whether a block's body is stored, or its pruned form if the block is below the pruned height."""
     if job.reader.get(Table.BODIES, header.hash) is not None:
         return True
@@ -77,7 +77,7 @@ def _has_body(job: Job, header: Header) -> bool:
     return was_pruned and job.reader.get(Table.PRUNED, header.hash) is not None
 
 
-def _check_active(job: Job, headers: dict[bytes, tuple[SealedHeader, int]]) -> None:
+def _check_active(job: VerifyContext, headers: dict[bytes, tuple[SealedHeader, int]]) -> None:
     active = [(key, value) for key, value in job.reader.scan(Table.ACTIVE)]
     previous = b""
     for height, (key, block_hash) in enumerate(active):
@@ -96,7 +96,7 @@ def _check_active(job: Job, headers: dict[bytes, tuple[SealedHeader, int]]) -> N
     job.report.note(Level.FILE, "active chain: one unbroken line from block 0 to the tip", len(active))
 
 
-def _check_marks(job: Job, tree: BlockTree) -> None:
+def _check_marks(job: VerifyContext, tree: BlockTree) -> None:
     """Check the stored chainwork values of active blocks. Those of disconnected blocks are ignored."""
     for key, value in job.reader.scan(Table.META, start=WORK_PREFIX, stop=prefix_stop(WORK_PREFIX)):
         height = int.from_bytes(key[len(WORK_PREFIX) :], "big")
@@ -109,7 +109,7 @@ def _check_marks(job: Job, tree: BlockTree) -> None:
             )
 
 
-def check_bodies(job: Job) -> None:
+def check_bodies(job: VerifyContext) -> None:
     """Check every body against its header, and validate the statements of active blocks and of the mempool."""
     on_chain = set(job.active)
     checkpoints = {0}
@@ -117,7 +117,7 @@ def check_bodies(job: Job) -> None:
     total = job.reader.count(Table.BODIES)
     for block_hash, data in job.reader.scan(Table.BODIES):
         header = _header_of(job, block_hash, "body")
-        with at(f"body of block {block_hash.hex()} at height {header.height}"):
+        with damage_at(f"body of block {block_hash.hex()} at height {header.height}"):
             body = _check_body(job, header, data, is_active=block_hash in on_chain)
         for statement in body.statements:
             checkpoints |= _checkpoint_height(statement)
@@ -136,7 +136,7 @@ def check_bodies(job: Job) -> None:
     _check_checkpoint(job, checkpoints)
 
 
-def _header_of(job: Job, block_hash: bytes, what: str) -> Header:
+def _header_of(job: VerifyContext, block_hash: bytes, what: str) -> Header:
     row = job.reader.get(Table.HEADERS, block_hash)
     if row is None or row[-1] != HEADER_FLAG_BODY:
         got = "none" if row is None else f"flags {row[-1]}"
@@ -146,7 +146,7 @@ def _header_of(job: Job, block_hash: bytes, what: str) -> Header:
     return SealedHeader.decode(row[:-1]).header
 
 
-def _check_body(job: Job, header: Header, data: bytes, *, is_active: bool) -> Body:
+def _check_body(job: VerifyContext, header: Header, data: bytes, *, is_active: bool) -> Body:
     body = Body.decode(data, max_bytes=BODY_DECODE_BYTES_MAX)
     if header.height == 0:
         check_same("body root", header.body_root, body.root())
@@ -169,7 +169,7 @@ def _checkpoint_height(statement: Statement) -> set[int]:
     return {payload.height} if isinstance(payload, Checkpoint) else set()
 
 
-def _check_pruned(job: Job) -> None:
+def _check_pruned(job: VerifyContext) -> None:
     """Check that each pruned body matches its header's body root, and that its signatures are valid."""
     expected = max(job.report.pruned_below - 1, 0)
     check_count = job.reader.count(Table.PRUNED)
@@ -180,7 +180,7 @@ def _check_pruned(job: Job) -> None:
         block_hash = job.active[height]
         data = job.reader.get(Table.PRUNED, block_hash)
         header = _header_of(job, block_hash, "dropped body")
-        with at(f"dropped body of block {block_hash.hex()} at height {height}"):
+        with damage_at(f"dropped body of block {block_hash.hex()} at height {height}"):
             body = PrunedBody.decode(data or b"")
             check_same("body root", header.body_root, body.root())
             for stub in body.stubs:
@@ -196,10 +196,10 @@ def _check_pruned(job: Job) -> None:
         job.report.note(Level.BODIES, what, statements, size)
 
 
-def _check_mempool(job: Job) -> None:
+def _check_mempool(job: VerifyContext) -> None:
     count = size = 0
     for leaf, data in job.reader.scan(Table.MEMPOOL):
-        with at(f"mempool row {leaf.hex()}"):
+        with damage_at(f"mempool row {leaf.hex()}"):
             statement = Statement.decode(data)
             check_same(f"mempool row {leaf.hex()}: its leaf", leaf, statement.leaf)
             check_payload_hash(statement)
@@ -209,12 +209,12 @@ def _check_mempool(job: Job) -> None:
     job.report.note(Level.BODIES, "acknowledged statements: hashes and signatures", count, size)
 
 
-def _check_signature(job: Job, author: bytes, signature: bytes, statement_id: bytes) -> None:
+def _check_signature(job: VerifyContext, author: bytes, signature: bytes, statement_id: bytes) -> None:
     if not verify_signature(author, signature, Purpose.STATEMENT, job.genesis.network_id, statement_id):
         raise DecodeError("signature", expected=f"one by {author.hex()}", got="one that does not verify")
 
 
-def _check_checkpoint(job: Job, named: set[int]) -> None:
+def _check_checkpoint(job: VerifyContext, named: set[int]) -> None:
     """Check the stored height of the highest checkpoint that was ever in force.
 
     It must be at least that of the ledger state's current checkpoint, and at most that of the tip.

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator
 
-from ...consensus.apply import Checked
 from ...consensus.block import Body
-from ..blocks.index import (
+from ...consensus.state_transition import CheckedStatement
+from ..index.chain_index import (
     BODY_DECODE_BYTES_MAX,
     Place,
     batch_references,
@@ -15,12 +15,12 @@ from ..blocks.index import (
     placed_records,
     references,
 )
-from ..blocks.pruned_body import PRUNED_ROWS_KEY, PrunedBody, Row, RowSum
-from ..store.port import Reader
+from ..index.pruned_body import PRUNED_ROWS_KEY, IndexRow, PrunedBody, RowSum
+from ..store.interface import Reader
 from ..store.schema import Table, height_key
-from .damage import StoreDamage, at, check_same
+from .errors import StoreDamage, check_same, damage_at
 from .progress import STEP_ROWS
-from .verification import Job, Level
+from .verify_report import Level, VerifyContext
 from .verify_runs import RunsCheck, note_runs
 
 INDEX_TABLES = (
@@ -32,12 +32,12 @@ INDEX_TABLES = (
 )
 
 
-def decoded(body: Body) -> list[Checked]:
+def decoded(body: Body) -> list[CheckedStatement]:
     """Return the statements of a stored body with their payloads; raises DecodeError."""
-    return [Checked(statement, statement.decode_payload()) for statement in body.statements]
+    return [CheckedStatement(statement, statement.decode_payload()) for statement in body.statements]
 
 
-def pruned_rows(height: int, block_hash: bytes, body: PrunedBody) -> Iterator[Row]:
+def pruned_rows(height: int, block_hash: bytes, body: PrunedBody) -> Iterator[IndexRow]:
     """Yield the index rows of a pruned block, except those that need its batches' payloads."""
     yield Table.ACTIVE, height_key(height), block_hash
     for index, stub in enumerate(body.stubs):
@@ -48,18 +48,22 @@ def pruned_rows(height: int, block_hash: bytes, body: PrunedBody) -> Iterator[Ro
             yield Table.BATCHES, stub.header.author + batch.records_root + place, stub.id
             named = batch_references(batch)
         else:
-            named = () if statement is None else references(Checked(statement, statement.decode_payload()))
+            named = (
+                ()
+                if statement is None
+                else references(CheckedStatement(statement, statement.decode_payload()))
+            )
         for item in named:
             yield Table.REFERENCES, item + place, bytes([stub.header.kind])
 
 
 def read_body(reader: Reader, block_hash: bytes) -> Body:
     """Return a stored body; raises StoreDamage."""
-    with at(f"body of block {block_hash.hex()}"):
+    with damage_at(f"body of block {block_hash.hex()}"):
         return Body.decode(reader.get(Table.BODIES, block_hash) or b"", max_bytes=BODY_DECODE_BYTES_MAX)
 
 
-def check_indexes(job: Job) -> None:
+def check_indexes(job: VerifyContext) -> None:
     """Recompute every index row from the bodies and compare it, then check that the tables have no extra rows."""
     counted: Counter[str] = Counter()
     runs = RunsCheck(job)
@@ -82,9 +86,9 @@ def check_indexes(job: Job) -> None:
     note_runs(job, runs.finish())
 
 
-def _block_rows(job: Job, height: int, block_hash: bytes, runs: RunsCheck) -> Iterable[Row]:
+def _block_rows(job: VerifyContext, height: int, block_hash: bytes, runs: RunsCheck) -> Iterable[IndexRow]:
     """Return the expected index rows of a block, and pass its records to `runs`, which checks them separately."""
-    with at(f"index rows of block {block_hash.hex()}"):
+    with damage_at(f"index rows of block {block_hash.hex()}"):
         if 0 < height < job.report.pruned_below:
             kept = PrunedBody.decode(job.reader.get(Table.PRUNED, block_hash) or b"")
             batches = (stub.header.batch for stub in kept.stubs)
@@ -95,7 +99,7 @@ def _block_rows(job: Job, height: int, block_hash: bytes, runs: RunsCheck) -> It
         return list(block_rows(height, block_hash, checked))
 
 
-def _check_rows(reader: Reader, height: int, rows: Iterable[Row]) -> Counter[str]:
+def _check_rows(reader: Reader, height: int, rows: Iterable[IndexRow]) -> Counter[str]:
     counted: Counter[str] = Counter()
     for table, key, value in rows:
         counted[table] += 1
@@ -105,7 +109,7 @@ def _check_rows(reader: Reader, height: int, rows: Iterable[Row]) -> Counter[str
     return counted
 
 
-def _check_dropped(job: Job, found: RowSum) -> Counter[str]:
+def _check_dropped(job: VerifyContext, found: RowSum) -> Counter[str]:
     """Check the index rows of pruned payloads against the checksum that was stored when they were pruned."""
     counted: Counter[str] = Counter()
     if not job.report.pruned_below:

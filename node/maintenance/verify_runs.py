@@ -10,30 +10,30 @@ from typing import TYPE_CHECKING
 from ...consensus.base.kv import Bucket
 from ...consensus.record_runs import RootedRun, stack_rows
 from ...consensus.state import record_index
-from ..blocks.pruned_body import RowSum
+from ..index.pruned_body import RowSum
 from ..store.errors import INTACT
-from ..store.port import Reader
-from ..store.record_runs.directory import Run, RunsDamaged, directory_of, live_runs
-from ..store.record_runs.placed import ROW_BYTES, PlacedRecords, count_rows
+from ..store.interface import Reader
+from ..store.record_runs.directory import DirectoryRun, RunsDamaged, directory_of, live_runs
+from ..store.record_runs.merkle_trees import RunTrees
+from ..store.record_runs.row_layout import ROW_BYTES, PlacedRecords, count_rows
 from ..store.record_runs.table import LOGICAL_NAMES, RUN_TABLES, chunk_rows, read_run
-from ..store.record_runs.trees import RunTrees
 from ..store.schema import Table
-from .damage import StoreDamage, at, check_same, compare_rows
-from .verification import Job, Level
+from .errors import StoreDamage, check_same, compare_rows, damage_at
+from .verify_report import Level, VerifyContext
 
 if TYPE_CHECKING:
-    from ..store.record_runs.rows import Rows
+    from ..store.record_runs.row_arrays import RowArray
 
 
 class RunsCheck:
     """Compares the stored record index with the active chain's records, which are added block by block."""
 
-    def __init__(self, job: Job) -> None:
+    def __init__(self, job: VerifyContext) -> None:
         self._job = job
         self._live = live_runs(job.reader)
         self._next = 0
-        self._leaves: list[Run] = []
-        self._rows: dict[Table, list[Rows]] = {table: [] for table, _ in RUN_TABLES}
+        self._leaves: list[DirectoryRun] = []
+        self._rows: dict[Table, list[RowArray]] = {table: [] for table, _ in RUN_TABLES}
         self._waiting = 0
         self._chunks = dict.fromkeys(self._rows, 0)
         self.dropped = RowSum()
@@ -41,7 +41,7 @@ class RunsCheck:
 
     def add(self, height: int, batches: tuple[PlacedRecords, ...]) -> None:
         """Add the records of an unpruned block."""
-        from ..store.record_runs.rows import block_rows  # noqa: PLC0415 - numpy
+        from ..store.record_runs.row_arrays import block_rows  # noqa: PLC0415 - numpy
 
         if not batches:
             return
@@ -64,7 +64,7 @@ class RunsCheck:
         return len(RUN_TABLES) * sum(leaf.rows for leaf in self._leaves)
 
     def _end_block(self, height: int, count: int) -> None:
-        self._leaves.append(Run.of_block(height, count))
+        self._leaves.append(DirectoryRun.of_block(height, count))
         self._waiting += count
         run = self._live[self._next] if self._next < len(self._live) else None
         if run is None or self._waiting > run.rows:
@@ -76,11 +76,11 @@ class RunsCheck:
             self._next += 1
             self._waiting = 0
 
-    def _compare(self, table: Table, run: Run) -> None:
+    def _compare(self, table: Table, run: DirectoryRun) -> None:
         """Compare a stored run with the rows rebuilt from its blocks, and check how it is split into chunks."""
         import numpy as np  # noqa: PLC0415
 
-        from ..store.record_runs.rows import chunks, heights_of, is_ascending, order_of  # noqa: PLC0415
+        from ..store.record_runs.row_arrays import chunks, heights_of, is_ascending, order_of  # noqa: PLC0415
 
         place = f"table '{table}', {run}"
         try:
@@ -110,7 +110,7 @@ def check_committed(reader: Reader) -> int:
 
     Raises StoreDamage. Under protocol version 1 the state has no run roots.
     """
-    with at("record index of the state"):
+    with damage_at("record index of the state"):
         runs = [rooted.run for rooted in record_index(reader).runs()]
     trees = RunTrees()
     try:
@@ -121,7 +121,7 @@ def check_committed(reader: Reader) -> int:
     return len(runs)
 
 
-def note_runs(job: Job, rows: int) -> None:
+def note_runs(job: VerifyContext, rows: int) -> None:
     """Check the run roots in the state, and add the record index's results to the report."""
     what = "record index: every run rebuilt from the bodies and compared, its directory, no extra rows"
     job.report.note(Level.INDEXES, what, rows)

@@ -9,25 +9,25 @@ from __future__ import annotations
 
 from itertools import chain
 
-from ...consensus.apply import genesis_block
-from ...consensus.base import history, merkle, sparse
+from ...consensus.base import history_tree, merkle, sparse_merkle
 from ...consensus.base.kv import Bucket, Delta
 from ...consensus.block import SealedHeader
 from ...consensus.payloads import ImageBatch
 from ...consensus.state import TREES, state_root, sub_roots, tree_key
+from ...consensus.state_transition import genesis_block
 from ...consensus.validation import connect_block
 from ..store.schema import Table
-from .damage import StoreDamage, at, check_same, compare_rows
+from .errors import StoreDamage, check_same, compare_rows, damage_at
 from .progress import STEP_ROWS
 from .replayed_runs import ReplayedRuns
-from .scratch import ScratchState, scratch_state
-from .verification import Job, Level
+from .scratch_state import ScratchState, scratch_state
 from .verify_index import read_body
+from .verify_report import Level, VerifyContext
 
 _HISTORY_SIZE = b"size"
 
 
-class EveryLeaf:
+class AllVerified:
     """Marks every statement's signature as already verified during a replay, because level 2 has checked them."""
 
     def __contains__(self, leaf: object, /) -> bool:
@@ -53,7 +53,7 @@ class DictNodes:
         self.rows.pop(key, None)
 
 
-def check_state(job: Job) -> None:
+def check_state(job: VerifyContext) -> None:
     """Rewind a copy of the state to the store's oldest height, checking the undo data and every state root."""
     base, tip = job.report.base_height, job.report.height
     with scratch_state() as state:
@@ -63,9 +63,9 @@ def check_state(job: Job) -> None:
         size = 0
         for height in range(tip, base, -1):
             block_hash = job.active[height]
-            with at(f"state after block {block_hash.hex()} at height {height}"):
+            with damage_at(f"state after block {block_hash.hex()} at height {height}"):
                 _check_root(job, state, block_hash)
-            with at(f"undo data of block {block_hash.hex()} at height {height}"):
+            with damage_at(f"undo data of block {block_hash.hex()} at height {height}"):
                 undo = job.reader.get(Table.UNDO, block_hash) or b""
                 state.apply(Delta.decode(undo).inverse())
             size += len(undo)
@@ -83,16 +83,16 @@ def check_state(job: Job) -> None:
     job.report.note(Level.INDEXES, "state: every entry and tree node, by undo data and state roots", rows)
 
 
-def _check_root(job: Job, state: ScratchState, block_hash: bytes) -> None:
+def _check_root(job: VerifyContext, state: ScratchState, block_hash: bytes) -> None:
     check_same("state root", _header_root(job, block_hash), state_root(sub_roots(state)))
 
 
-def _header_root(job: Job, block_hash: bytes) -> bytes:
+def _header_root(job: VerifyContext, block_hash: bytes) -> bytes:
     row = job.reader.get(Table.HEADERS, block_hash) or b""
     return SealedHeader.decode(row[:-1]).header.state_root
 
 
-def _check_base(job: Job, state: ScratchState, base: int) -> None:
+def _check_base(job: VerifyContext, state: ScratchState, base: int) -> None:
     """Check the ledger state after it was rewound to `base`, the lowest height that undo data can reach.
 
     At height 0 it must match the genesis. At any other height, its Merkle trees are rebuilt and compared.
@@ -101,13 +101,13 @@ def _check_base(job: Job, state: ScratchState, base: int) -> None:
     if base == 0:
         delta = genesis_block(job.genesis)[1]
         check_same("undo data of block 0", delta.encode(), job.reader.get(Table.UNDO, job.active[0]))
-        with at(place):
+        with damage_at(place):
             state.apply(delta.inverse())
         for bucket in Bucket:
             for key, _ in state.rows(bucket):
                 raise StoreDamage(f"{place}, {bucket} {key.hex()}", expected="nothing", got="a row")
         return
-    with at(place):
+    with damage_at(place):
         rebuilt = rebuild_trees({bucket: dict(state.rows(bucket)) for bucket in TREES}, job.active[:base])
         check_same(
             f"{place}: size of history", base.to_bytes(8, "big"), state.get(Bucket.META_STATE, _HISTORY_SIZE)
@@ -123,13 +123,13 @@ def rebuild_trees(
     """Rebuild the state's Merkle trees from its entries, and the history tree from the block hashes `ancestors`."""
     nodes = {tree: DictNodes() for tree in (*TREES.values(), Bucket.HISTORY)}
     for bucket, tree in TREES.items():
-        sparse.update(nodes[tree], {tree_key(key): value for key, value in entries[bucket].items()})
+        sparse_merkle.update(nodes[tree], {tree_key(key): value for key, value in entries[bucket].items()})
     for size, block_hash in enumerate(ancestors):
-        history.append(nodes[Bucket.HISTORY], size, merkle.leaf_hash(block_hash))
+        history_tree.append(nodes[Bucket.HISTORY], size, merkle.leaf_hash(block_hash))
     return nodes
 
 
-def replay_state(job: Job) -> None:
+def replay_state(job: VerifyContext) -> None:
     """Replay every block from block 0, and compare the undo data, state roots and final state with the store."""
     genesis, tip = job.genesis, job.report.height
     with scratch_state() as state:
@@ -140,14 +140,14 @@ def replay_state(job: Job) -> None:
             row = job.reader.get(Table.HEADERS, block_hash) or b""
             header = SealedHeader.decode(row[:-1]).header
             body = read_body(job.reader, block_hash)
-            with at(f"block {block_hash.hex()} at height {height}"):
+            with damage_at(f"block {block_hash.hex()} at height {height}"):
                 delta, checked = connect_block(
                     state,
                     header,
                     body,
                     genesis.params,
                     genesis.network_id,
-                    verified=EveryLeaf(),
+                    verified=AllVerified(),
                     records=records,
                 )
             batches = (item.payload for item in checked if isinstance(item.payload, ImageBatch))

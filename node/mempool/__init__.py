@@ -2,11 +2,11 @@
 
 Statements are this chain's transactions. They carry no fees and spend no coins. Instead, each author numbers
 its statements consecutively, like account nonces in Ethereum, and the pool keeps one queue per author with no
-gaps. A statement is admitted only if it is valid on top of the tip and everything already pooled (`trial`).
+gaps. A statement is admitted only if it is valid on top of the tip and everything already pooled (`dry_run`).
 
 Without fees, space is shared by fairness. Blocks take one statement from each author in turn (`selection`),
 and a full pool evicts from the author who uses the most bytes. Clients of this node are also throttled to
-about what the chain confirms in a few seconds (`allowance`), and get a time after which to retry.
+about what the chain confirms in a few seconds (`throttle`), and get a time after which to retry.
 
 Unlike Bitcoin's mempool, this one makes a promise. A statement that a client submitted is written to the
 store before it is *acknowledged*. From then on it is never evicted, and it survives crashes and
@@ -18,6 +18,7 @@ only.
 through `chain.runner.ChainRunner`, so the tip cannot move during a call.
 """
 
+from .dry_run import TipState
 from .durable import DurableMempool, OpenTip, Submission
 from .limits import (
     Admitted,
@@ -29,7 +30,6 @@ from .limits import (
     SequenceTaken,
 )
 from .pool import Mempool
-from .trial import Tip
 
 __all__ = [
     "Admitted",
@@ -43,5 +43,5 @@ __all__ = [
     "SequenceGap",
     "SequenceTaken",
     "Submission",
-    "Tip",
+    "TipState",
 ]

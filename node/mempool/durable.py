@@ -30,12 +30,12 @@ from ...consensus.base.errors import DecodeError, RuleViolation
 from ...consensus.block import Block
 from ...consensus.params import Params
 from ...consensus.statement import Statement
-from ..blocks.block_store import stored_block
-from ..blocks.index import ChainReader
-from ..blocks.stored_block import ReadBlock, StoredBlock
-from ..store.port import Reader, Store, Writer
+from ..index.block_store import stored_block
+from ..index.chain_index import ChainReader
+from ..index.lazy_block import ReadBlock, StoredBlock
+from ..store.interface import Reader, Store, Writer
 from ..store.schema import LEFT_TIP_KEY, Table
-from .allowance import Limits
+from .dry_run import TipState
 from .limits import (
     DEFAULT_LIMITS,
     KEEP_ROWS_BLOCKS,
@@ -46,7 +46,7 @@ from .limits import (
     MempoolRefusal,
 )
 from .pool import FIXABLE, Mempool
-from .trial import Tip
+from .throttle import SubmissionLimits
 
 PARKED: Final = FIXABLE | {"mempool-full", "sequence-gap", "follows-dropped"}
 """Drop reasons that may be temporary. Such a statement stays stored and is retried at each new tip."""
@@ -56,7 +56,7 @@ EXPIRED: Final = "expired-statement"
 """The only drop reason that is final: a reorganisation is not expected to lower the height and undo an expiry."""
 
 
-OpenTip = Callable[[], AbstractContextManager[Tip]]
+OpenTip = Callable[[], AbstractContextManager[TipState]]
 """Opens the state after the chain's tip for reading."""
 
 
@@ -157,7 +157,7 @@ class DurableMempool:
             self._forget_left_tip()
         return drops + tuple(drop for drop in tried if drop.leaf not in buried)
 
-    def _admit_all(self, statements: Sequence[Statement], tip: Tip) -> list[Submission]:
+    def _admit_all(self, statements: Sequence[Statement], tip: TipState) -> list[Submission]:
         """Admit statements in order. After a `MempoolFull`, the author's later ones get it too, not a `SequenceGap`."""
         limits = self.pool.room(time.monotonic())
         throttled: dict[bytes, MempoolFull] = {}
@@ -169,7 +169,9 @@ class DurableMempool:
             answers.append(answer)
         return answers
 
-    def _admit(self, statement: Statement, tip: Tip, limits: Limits, full: MempoolFull | None) -> Submission:
+    def _admit(
+        self, statement: Statement, tip: TipState, limits: SubmissionLimits, full: MempoolFull | None
+    ) -> Submission:
         pool = self.pool
         if pool.get_by_id(statement.id) is None:
             full = full or pool.backpressure(statement.author, limits)

@@ -16,15 +16,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 
-from ...consensus.apply import Checked
 from ...consensus.base.errors import RuleViolation
 from ...consensus.block import Block
 from ...consensus.kinds import PERMISSIONS
 from ...consensus.params import Params
+from ...consensus.state_transition import CheckedStatement
 from ...consensus.statement import Statement
 from ...consensus.validation import check_statement
-from ..blocks.index import references
-from .allowance import Allowance, Limits
+from ..index.chain_index import references
+from .author_queue import AuthorQueue, PoolEntry
+from .dry_run import PendingChanges, TipState, add_to, check_version
 from .limits import (
     DEFAULT_LIMITS,
     Admitted,
@@ -35,9 +36,8 @@ from .limits import (
     SequenceGap,
     SequenceTaken,
 )
-from .queue import AuthorQueue, Entry
-from .selection import BlockRoom, select_statements
-from .trial import Pending, Tip, add_to, check_version
+from .selection import BlockCapacity, select_statements
+from .throttle import Allowance, SubmissionLimits
 
 FIXABLE = frozenset({"unknown-reference", "unknown-proposal"})
 """Codes of rule violations that disappear once a missing statement arrives."""
@@ -60,12 +60,12 @@ class Mempool:
         self.size_bytes = 0
         self.retry_after_seconds = max(1, -(-params.spacing_ms // 1_000))
         self._network_id = network_id
-        self._entries: dict[bytes, Entry] = {}
-        self.checked: dict[bytes, Checked] = {}
+        self._entries: dict[bytes, PoolEntry] = {}
+        self.checked: dict[bytes, CheckedStatement] = {}
         """The validation result of each pooled statement, by leaf hash. Other classes must not change it."""
-        self._by_id: dict[bytes, Entry] = {}
+        self._by_id: dict[bytes, PoolEntry] = {}
         self._authors: dict[bytes, AuthorQueue] = {}
-        self._pending = Pending(params)
+        self._pending = PendingChanges(params)
         self._arrivals = 0
         self._tip_hash: bytes | None = None
         self._stalled: dict[bytes, int] = {}
@@ -102,14 +102,16 @@ class Mempool:
         """Return why a statement was dropped, or None if it was not dropped recently."""
         return self._drops.get(statement_id)
 
-    def next_sequence(self, author: bytes, tip: Tip) -> int:
+    def next_sequence(self, author: bytes, tip: TipState) -> int:
         """Return the sequence number that the author's next statement must have."""
         queue = self._authors.get(author)
         return queue.following if queue else tip.state.next_sequence(author)
 
     # Admission
 
-    def backpressure(self, author: bytes | None, limits: Limits, *, coming: int = 0) -> MempoolFull | None:
+    def backpressure(
+        self, author: bytes | None, limits: SubmissionLimits, *, coming: int = 0
+    ) -> MempoolFull | None:
         """Return the error for a client that must wait before submitting, or None if it may submit now.
 
         `author` is None if it is not known yet. `limits` is the result of `room`. `coming` counts client
@@ -120,7 +122,7 @@ class Mempool:
             return None
         return self.wait(limits)
 
-    def wait(self, limits: Limits) -> MempoolFull:
+    def wait(self, limits: SubmissionLimits) -> MempoolFull:
         """Return the `MempoolFull` error that asks a throttled client to retry later."""
         crowded = len(self._entries) >= limits.all
         return MempoolFull(
@@ -129,11 +131,11 @@ class Mempool:
             retry_after_seconds=max(self.retry_after_seconds, limits.retry_seconds),
         )
 
-    def room(self, now: float) -> Limits:
+    def room(self, now: float) -> SubmissionLimits:
         """Return the current submission limits for clients. `now` is in monotonic seconds."""
         return self.allowance.limits(len(self._entries), now)
 
-    def add(self, item: Statement | Checked, tip: Tip) -> Admitted:
+    def add(self, item: Statement | CheckedStatement, tip: TipState) -> Admitted:
         """Validate and add one statement. Adding it again succeeds, with `known` set.
 
         Raises:
@@ -143,28 +145,32 @@ class Mempool:
             MempoolFull: the pool has no space now.
         """
         self._check_tip(tip)
-        statement = item.statement if isinstance(item, Checked) else item
+        statement = item.statement if isinstance(item, CheckedStatement) else item
         known = self._by_id.get(statement.id)
         if known is not None:
             return Admitted(statement=known.statement, known=True)
         return self._admit(item, tip, lambda size: self._evictions_for(statement.author, size))
 
     def _admit(
-        self, item: Statement | Checked, tip: Tip, room: Callable[[int], tuple[Entry, ...]]
+        self, item: Statement | CheckedStatement, tip: TipState, room: Callable[[int], tuple[PoolEntry, ...]]
     ) -> Admitted:
         """Validate and add a statement. `room` maps its size in bytes to the pool entries to evict for it."""
-        statement = item.statement if isinstance(item, Checked) else item
+        statement = item.statement if isinstance(item, CheckedStatement) else item
         self._check_sequence(statement, tip)
         transition = self._pending.begin(tip)
         transition.check_standing(statement)
         size = statement.size_bytes
         victims = room(size)
-        checked = item if isinstance(item, Checked) else check_statement(item, self.params, self._network_id)
+        checked = (
+            item
+            if isinstance(item, CheckedStatement)
+            else check_statement(item, self.params, self._network_id)
+        )
         check_version(checked, transition)
         add_to(transition, checked)
         evicted = tuple(self._evict(entry, tip) for entry in victims)
         self._arrivals += 1
-        entry = Entry(
+        entry = PoolEntry(
             checked=checked,
             size_bytes=size,
             arrival=self._arrivals,
@@ -177,7 +183,7 @@ class Mempool:
         self._drops.pop(statement.id, None)
         return Admitted(statement=statement, known=False, evicted=evicted)
 
-    def _check_tip(self, tip: Tip) -> None:
+    def _check_tip(self, tip: TipState) -> None:
         if self._tip_hash is None:
             self._tip_hash = tip.hash
         if tip.hash != self._tip_hash:
@@ -185,7 +191,7 @@ class Mempool:
                 f"the mempool is at tip {self._tip_hash.hex()}, not {tip.hash.hex()}; call on_update first"
             )
 
-    def _check_sequence(self, statement: Statement, tip: Tip) -> None:
+    def _check_sequence(self, statement: Statement, tip: TipState) -> None:
         following = self.next_sequence(statement.author, tip)
         if statement.sequence > following:
             raise SequenceGap(expected=following, got=statement.sequence)
@@ -200,7 +206,7 @@ class Mempool:
                 "bad-sequence", expected=f"sequence {following}", got=f"sequence {statement.sequence}"
             )
 
-    def _evictions_for(self, author: bytes, size: int) -> tuple[Entry, ...]:
+    def _evictions_for(self, author: bytes, size: int) -> tuple[PoolEntry, ...]:
         """Return the entries to evict so that `author` can add `size` bytes, or raise MempoolFull."""
         limits = self.limits
         queue = self._authors.get(author, AuthorQueue())
@@ -212,7 +218,7 @@ class Mempool:
         spare_count = limits.statements - len(self._entries)
         if spare_bytes >= size and spare_count >= 1:
             return ()
-        victims: list[Entry] = []
+        victims: list[PoolEntry] = []
         tails = {key: other.evictable() for key, other in self._authors.items() if key != author}
         held = {key: self._authors[key].size_bytes for key in tails}
         while spare_bytes < size or spare_count < 1:
@@ -239,7 +245,7 @@ class Mempool:
     def _full(self, what: str, limit: int) -> MempoolFull:
         return MempoolFull(what=what, limit=limit, retry_after_seconds=self.retry_after_seconds)
 
-    def _reserved_room(self, size: int) -> tuple[Entry, ...]:
+    def _reserved_room(self, size: int) -> tuple[PoolEntry, ...]:
         """Raise MempoolFull if `size` bytes exceed even the extra space for re-added statements. Evict nothing."""
         limits = self.limits
         if self.size_bytes + size > limits.bytes + limits.returned_bytes:
@@ -276,7 +282,7 @@ class Mempool:
                 queue = self._authors[entry.statement.author]
                 queue.protected = max(queue.protected, entry.statement.sequence + 1)
 
-    def restore(self, statements: Iterable[Statement], tip: Tip) -> tuple[Drop, ...]:
+    def restore(self, statements: Iterable[Statement], tip: TipState) -> tuple[Drop, ...]:
         """Re-add statements from the store, each author's in sequence order. Return those that were dropped."""
         self._check_tip(tip)
         return self._readmit(statements, tip)
@@ -288,7 +294,7 @@ class Mempool:
         *,
         connected: Iterable[Block],
         disconnected: Iterable[Block],
-        tip: Tip,
+        tip: TipState,
         now: float | None = None,
     ) -> tuple[Drop, ...]:
         """Update the pool for a new tip, and return the statements that were dropped.
@@ -317,7 +323,7 @@ class Mempool:
         return tuple(drops)
 
     def _returned(
-        self, gone: Iterable[Block], confirmed: Collection[bytes], tip: Tip
+        self, gone: Iterable[Block], confirmed: Collection[bytes], tip: TipState
     ) -> tuple[list[Statement], list[Drop]]:
         """Return the unconfirmed statements of the disconnected blocks `gone` that fit, and drops for the rest."""
         limits = self.limits
@@ -338,7 +344,7 @@ class Mempool:
             returned.append(item)
         return returned, lost
 
-    def _remove_confirmed(self, queue: AuthorQueue, confirmed: set[bytes], tip: Tip) -> Iterator[Drop]:
+    def _remove_confirmed(self, queue: AuthorQueue, confirmed: set[bytes], tip: TipState) -> Iterator[Drop]:
         """Remove an author's statements whose sequence numbers are used up. Yield a `Drop` for each unmined one."""
         base = tip.state.next_sequence(queue.entries[0].statement.author)
         while queue.entries and queue.entries[0].statement.sequence < base:
@@ -347,7 +353,7 @@ class Mempool:
             if entry.statement.id not in confirmed:
                 yield self._drop(entry.statement, tip, "sequence-taken", "a block used this sequence number")
 
-    def _rebuild(self, returned: list[Statement], tip: Tip) -> tuple[Drop, ...]:
+    def _rebuild(self, returned: list[Statement], tip: TipState) -> tuple[Drop, ...]:
         """Refill the pool after a reorganisation, with `returned` (from disconnected blocks) first. Return drops."""
         waiting = [entry.checked for entry in sorted(self._entries.values(), key=lambda item: item.arrival)]
         acknowledged = {author: queue.protected for author, queue in self._authors.items()}
@@ -363,14 +369,14 @@ class Mempool:
             queue.protected = min(acknowledged.get(author, 0), queue.following)
         return drops
 
-    def _readmit(self, items: Iterable[Statement | Checked], tip: Tip) -> tuple[Drop, ...]:
+    def _readmit(self, items: Iterable[Statement | CheckedStatement], tip: TipState) -> tuple[Drop, ...]:
         """Re-add statements, retrying those with missing dependencies while there is progress. Return the drops."""
         drops: list[Drop] = []
         waiting = list(items)
         while True:
-            again: list[tuple[Statement | Checked, RuleViolation | MempoolRefusal]] = []
+            again: list[tuple[Statement | CheckedStatement, RuleViolation | MempoolRefusal]] = []
             for item in waiting:
-                statement = item.statement if isinstance(item, Checked) else item
+                statement = item.statement if isinstance(item, CheckedStatement) else item
                 if statement.id in self._by_id:
                     continue
                 try:
@@ -384,11 +390,11 @@ class Mempool:
                 break
             waiting = [item for item, _ in again]
         for item, reason in again:
-            statement = item.statement if isinstance(item, Checked) else item
+            statement = item.statement if isinstance(item, CheckedStatement) else item
             drops.append(self._drop(statement, tip, reason.code, reason.message))
         return tuple(drops)
 
-    def _drop_invalid(self, queue: AuthorQueue, tip: Tip) -> tuple[Drop, ...]:
+    def _drop_invalid(self, queue: AuthorQueue, tip: TipState) -> tuple[Drop, ...]:
         """Find the earliest expired, unauthorised or invalid statement in an author's queue, and drop from there on."""
         first = queue.entries[0].statement
         held = tip.state.roles_at(first.author, tip.height + 1)
@@ -401,13 +407,13 @@ class Mempool:
                 message = f"the author has no role for {header.kind.label} at height {tip.height + 1}"
                 return self._drop_from(queue, index, tip, "unauthorized-author", message)
         try:
-            Pending(self.params).apply(tip, queue.entries[0].checked)
+            PendingChanges(self.params).apply(tip, queue.entries[0].checked)
         except RuleViolation as error:
             return self._on_unusable(queue, tip, error)
         self._stalled.pop(first.leaf, None)
         return ()
 
-    def _on_unusable(self, queue: AuthorQueue, tip: Tip, error: RuleViolation) -> tuple[Drop, ...]:
+    def _on_unusable(self, queue: AuthorQueue, tip: TipState, error: RuleViolation) -> tuple[Drop, ...]:
         """Drop an author's queue because its first statement is invalid.
 
         If the statement only lacks a dependency, it is kept while that dependency is pooled, or for
@@ -423,7 +429,7 @@ class Mempool:
         return self._drop_from(queue, 0, tip, error.code, error.message)
 
     def _drop_from(
-        self, queue: AuthorQueue, index: int, tip: Tip, code: str, message: str
+        self, queue: AuthorQueue, index: int, tip: TipState, code: str, message: str
     ) -> tuple[Drop, ...]:
         """Drop an author's statement at `index` and all later ones, which would otherwise follow a gap."""
         cause = queue.entries[index].statement
@@ -438,7 +444,7 @@ class Mempool:
                 drops.append(self._drop(entry.statement, tip, "follows-dropped", why))
         return tuple(reversed(drops))
 
-    def _evict(self, entry: Entry, tip: Tip) -> Drop:
+    def _evict(self, entry: PoolEntry, tip: TipState) -> Drop:
         author = entry.statement.author
         self._authors[author].pop_last()
         self._forget(entry)
@@ -446,7 +452,7 @@ class Mempool:
             del self._authors[author]
         return self._drop(entry.statement, tip, "evicted", "the mempool was full; submit it again")
 
-    def _forget(self, entry: Entry) -> None:
+    def _forget(self, entry: PoolEntry) -> None:
         """Remove an entry from the pool's indexes and totals, after it was taken off its author's queue."""
         del self._entries[entry.statement.leaf], self.checked[entry.statement.leaf]
         del self._by_id[entry.statement.id]
@@ -458,7 +464,7 @@ class Mempool:
         for author in [author for author, queue in self._authors.items() if not queue]:
             del self._authors[author]
 
-    def _drop(self, statement: Statement, tip: Tip, code: str, message: str) -> Drop:
+    def _drop(self, statement: Statement, tip: TipState, code: str, message: str) -> Drop:
         drop = Drop(
             id=statement.id,
             leaf=statement.leaf,
@@ -478,7 +484,7 @@ class Mempool:
 
     def select(
         self,
-        tip: Tip,
+        tip: TipState,
         *,
         max_bytes: int | None = None,
         max_statements: int | None = None,
@@ -487,9 +493,9 @@ class Mempool:
         """Select statements for the next block, in a valid order. The limits default to the network's."""
         self._check_tip(tip)
         params = self.params
-        room = BlockRoom(
+        room = BlockCapacity(
             max_bytes=params.max_body_bytes if max_bytes is None else max_bytes,
             max_statements=params.max_statements if max_statements is None else max_statements,
             max_author_bytes=params.max_author_bytes if max_author_bytes is None else max_author_bytes,
         )
-        return select_statements(self._authors.values(), Pending(params), tip, room)
+        return select_statements(self._authors.values(), PendingChanges(params), tip, room)

@@ -10,12 +10,12 @@ from dataclasses import dataclass
 
 from ...consensus.base.errors import RuleViolation
 from ...consensus.statement import Statement
-from .queue import AuthorQueue, Entry
-from .trial import Pending, Tip
+from .author_queue import AuthorQueue, PoolEntry
+from .dry_run import PendingChanges, TipState
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class BlockRoom:
+class BlockCapacity:
     """The size limits of a block."""
 
     max_bytes: int
@@ -27,7 +27,7 @@ class _AuthorCursor:
     """A cursor over one author's statements that have not been selected yet."""
 
     def __init__(self, queue: AuthorQueue, quota_bytes: int) -> None:
-        self._rest: Iterator[Entry] = iter(queue.entries)
+        self._rest: Iterator[PoolEntry] = iter(queue.entries)
         self.head = next(self._rest, None)
         self.quota_bytes = quota_bytes
 
@@ -38,7 +38,7 @@ class _AuthorCursor:
 
 
 def select_statements(
-    queues: Iterable[AuthorQueue], pending: Pending, tip: Tip, room: BlockRoom
+    queues: Iterable[AuthorQueue], pending: PendingChanges, tip: TipState, room: BlockCapacity
 ) -> tuple[Statement, ...]:
     """Select statements round-robin by author, starting with the author who has waited longest.
 
@@ -72,7 +72,7 @@ def select_statements(
     return tuple(chosen)
 
 
-def _fits(pending: Pending, tip: Tip, entry: Entry) -> bool:
+def _fits(pending: PendingChanges, tip: TipState, entry: PoolEntry) -> bool:
     try:
         pending.apply(tip, entry.checked)
     except RuleViolation:

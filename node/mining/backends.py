@@ -15,11 +15,11 @@ from typing import Final
 
 from .search import search
 
-Search = Callable[[bytes, int, int, int], int | None]
+NonceSearchFunction = Callable[[bytes, int, int, int], int | None]
 """A nonce search function with the signature of `search.search`: (prefix, target, first nonce, count)."""
 
 
-class Backend(StrEnum):
+class MiningBackend(StrEnum):
     """An implementation of the nonce search."""
 
     AUTO = "auto"
@@ -32,18 +32,18 @@ class Backend(StrEnum):
     """Search for nonces with a kernel on an NVIDIA GPU. Needs the `producer` extra."""
 
 
-COMPILERS: Final[Mapping[Backend, str]] = MappingProxyType(
-    {Backend.COMPILED: "llvmlite", Backend.CUDA: "triton"}
+COMPILERS: Final[Mapping[MiningBackend, str]] = MappingProxyType(
+    {MiningBackend.COMPILED: "llvmlite", MiningBackend.CUDA: "triton"}
 )
 """The compiler package that each compiled backend needs."""
 
 
-def named(setting: str) -> Backend:
+def backend_from_setting(setting: str) -> MiningBackend:
     """Return the backend for a `mining_backend` value. `numba` is accepted as an old name for `compiled`."""
-    return Backend.COMPILED if setting == "numba" else Backend(setting)
+    return MiningBackend.COMPILED if setting == "numba" else MiningBackend(setting)
 
 
-def compiler_folder(backend: Backend = Backend.COMPILED) -> Path | None:
+def compiler_folder(backend: MiningBackend = MiningBackend.COMPILED) -> Path | None:
     """Return the folder from which a backend's compiler package is imported, or None if it is not installed."""
     found = find_spec(COMPILERS[backend])
     return None if found is None or found.origin is None else Path(found.origin).parents[1]
@@ -59,29 +59,29 @@ def has_graphics_card() -> bool:
     return driver.cuInit(0) == 0 == driver.cuDeviceGetCount(ctypes.byref(count)) and count.value > 0
 
 
-def chosen(backend: Backend) -> Backend:
+def resolve_backend(backend: MiningBackend) -> MiningBackend:
     """Return the nonce search backend to use: `backend` itself or, for `auto`, the fastest installed CPU backend.
 
     Raises:
         ModuleNotFoundError: the requested backend's compiler is not installed.
     """
-    if backend is Backend.AUTO:
-        return Backend.HASHLIB if compiler_folder() is None else Backend.COMPILED
+    if backend is MiningBackend.AUTO:
+        return MiningBackend.HASHLIB if compiler_folder() is None else MiningBackend.COMPILED
     if backend in COMPILERS and compiler_folder(backend) is None:
         name = COMPILERS[backend]
         raise ModuleNotFoundError(f"No module named {name!r}", name=name)
     return backend
 
 
-def open_search(backend: Backend) -> Search:
+def open_search(backend: MiningBackend) -> NonceSearchFunction:
     """Return a backend's search function, compiling it if necessary. Errors from the compiler propagate."""
-    found = chosen(backend)
-    if found is Backend.COMPILED:
-        from .compiled import CompiledSearch  # noqa: PLC0415 - its compiler is an extra
+    found = resolve_backend(backend)
+    if found is MiningBackend.COMPILED:
+        from .llvm_search import CompiledSearch  # noqa: PLC0415 - its compiler is an extra
 
         return CompiledSearch()
-    if found is Backend.CUDA:
-        from .graphics import GraphicsSearch  # noqa: PLC0415 - same
+    if found is MiningBackend.CUDA:
+        from .cuda import CudaSearch  # noqa: PLC0415 - same
 
-        return GraphicsSearch()
+        return CudaSearch()
     return search

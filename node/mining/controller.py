@@ -22,10 +22,10 @@ from ...consensus.block import Block, Body, Header, SealedHeader, seal_header
 from ...consensus.chain import BlockTree
 from ...consensus.kinds import SEALING_ROLE
 from ...consensus.params import Params
+from ...consensus.proof_of_work import bits_to_target, block_work
 from ...consensus.state import StateView
 from ...consensus.validation import earliest_time
-from ...consensus.work import bits_to_target, block_work
-from .turn import producers_at_work, seals_alone, turn_ms
+from .producer_order import mines_alone, recent_producer_keys, turn_ms
 
 log = logging.getLogger(__name__)
 
@@ -93,7 +93,7 @@ def mining_situation(
     turn = turn_ms(
         context.parent_hash,
         producer,
-        producers_at_work(tree.tip, first_producers),
+        recent_producer_keys(tree.tip, first_producers),
         spacing_ms=params.spacing_ms,
     )
     if has_statements and 2 * block_work(context.bits) > hashes_per_second * params.spacing_ms / 1_000 > 0:
@@ -106,7 +106,7 @@ def mining_situation(
         may_seal=view.role(SEALING_ROLE, producer).holds_at(context.height) and earliest is not None,
         share_until_ms=earliest or 0,
         turn_ms=turn,
-        is_alone=takes_several and seals_alone(tree.tip, producer, first_producers),
+        is_alone=takes_several and mines_alone(tree.tip, producer, first_producers),
         has_statements=has_statements,
         is_clock_wrong=is_clock_wrong,
         now_ms=now_ms,
@@ -143,7 +143,7 @@ class MiningChain(Protocol):
         ...
 
 
-class MiningLine(MiningChain, Protocol):
+class MultiBlockChain(MiningChain, Protocol):
     """A chain that also accepts several mined blocks at once. It is used when `MiningSituation.is_alone` is set."""
 
     async def build_next(self, before: Any, sealed: SealedHeader, *, now_ms: int) -> MiningTemplate | None:
@@ -172,7 +172,7 @@ class MiningClock(Protocol):
 
 
 class NonceSearch(Protocol):
-    """An asynchronous nonce search, such as `workers.HashlibWorkers`."""
+    """An asynchronous nonce search, such as `worker_pool.MiningWorkerPool`."""
 
     async def mine(self, prefix: bytes, target: int) -> int:
         """Return a nonce that makes the 152-byte header `prefix` hash below `target`. Cancelling stops the search."""
@@ -267,7 +267,7 @@ class MinerController:
 
         Stop after a block that is not full, or `TOGETHER_SECONDS` after the time `begun_ms`.
         """
-        chain, blocks = cast("MiningLine", self._chain), list[Block]()
+        chain, blocks = cast("MultiBlockChain", self._chain), list[Block]()
         while len(template.body.statements) == self._params.max_statements:
             now_ms = self._clock.now_ms()
             seconds = TOGETHER_SECONDS - abs(now_ms - begun_ms) / 1_000
@@ -357,7 +357,7 @@ class MinerController:
             if len(blocks) == 1:
                 await self._chain.submit_block(blocks[0])
             else:
-                await cast("MiningLine", self._chain).submit_blocks(blocks)
+                await cast("MultiBlockChain", self._chain).submit_blocks(blocks)
         except ConsensusError as error:
             first, last = blocks[0].header.height, blocks[-1].header.height
             which = f"our block {first}" if first == last else f"one of our blocks {first} to {last}"

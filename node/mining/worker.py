@@ -22,7 +22,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from .backends import Backend, Search, open_search
+from .backends import MiningBackend, NonceSearchFunction, open_search
 from .search import NONCE_SPACE, PREFIX_BYTES, TARGET_BYTES, search
 
 JOB: Final = struct.Struct(f">Q{PREFIX_BYTES}s{TARGET_BYTES}sQ")
@@ -54,7 +54,7 @@ Compiling is not worth it for a few easy blocks.
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Job:
+class MiningJob:
     """A request to a worker process to search for a nonce, starting at `start`."""
 
     number: int
@@ -67,17 +67,17 @@ class Job:
         return JOB.pack(self.number, self.prefix, self.target.to_bytes(TARGET_BYTES, "big"), self.start)
 
     @classmethod
-    def decode(cls, data: bytes) -> Job:
+    def decode(cls, data: bytes) -> MiningJob:
         number, prefix, target, start = JOB.unpack(data)
         return cls(number=number, prefix=prefix, target=int.from_bytes(target, "big"), start=start)
 
 
-STOP: Final = Job(number=NO_JOB, prefix=bytes(PREFIX_BYTES), target=0, start=0)
+STOP: Final = MiningJob(number=NO_JOB, prefix=bytes(PREFIX_BYTES), target=0, start=0)
 """The job that makes a worker stop searching and wait."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Report:
+class WorkerReport:
     """A worker's message to its parent: its progress since the last report, and the nonce if it found one."""
 
     job: int
@@ -92,7 +92,7 @@ class Report:
         return REPORT.pack(self.job, self.found, self.nonce, self.hashes, self.nanoseconds)
 
     @classmethod
-    def decode(cls, data: bytes) -> Report:
+    def decode(cls, data: bytes) -> WorkerReport:
         job, found, nonce, hashes, nanoseconds = REPORT.unpack(data)
         return cls(job=job, found=bool(found), nonce=nonce, hashes=hashes, nanoseconds=nanoseconds)
 
@@ -100,23 +100,23 @@ class Report:
 class Worker:
     """The main loop of a mining process, which reads jobs from one file descriptor and reports to another."""
 
-    def __init__(self, jobs: int, reports: int, backend: Backend = Backend.HASHLIB) -> None:
+    def __init__(self, jobs: int, reports: int, backend: MiningBackend = MiningBackend.HASHLIB) -> None:
         """Start with `hashlib`. `backend` is compiled after `PLAIN_SECONDS` of searching, and then takes over."""
         self._backend = backend
         self._searched_ns = 0
         self._jobs = jobs
         self._reports = reports
         self._chunk = CHUNK_NONCES[0]
-        self.search: Search = search
+        self.search: NonceSearchFunction = search
         """The search function in use. The compiler thread may replace it at any time."""
 
     def run(self) -> None:
         """Process jobs until the parent closes the pipe."""
-        job: Job | None = STOP
+        job: MiningJob | None = STOP
         while job is not None:
             job = self._read() if job.number == NO_JOB else self._work(job)
 
-    def _work(self, job: Job) -> Job | None:
+    def _work(self, job: MiningJob) -> MiningJob | None:
         """Search until a nonce is found or a new job arrives. Return the next job, or None if the pipe closed."""
         nonce, hashes, since = job.start, 0, time.monotonic_ns()
         while not self._has_new_job():
@@ -131,7 +131,7 @@ class Worker:
             if found is not None or now - since >= REPORT_SECONDS * 1e9:
                 at = nonce if found is None else found
                 self._report(
-                    Report(
+                    WorkerReport(
                         job=job.number,
                         found=found is not None,
                         nonce=at,
@@ -151,9 +151,9 @@ class Worker:
         At `PLAIN_SECONDS`, start compiling the faster backend in a thread.
         """
         self._searched_ns += nanoseconds
-        if self._backend is not Backend.HASHLIB and self._searched_ns >= PLAIN_SECONDS * 1e9:
+        if self._backend is not MiningBackend.HASHLIB and self._searched_ns >= PLAIN_SECONDS * 1e9:
             threading.Thread(target=speed_up, args=(self, self._backend), daemon=True).start()
-            self._backend = Backend.HASHLIB
+            self._backend = MiningBackend.HASHLIB
 
     def _adapt(self, count: int, nanoseconds: int) -> None:
         """Choose how many nonces to search between two checks for a new job, aiming at `CHUNK_SECONDS`.
@@ -166,7 +166,7 @@ class Worker:
     def _has_new_job(self) -> bool:
         return bool(select.select([self._jobs], [], [], 0)[0])
 
-    def _read(self) -> Job | None:
+    def _read(self) -> MiningJob | None:
         """Block until the next job arrives. Return None if the parent closed the pipe."""
         data = b""
         while len(data) < JOB.size:
@@ -174,19 +174,19 @@ class Worker:
             if not more:
                 return None
             data += more
-        return Job.decode(data)
+        return MiningJob.decode(data)
 
     def report_failure(self, error: Exception) -> None:
         """Send the parent the reason why the backend failed."""
         reason = f"{type(error).__name__}: {error}".encode(errors="replace")[:FAILURE_BYTES_MAX]
-        frame = Report(job=FAILURE, found=False, nonce=len(reason), hashes=0, nanoseconds=1).encode()
+        frame = WorkerReport(job=FAILURE, found=False, nonce=len(reason), hashes=0, nanoseconds=1).encode()
         os.write(self._reports, frame + reason)  # below PIPE_BUF, so it cannot interleave with other reports
 
-    def _report(self, report: Report) -> None:
+    def _report(self, report: WorkerReport) -> None:
         os.write(self._reports, report.encode())  # below PIPE_BUF, so the write is atomic
 
 
-def speed_up(worker: Worker, backend: Backend) -> None:
+def speed_up(worker: Worker, backend: MiningBackend) -> None:
     """Compile a backend and switch the worker to it, or report why that failed. Runs in a background thread."""
     try:
         worker.search = open_search(backend)
@@ -198,7 +198,7 @@ def main(arguments: Sequence[str] = ()) -> None:
     """Run a worker process until its standard input closes."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     os.nice(NICENESS)
-    worker = Worker(sys.stdin.fileno(), sys.stdout.fileno(), *map(Backend, arguments))
+    worker = Worker(sys.stdin.fileno(), sys.stdout.fileno(), *map(MiningBackend, arguments))
     try:
         worker.run()
     except BrokenPipeError:

@@ -9,14 +9,14 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from ..protocol.actions import PeerId
-from ..settings.kinds import PeerPattern
-from ..wire.faults import Reason
-from .door import PeerDoor
+from ..settings.value_types import PeerPattern
+from ..sync.actions import PeerId
+from ..wire.errors import DisconnectReason
+from .admission import PeerAdmission
 from .link import PeerLink
+from .rules.address_entry import Endpoint
 from .rules.bans import Ban
 from .rules.counts import BY_OPERATOR, PeerCounts
-from .rules.entry import Endpoint
 
 
 class TooManyPeers(Exception):
@@ -41,7 +41,7 @@ class PeerAdmin:
     def __init__(
         self,
         *,
-        door: PeerDoor,
+        door: PeerAdmission,
         links: Mapping[PeerId, PeerLink],
         end: Callable[[PeerLink, str, str], None],
         clock_ms: Callable[[], int],
@@ -112,7 +112,7 @@ class PeerAdmin:
             link for link in self._links.values() if address in (link.endpoint, link.connection.remote)
         ]
         for link in matching:
-            self._end(link, Reason.DONE, "this node's operator ended the connection")
+            self._end(link, DisconnectReason.DONE, "this node's operator ended the connection")
         for known in {address, *(link.endpoint for link in matching)}:
             self._admission.book.forget(*known)  # or the dialer would reconnect at once
         await self._save()
@@ -130,7 +130,7 @@ class PeerAdmin:
         self._admission.counts.bans[BY_OPERATOR] += 1
         for link in list(self._links.values()):
             if pattern.matches(link.connection.remote[0], link.node_key):
-                self._end(link, Reason.BANNED, ban.reason)
+                self._end(link, DisconnectReason.BANNED, ban.reason)
         await self._save()
         return ban
 

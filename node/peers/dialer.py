@@ -12,21 +12,21 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from ...consensus.base.exit_codes import ReportedError
-from ..settings.kinds import Endpoint
-from ..wire.connection import Connection
-from ..wire.faults import AlreadyConnected, HandshakeError, Reason, WireError
+from ..settings.value_types import Endpoint
+from ..wire.connection import PeerConnection
+from ..wire.errors import AlreadyConnected, DisconnectReason, HandshakeError, WireError
 from ..wire.handshake import LocalNode
 from ..wire.limits import ConnectionLimits
 from ..wire.messages import Service
 from ..wire.transport import connect
-from .door import PeerDoor
+from .admission import PeerAdmission
 from .hub import PeerHub
-from .rules import entry as peer_entry
+from .rules import address_entry as peer_entry
 from .rules.outbound import Dial, DialKind, Outbound, OutboundPlan
 
 POLL_SECONDS = 0.25
 
-FRUITLESS_LOOKS = 4
+FRUITLESS_SEARCHES = 4
 """Number of consecutive searches that find nothing to dial, after which the dialer searches less often."""
 
 QUIET_SECONDS = 2.0
@@ -59,7 +59,7 @@ class Dialer:
         self,
         *,
         plan: OutboundPlan,
-        door: PeerDoor,
+        door: PeerAdmission,
         hub: PeerHub,
         local: LocalNode,
         limits: ConnectionLimits,
@@ -113,7 +113,7 @@ class Dialer:
         state = tuple(self._hub.links), tuple(self._busy), len(self._book)
         if state != self._last_state:
             self._last_state, self._searches = state, 0
-        elif self._searches >= FRUITLESS_LOOKS and now < self._search_at:
+        elif self._searches >= FRUITLESS_SEARCHES and now < self._search_at:
             return False
         self._searches += 1
         self._search_at = now + QUIET_SECONDS
@@ -173,7 +173,7 @@ class Dialer:
         _log.debug("dialed %s:%d in %.0f ms", host, port, 1000 * (time.monotonic() - started))
         if dial.kind is DialKind.FEELER:
             self._door.counts.feelers_worked += 1
-            await connection.close(Reason.DONE, "this connection only tested the address")
+            await connection.close(DisconnectReason.DONE, "this connection only tested the address")
             return
         await self._serve(dial, connection, before)
 
@@ -195,7 +195,7 @@ class Dialer:
         self._door.counts.feelers_worked += dial.kind is DialKind.FEELER
         self._book.on_success(*dial.endpoint, self._clock_ms())
 
-    async def _serve(self, dial: Dial, connection: Connection, failures_before: int) -> None:
+    async def _serve(self, dial: Dial, connection: PeerConnection, failures_before: int) -> None:
         served = time.monotonic()
         try:
             async with connection:
@@ -208,7 +208,7 @@ class Dialer:
     def _on_failure(self, dial: Dial, error: WireError) -> None:
         endpoint = dial.endpoint
         self._door.counts.feelers_failed += dial.kind is DialKind.FEELER
-        if error.reason == Reason.SELF_CONNECTION:
+        if error.reason == DisconnectReason.SELF_CONNECTION:
             self._own.add(endpoint)
             self._book.forget(*endpoint)
             return
@@ -220,7 +220,7 @@ class Dialer:
         wrong_network = [
             item
             for item in outcomes
-            if isinstance(item, HandshakeError) and item.reason == Reason.WRONG_NETWORK
+            if isinstance(item, HandshakeError) and item.reason == DisconnectReason.WRONG_NETWORK
         ]
         knows_others = any(entry.last_success_ms for entry in self._book.entries() if not entry.manual)
         if is_new and self._manual and len(wrong_network) == len(self._manual) and not knows_others:

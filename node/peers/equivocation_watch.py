@@ -1,6 +1,6 @@
 """Feeds blocks and statements to the equivocation detector, and reports its findings to the operator.
 
-`protocol.equivocation` defines what counts as equivocation. This module also verifies signatures that would
+`sync.equivocation` defines what counts as equivocation. This module also verifies signatures that would
 otherwise go unchecked: those of statements rejected for a used sequence number, and of statements in stale
 blocks. It runs on the event loop and verifies signatures in a worker thread.
 """
@@ -15,11 +15,11 @@ from typing import Final
 from ...consensus.base.errors import RuleViolation
 from ...consensus.block import Block
 from ...consensus.statement import Statement
-from ..blocks.stored_block import whole
 from ..chain.state import ChainState
 from ..chain.update import ChainUpdate
+from ..index.lazy_block import blocks_in_memory
 from ..mempool import Drop, Mempool, MempoolRefusal, SequenceTaken, Submission
-from ..protocol.equivocation import Equivocation, Equivocations
+from ..sync.equivocation import Equivocation, Equivocations
 
 TAKEN: Final = frozenset({"bad-sequence", "sequence-taken"})
 """Rejection codes which mean only that another statement already has the same sequence number."""
@@ -63,7 +63,7 @@ class EquivocationWatch:
         Statements in `drops` that the mempool dropped as invalid are forgotten, so that their authors may
         replace them.
         """
-        for block in (*whole(update.disconnected), *whole(update.connected)):
+        for block in (*blocks_in_memory(update.disconnected), *blocks_in_memory(update.connected)):
             self._take(block.body.statements, block.header.height)
         self.found.forget((drop.author, drop.sequence, drop.id) for drop in drops if drop.code not in TAKEN)
 

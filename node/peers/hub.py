@@ -1,6 +1,6 @@
 """Serves the open peer connections and drives the protocol state machines.
 
-For each connection, the hub reads messages, dispatches them through `inbox`, and carries out the returned
+For each connection, the hub reads messages, dispatches them through `message_dispatch`, and carries out the returned
 actions. `door` decides which peers are admitted, `dialer` opens outbound connections, and `work` passes
 received blocks and statements to the chain and the mempool.
 """
@@ -19,30 +19,30 @@ from ...consensus.statement import Statement
 from ..chain.runner import ChainRunner
 from ..chain.state import ChainState
 from ..chain.update import ChainUpdate
-from ..pictures.exchange import ImageExchange
-from ..pictures.folders import ImageFolders
-from ..protocol.actions import Action, BlockReady, DropPeer, PeerId, Punish, Send, StatementReceived
-from ..protocol.presync import SALT_BYTES, HeaderRules
-from ..protocol.relay import Relay
-from ..protocol.sync import DEFAULT_LIMITS, Synchronizer
-from ..wire.connection import Connection
-from ..wire.faults import Reason, WireError
+from ..image_store.folders import ImageFolders
+from ..image_store.peer_exchange import ImageExchange
+from ..sync.actions import Action, BlockReady, DropPeer, PeerId, Punish, Send, StatementReceived
+from ..sync.presync import SALT_BYTES, HeaderRules
+from ..sync.statement_relay import Relay
+from ..sync.synchronizer import DEFAULT_LIMITS, Synchronizer
+from ..wire.connection import PeerConnection
+from ..wire.errors import DisconnectReason, WireError
 from ..wire.limits import SEND_TOTAL_BYTES
 from ..wire.messages import Message
-from .door import PeerDoor, Refusal
-from .gossip import AddressGossip
-from .inbox import Inbox
+from .address_gossip import AddressGossip
+from .admission import PeerAdmission, Refusal
+from .chain_bridge import ChainBridge
 from .link import PeerLink
-from .recent import RecentStatements
-from .rules.clock import ClockOffsets
-from .rules.duplicates import CloneWatch, newer_stays
-from .rules.entry import Endpoint
+from .message_dispatch import Inbox
+from .recent_statements import RecentStatements
+from .rules.address_entry import Endpoint
+from .rules.clock_offsets import ClockOffsets
+from .rules.duplicate_connections import CloneWatch, newer_stays
 from .rules.outbound import DialKind
-from .work import HubWork
 
 DETAIL_CHARACTERS_MAX = 200
 
-ASKED_WHEN_FULL = 64
+REQUESTED_WHEN_FULL = 64
 """Number of statements requested from peers at a time while the mempool is full.
 
 Requests continue because a new statement may displace one in the mempool.
@@ -64,7 +64,7 @@ class PeerHub:
         self,
         *,
         runner: ChainRunner,
-        door: PeerDoor,
+        door: PeerAdmission,
         clock_ms: Callable[[], int],
         own_key: bytes,
         own_address: Endpoint | None = None,
@@ -110,7 +110,7 @@ class PeerHub:
             clock_ms=clock_ms,
             images=self.images,
         )
-        self.work = HubWork(
+        self.work = ChainBridge(
             runner=runner,
             recent=self._recent,
             sync=self.sync,
@@ -125,7 +125,7 @@ class PeerHub:
     def _intake_capacity(self) -> int:
         """Return how many statements may currently be on their way from peers to the mempool."""
         pool = self._runner.mempool.pool
-        return max(ASKED_WHEN_FULL, pool.limits.statements - len(pool))
+        return max(REQUESTED_WHEN_FULL, pool.limits.statements - len(pool))
 
     def find_statement(self, leaf: bytes) -> Statement | None:
         """Find a statement by its Merkle leaf hash, or return None if it is unknown.
@@ -145,11 +145,11 @@ class PeerHub:
             tasks.create_task(self.images.run(), name="images")
 
     async def submit_block(self, block: Block) -> ChainUpdate:
-        """Connect and announce a block that this node mined; see `HubWork.submit_blocks`."""
+        """Connect and announce a block that this node mined; see `ChainBridge.submit_blocks`."""
         return await self.work.submit_block(block)
 
     async def submit_blocks(self, blocks: Sequence[Block]) -> ChainUpdate:
-        """Connect and announce consecutive blocks that this node mined; see `HubWork.submit_blocks`."""
+        """Connect and announce consecutive blocks that this node mined; see `ChainBridge.submit_blocks`."""
         return await self.work.submit_blocks(blocks)
 
     def announce_statements(self, statements: Iterable[Statement]) -> None:
@@ -160,7 +160,7 @@ class PeerHub:
 
     async def serve(
         self,
-        connection: Connection,
+        connection: PeerConnection,
         dialed: Endpoint | None = None,
         kind: DialKind = DialKind.OUTBOUND,
     ) -> None:
@@ -179,7 +179,7 @@ class PeerHub:
         link = PeerLink(self._next_id, connection, time.monotonic(), dialed, kind)
         if older is not None:
             self._forget(older)
-            self.end(older, Reason.DUPLICATE_CONNECTION, "a newer connection replaces this one")
+            self.end(older, DisconnectReason.DUPLICATE_CONNECTION, "a newer connection replaces this one")
         self.links[link.id] = link
         _log.info("connected to %s:%d (%s)", *connection.remote, key.hex()[:16])
         try:
@@ -190,17 +190,17 @@ class PeerHub:
         finally:
             self._forget(link)
 
-    def _refusal(self, connection: Connection, dialed: Endpoint | None) -> Refusal | None:
+    def _refusal(self, connection: PeerConnection, dialed: Endpoint | None) -> Refusal | None:
         """Return why a new connection must be rejected, or None if it may be served."""
         if self._stopping:
-            return Reason.SHUTDOWN, "this node is stopping"
+            return DisconnectReason.SHUTDOWN, "this node is stopping"
         refusal = self._door.refusal(connection, dialed)
         if refusal is not None:
             return refusal
         older = self._link_of(connection.peer.node_key)
         if older is not None and not self._keeps_newer(connection, older):
             self._probe(older)
-            return Reason.DUPLICATE_CONNECTION, "this node is connected to you already"
+            return DisconnectReason.DUPLICATE_CONNECTION, "this node is connected to you already"
         return None
 
     def is_connected_to(self, node_key: bytes) -> bool:
@@ -215,7 +215,7 @@ class PeerHub:
     def _link_of(self, node_key: bytes) -> PeerLink | None:
         return next((link for link in self.links.values() if link.node_key == node_key), None)
 
-    def _keeps_newer(self, connection: Connection, older: PeerLink) -> bool:
+    def _keeps_newer(self, connection: PeerConnection, older: PeerLink) -> bool:
         """Return whether a new connection should replace an older one to the same node."""
         peer = connection.peer.node_key
         opener, other = (peer, self._own_key) if connection.inbound else (self._own_key, peer)
@@ -226,7 +226,7 @@ class PeerHub:
             other=other,
         )
 
-    def make_room(self, newcomer: Connection) -> bool:
+    def make_room(self, newcomer: PeerConnection) -> bool:
         """Return whether to accept an inbound peer although all slots are taken, evicting another if necessary."""
         if self._refusal(newcomer, None) is not None:
             return True  # `serve` rejects it and sends the reason
@@ -238,7 +238,9 @@ class PeerHub:
             return self._door.is_protected(newcomer.remote[0], newcomer.peer.node_key)
         _log.info("peer %s:%d is disconnected to admit %s:%d", *victim.connection.remote, *newcomer.remote)
         self._door.counts.evictions += 1
-        self.end(victim, Reason.TOO_MANY_CONNECTIONS, "this connection was evicted to admit another peer")
+        self.end(
+            victim, DisconnectReason.TOO_MANY_CONNECTIONS, "this connection was evicted to admit another peer"
+        )
         return True
 
     async def _exchange(self, link: PeerLink) -> None:
@@ -264,7 +266,7 @@ class PeerHub:
             if error.misbehaviour and link.connection.ended_by(error):
                 self._door.on_offence(link, error.reason, error.message)
             _log.info("peer %s:%d ended: %s", *link.connection.remote, error)
-            replaced = error.reason == Reason.DUPLICATE_CONNECTION
+            replaced = error.reason == DisconnectReason.DUPLICATE_CONNECTION
             if replaced and (warning := self._clones.on_replaced(link.node_key, time.monotonic())):
                 _log.warning("%s", warning)
         finally:
@@ -275,7 +277,7 @@ class PeerHub:
         """Close the connection if its writer task crashed, so that the peer does not wait forever."""
         if not writer.cancelled() and (error := writer.exception()) is not None:
             _log.error("internal error while sending to %s:%d", *link.connection.remote, exc_info=error)
-            self.end(link, Reason.DONE, "this node failed to send a message")
+            self.end(link, DisconnectReason.DONE, "this node failed to send a message")
 
     def _forget(self, link: PeerLink) -> None:
         if self.links.pop(link.id, None) is not None:
@@ -288,7 +290,7 @@ class PeerHub:
         """Close all peer connections with a shutdown notice, and reject new connections from now on."""
         self._stopping = True
         for link in list(self.links.values()):
-            self.end(link, Reason.SHUTDOWN, "this node is stopping")
+            self.end(link, DisconnectReason.SHUTDOWN, "this node is stopping")
         while self._closing:
             await asyncio.wait(tuple(self._closing))
 
@@ -305,14 +307,14 @@ class PeerHub:
                 case Punish():
                     if link is not None:
                         self._door.on_offence(link, action.reason, action.detail)
-                        self.end(link, Reason.MISBEHAVIOUR, f"{action.reason}: {action.detail}")
+                        self.end(link, DisconnectReason.MISBEHAVIOUR, f"{action.reason}: {action.detail}")
                 case DropPeer():
                     if link is not None:
                         self.end(link, action.reason, action.detail)
 
     def _send(self, link: PeerLink, message: Message) -> None:
         if not link.queue(message):
-            self.end(link, Reason.SLOW_READER, "too many messages wait to be read")
+            self.end(link, DisconnectReason.SLOW_READER, "too many messages wait to be read")
         if link.waiting_bytes > SMALL_BYTES:
             self._keep_within_total()
 

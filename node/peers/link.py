@@ -10,9 +10,9 @@ import logging
 from collections import deque
 from dataclasses import dataclass, field
 
-from ..protocol.actions import PeerId
-from ..wire.connection import Connection
-from ..wire.faults import WireError
+from ..sync.actions import PeerId
+from ..wire.connection import PeerConnection
+from ..wire.errors import WireError
 from ..wire.messages import (
     AnnounceBlock,
     BodyChunk,
@@ -27,8 +27,8 @@ from ..wire.messages import (
     Service,
     Statements,
 )
-from .rules.entry import Endpoint
-from .rules.gossip import AddressAllowance
+from .rules.address_entry import Endpoint
+from .rules.address_relay import AddressAllowance
 from .rules.outbound import DialKind
 
 OUTBOX_MESSAGES_MAX = 4_096
@@ -80,7 +80,7 @@ class PeerLink:
     """An open connection to a peer, with its send queue. `write` runs as a task for the link's lifetime."""
 
     id: PeerId
-    connection: Connection
+    connection: PeerConnection
     since: float
     dialed: Endpoint | None
     """The address that this node connected to; None for an inbound connection."""

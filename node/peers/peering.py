@@ -15,25 +15,25 @@ from functools import partial
 from random import SystemRandom
 
 from ..chain.runner import ChainRunner
-from ..pictures.bucket_files import BucketFiles
-from ..pictures.folders import ImageFolders
-from ..pictures.references import References
-from ..pictures.withheld import WithheldFiles
+from ..image_store.folders import ImageFolders
+from ..image_store.reference_copies import References
+from ..image_store.s3_files import BucketFiles
+from ..image_store.withheld import WithheldFiles
 from ..settings.config import NodeConfig
 from ..store.errors import StoreError
-from ..store.port import Store
+from ..store.interface import Store
 from ..wire.address_groups import canonical_host
 from ..wire.handshake import LocalNode
 from ..wire.limits import MAX_BLOCK_RELAY, ConnectionLimits
 from ..wire.tls import open_identity
 from ..wire.transport import Listener
 from .admin import PeerAdmin
+from .admission import PeerAdmission
 from .dialer import Dialer
-from .door import PeerDoor
 from .hub import PeerHub
-from .rules.entry import Endpoint
+from .persistence import SECRET_BYTES, load_stored_peers, save_peer_snapshot, take_peer_snapshot
+from .rules.address_entry import Endpoint
 from .rules.outbound import OutboundPlan, OutboundPolicy
-from .store import SECRET_BYTES, load_memory, save_picture, take_picture
 
 SAVE_SECONDS = 30.0
 
@@ -64,11 +64,13 @@ class Peering:
         self._runner = runner
         self._clock_ms = clock_ms
         random = SystemRandom()
-        memory = load_memory(store, random=random, new_secret=partial(secrets.token_bytes, SECRET_BYTES))
+        memory = load_stored_peers(
+            store, random=random, new_secret=partial(secrets.token_bytes, SECRET_BYTES)
+        )
         if memory.trouble is not None:
             runner.note_trouble(memory.trouble)
         self.book, self.bans = memory.book, memory.bans
-        self.door = PeerDoor(
+        self.door = PeerAdmission(
             book=self.book,
             bans=self.bans,
             clock_ms=clock_ms,
@@ -169,14 +171,14 @@ class Peering:
         for link in self.hub.links.values():
             if link.dialed is not None:
                 self.book.on_alive(*link.dialed, now_ms)
-        snapshot = take_picture(self.book, self.bans, now_ms)
-        await self._runner.call(partial(save_picture, self._store, snapshot))
+        snapshot = take_peer_snapshot(self.book, self.bans, now_ms)
+        await self._runner.call(partial(save_peer_snapshot, self._store, snapshot))
 
     async def save_last(self) -> None:
         """At a clean shutdown, save the address book, the bans, and the peers to reconnect to at the next start."""
-        snapshot = take_picture(self.book, self.bans, self._clock_ms(), self._last_anchors)
+        snapshot = take_peer_snapshot(self.book, self.bans, self._clock_ms(), self._last_anchors)
         try:
-            await self._runner.call(partial(save_picture, self._store, snapshot))
+            await self._runner.call(partial(save_peer_snapshot, self._store, snapshot))
         except StoreError as error:
             _log.warning("could not save the address book: %s", error)
 

@@ -14,19 +14,19 @@ from ...consensus.audit.absence_file import AbsenceFile
 from ...consensus.audit.state_proof import prove_role_entry
 from ...consensus.kinds import SEALING_ROLE
 from ...consensus.state import prove_history, record_index, sub_roots
-from ...consensus.upgrade import has_second_rules
-from ..blocks.index import ChainReader
+from ...consensus.upgrade import has_v2_rules
+from ..index.chain_index import ChainReader
 from ..store.meta_keys import GENESIS_KEY
 from ..store.schema import Table
-from .links import PATIENCE_SECONDS, LinkProver
+from .checkpoint_chain import PATIENCE_SECONDS, LinkProver
 from .past_state import sealed_header
 
 if TYPE_CHECKING:
-    from ...consensus.audit.checkpoint_chain import Link
+    from ...consensus.audit.checkpoint_chain import CheckpointLink
     from ...consensus.base.kv import StateReader
     from ...consensus.block import SealedHeader
     from ...consensus.record_runs import RootedRun
-    from ..store.record_runs.trees import RunTrees
+    from ..store.record_runs.merkle_trees import RunTrees
 
 
 _BUSY: Final = "another proof is being made; ask again in a few seconds"
@@ -64,7 +64,7 @@ class AbsenceProver:
             linked, is_settled = self._links.newest(chain)
             if not is_settled:
                 raise AbsenceUnprovable("busy", _BUSY)
-            if linked is not None and has_second_rules(linked[0].block.header.version):
+            if linked is not None and has_v2_rules(linked[0].block.header.version):
                 state, links = linked
                 return _AbsenceCollector(chain, trees, pixel_hash).collect(state, state.block, links)
             tip = sealed_header(chain, chain.tip_hash())
@@ -81,9 +81,9 @@ class _AbsenceCollector:
         self._trees = trees
         self._pixel_hash = pixel_hash
 
-    def collect(self, state: StateReader, anchor: SealedHeader, links: tuple[Link, ...]) -> bytes:
+    def collect(self, state: StateReader, anchor: SealedHeader, links: tuple[CheckpointLink, ...]) -> bytes:
         """Return the encoded proof anchored at the block `anchor`. `state` must be the state after that block."""
-        if not has_second_rules(anchor.header.version) or not anchor.height:
+        if not has_v2_rules(anchor.header.version) or not anchor.height:
             raise AbsenceUnprovable(
                 "records-not-committed",
                 "a proof of absence needs a mined block of protocol version 2, which commits to all records, "

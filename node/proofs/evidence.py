@@ -2,7 +2,7 @@
 
 Besides the image's record and batch, the evidence contains its provenance: the stages that the batch
 references and their inputs, measurements of the model, withdrawals and attestations. Clients verify it with
-`consensus.audit.proofs`.
+`consensus.audit.evidence_verification`.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from ...consensus.audit.checkpoint_chain import Link
+from ...consensus.audit.checkpoint_chain import CheckpointLink
 from ...consensus.audit.evidence import (
     MAX_LATER,
     MAX_STATEMENT_PAYLOAD_BYTES,
@@ -22,7 +22,7 @@ from ...consensus.audit.evidence import (
     RecordProof,
     StatementProof,
 )
-from ...consensus.audit.evidence_parts import read_checkpoint
+from ...consensus.audit.evidence_checks import read_checkpoint
 from ...consensus.audit.state_proof import EntryProof
 from ...consensus.base import merkle
 from ...consensus.base.kv import Bucket, StateReader
@@ -42,15 +42,15 @@ from ...consensus.state import (
     withdrawn_key,
 )
 from ...consensus.statement import ABSENT, Statement
-from ...consensus.upgrade import has_second_rules
-from ..blocks.damage import RowDamaged
-from ..blocks.index import ChainReader, Place, RecordPlace
+from ...consensus.upgrade import has_v2_rules
+from ..index.chain_index import ChainReader, Place, RecordPlace
+from ..index.errors import RowDamaged
 from ..store.meta_keys import GENESIS_KEY
 from ..store.schema import Table
-from .mentions import Mention, Mentions
-from .names import naming_statements
+from .errors import EvidenceUnavailable
+from .key_names import naming_statements
 from .past_state import PastState, sealed_header
-from .unavailable import EvidenceUnavailable
+from .related_statements import PlacedStatement, RelatedStatements
 
 __all__ = ["EvidenceUnavailable", "build_evidence", "collect_evidence", "collect_linked_evidence"]
 
@@ -71,7 +71,7 @@ def collect_evidence(chain: ChainReader, place: RecordPlace) -> Evidence:
 
 
 def collect_linked_evidence(
-    chain: ChainReader, place: RecordPlace, state: PastState, links: tuple[Link, ...]
+    chain: ChainReader, place: RecordPlace, state: PastState, links: tuple[CheckpointLink, ...]
 ) -> Evidence:
     """Return the evidence for a record, anchored at the last checkpoint in `links`.
 
@@ -107,7 +107,7 @@ class _EvidenceCollector:
         """All proofs lead to the block `anchor`. `state` must be the state after that block."""
         self.chain = chain
         self.state = state
-        self.mentions = Mentions(chain)
+        self.mentions = RelatedStatements(chain)
         self.anchor = anchor
         self.bodies: dict[int, Body] = {}
         self.blocks: dict[int, BlockProof] = {}
@@ -150,7 +150,7 @@ class _EvidenceCollector:
             statements=statements,
             checkpoint=self._checkpoint(),
             counts=prove_counts(self.state, batch.id, place.record, record.pixel_hash)
-            if has_second_rules(self.anchor.header.version)
+            if has_v2_rules(self.anchor.header.version)
             else None,
         )
 
@@ -213,9 +213,9 @@ class _EvidenceCollector:
         height, _ = read_checkpoint(entry.value)
         return CheckpointProof(entry=entry, path=prove_history(self.state, height))
 
-    def _related(self, batch: Statement, record: Record, index: int) -> list[Mention]:
+    def _related(self, batch: Statement, record: Record, index: int) -> list[PlacedStatement]:
         """Return the distinct statements of a record's provenance that fit into a proof file, most important first."""
-        included: dict[bytes, Mention] = {}
+        included: dict[bytes, PlacedStatement] = {}
         for found in self._groups(batch, record, index):
             group = tuple(item for item in found if item[0].height <= self.anchor.height)
             if not group and any(item[1].kind is not Kind.RETRACT for item in found):
@@ -227,7 +227,7 @@ class _EvidenceCollector:
                 included |= new
         return list(included.values())
 
-    def later(self, included: Evidence, link: Link) -> tuple[Statement, ...]:
+    def later(self, included: Evidence, link: CheckpointLink) -> tuple[Statement, ...]:
         """Return the withdrawals above the anchor that target a statement in the evidence.
 
         Only those by the target's author or by an administrator at the anchor are included, because the proof
@@ -244,7 +244,7 @@ class _EvidenceCollector:
                 found += [statement] if statement.author in allowed else []
         return tuple(dict.fromkeys(found))[:MAX_LATER]
 
-    def _groups(self, batch: Statement, record: Record, index: int) -> Iterator[tuple[Mention, ...]]:
+    def _groups(self, batch: Statement, record: Record, index: int) -> Iterator[tuple[PlacedStatement, ...]]:
         """Yield related statements in groups that must be included together, such as a stage and its withdrawals.
 
         The batch's own stages and withdrawals come first and always fit. Third parties' statements come last.
@@ -266,7 +266,7 @@ class _EvidenceCollector:
             yield (attestation,)
         yield from map(self._with_retractions, others)
 
-    def _naming(self, author: bytes) -> tuple[Mention, ...]:
+    def _naming(self, author: bytes) -> tuple[PlacedStatement, ...]:
         """Return the statements that gave the author a display name, or none if pruned: the name is optional."""
         found = naming_statements(self.chain, StateView(self.chain.reader), author)
         try:
@@ -276,17 +276,17 @@ class _EvidenceCollector:
             return ()
         return found
 
-    def _with_retractions(self, mention: Mention) -> tuple[Mention, ...]:
+    def _with_retractions(self, mention: PlacedStatement) -> tuple[PlacedStatement, ...]:
         return (mention, *self.mentions.retractions(mention[1].id))
 
-    def _find(self, ids: Iterator[bytes]) -> Iterator[Mention]:
+    def _find(self, ids: Iterator[bytes]) -> Iterator[PlacedStatement]:
         for wanted in ids:
             place = self.chain.place_of(wanted)
             if place is None:
                 raise RowDamaged(f"index entry of statement {wanted.hex()}")
             yield place, self._statement(place)
 
-    def _inputs(self, statements: Iterator[Statement]) -> Iterator[Mention]:
+    def _inputs(self, statements: Iterator[Statement]) -> Iterator[PlacedStatement]:
         """Yield the input stages of `statements` transitively, breadth first."""
         waiting = list(statements)
         seen = {statement.id for statement in waiting}

@@ -15,8 +15,8 @@ from ...consensus.payloads import Stage
 from ...consensus.publication import FileState, Publication
 from ...consensus.state import StateView
 from ...consensus.statement import ABSENT, Statement, StatementHeader
-from ..blocks.index import ChainReader, Place
-from .mentions import Mentions
+from ..index.chain_index import ChainReader, Place
+from .related_statements import RelatedStatements
 
 CLAIMS_MAX: Final = 64
 """Maximum number of registrations of one file that are considered, oldest first."""
@@ -121,7 +121,7 @@ class FileStates:
         kept = replace(
             kept,
             tip=chain.tip_hash(),
-            withdrawn=frozenset((None,) if is_withdrawn else Mentions(chain).withdrawals(kept.id)),
+            withdrawn=frozenset((None,) if is_withdrawn else RelatedStatements(chain).withdrawals(kept.id)),
             erased=frozenset(chain.erasures_of(kept.id)),
         )
         with self._lock:

@@ -12,22 +12,24 @@ from typing import Final
 
 import msgpack
 
-from ...consensus.base import sparse
+from ...consensus.base import sparse_merkle
 from ...consensus.base.kv import Bucket, StateReader
 from ...consensus.block import SealedHeader
 from ...consensus.state import TREES
-from ..blocks.damage import StoreDamaged
-from ..blocks.index import ChainReader
+from ..index.chain_index import ChainReader
+from ..index.errors import StoreDamaged
 from ..store.schema import Table
-from .unavailable import EvidenceUnavailable
+from .errors import EvidenceUnavailable
 
-ROOT_KEY: Final = sparse.node_key(0, 0)
+ROOT_KEY: Final = sparse_merkle.node_key(0, 0)
 """Key of a sparse Merkle tree's top node, which determines its root."""
 
-AUTHORITY: Final = frozenset({Bucket.ROLES, Bucket.ROLES_TREE, Bucket.META_STATE, Bucket.RECORD_INDEX})
+AUTHORITY_BUCKETS: Final = frozenset(
+    {Bucket.ROLES, Bucket.ROLES_TREE, Bucket.META_STATE, Bucket.RECORD_INDEX}
+)
 """The state buckets needed to prove roles and the set of registered records."""
 
-STANDING: Final = AUTHORITY | {
+REVOCATION_BUCKETS: Final = AUTHORITY_BUCKETS | {
     Bucket.STAGES,
     Bucket.STAGES_TREE,
     Bucket.PARAMETERS,
@@ -37,7 +39,7 @@ STANDING: Final = AUTHORITY | {
 
 
 @dataclass(frozen=True, slots=True)
-class Altered:
+class OverlaidState:
     """A state reader that overlays the entries in `changed` on those of `reader`."""
 
     reader: StateReader
@@ -50,15 +52,15 @@ class Altered:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Mark:
+class SavedPastState:
     """A saved past state: its block, and the entries in which it differs from a tip's state."""
 
     block: SealedHeader
     changed: dict[tuple[Bucket, bytes], bytes | None]
 
-    def on(self, newer: dict[tuple[Bucket, bytes], bytes | None]) -> Mark:
+    def on(self, newer: dict[tuple[Bucket, bytes], bytes | None]) -> SavedPastState:
         """Rebase this state onto a later tip. `newer` is how the old tip's state differs from the new tip's."""
-        return Mark(block=self.block, changed={**newer, **self.changed})
+        return SavedPastState(block=self.block, changed={**newer, **self.changed})
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +89,7 @@ class _RawHeader:
 class PastState:
     """A partial view of the ledger state after an earlier active block, reached by rewinding from the tip."""
 
-    def __init__(self, chain: ChainReader, whole: frozenset[Bucket] = AUTHORITY) -> None:
+    def __init__(self, chain: ChainReader, whole: frozenset[Bucket] = AUTHORITY_BUCKETS) -> None:
         """Start at the tip of `chain`, which must stay open. Only the buckets in `whole` are tracked in full."""
         self._chain = chain
         self._whole = whole
@@ -125,7 +127,7 @@ class PastState:
             raise StoreDamaged(self._at.block_hash, "undo data", str(error)) from error
         self._at = _RawHeader.of(self._chain, self._at.previous)
 
-    def jump(self, mark: Mark) -> None:
+    def jump(self, mark: SavedPastState) -> None:
         """Move directly to a saved state, which must be relative to the same tip."""
         self._at, self.changed = _RawHeader(mark.block.hash, mark.block.encode()), dict(mark.changed)
 
@@ -138,7 +140,7 @@ class PastState:
             or (bucket in self._root_only and key == ROOT_KEY)
         ):
             raise ValueError(f"this past state does not track {bucket}/{key.hex()}")
-        return Altered(self._chain.reader, self.changed).get(bucket, key)
+        return OverlaidState(self._chain.reader, self.changed).get(bucket, key)
 
 
 def sealed_header(chain: ChainReader, block_hash: bytes | None) -> SealedHeader:

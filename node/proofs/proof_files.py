@@ -8,20 +8,20 @@ from __future__ import annotations
 from ...consensus.audit.evidence import Evidence, RecordProof
 from ...consensus.base.encoding import pack
 from ...consensus.base.kv import StateReader
-from ..blocks.index import ChainReader, RecordPlace
+from ..index.chain_index import ChainReader, RecordPlace
+from .batch_cache import BatchCache, CachedBatch, SharedProofParts
+from .checkpoint_chain import LinkProver
+from .errors import EvidenceUnavailable
 from .evidence import collect_evidence, collect_linked_evidence, prove_counts
-from .links import LinkProver
-from .open_batches import Around, OpenBatch, OpenBatches
-from .unavailable import EvidenceUnavailable
 
 
 class ProofFiles:
     """Builds proof files, with a cache of their shared parts. Thread-safe."""
 
-    def __init__(self, links: LinkProver | None = None, batches: OpenBatches | None = None) -> None:
+    def __init__(self, links: LinkProver | None = None, batches: BatchCache | None = None) -> None:
         """`links` and `batches` are caches to share. By default, new ones are created."""
         self._links = links or LinkProver()
-        self._batches = batches or OpenBatches()
+        self._batches = batches or BatchCache()
 
     def prove(self, chain: ChainReader, place: RecordPlace, *, linked: bool) -> bytes:
         """Return the proof file of the record at `place`.
@@ -51,7 +51,7 @@ class ProofFiles:
         opened = self._batches.at_hand(chain, place.place)
         return None if opened is None else self._assemble(chain, opened, place.record, linked=linked)
 
-    def _assemble(self, chain: ChainReader, opened: OpenBatch, index: int, *, linked: bool) -> bytes | None:
+    def _assemble(self, chain: ChainReader, opened: CachedBatch, index: int, *, linked: bool) -> bytes | None:
         """Assemble the proof file for record `index` of a batch from the parts cached in `opened`.
 
         `linked` selects the variant with a checkpoint chain. Returns None if the parts are not cached or do
@@ -77,7 +77,7 @@ class ProofFiles:
         return self._links.state_at_hand(chain, block_hash)
 
 
-def _around(evidence: Evidence) -> Around:
+def _around(evidence: Evidence) -> SharedProofParts:
     before, after = evidence.around_record()
     counted_at = None if evidence.counts is None else evidence.anchor.hash
-    return Around(before=before, after=after, counted_at=counted_at)
+    return SharedProofParts(before=before, after=after, counted_at=counted_at)

@@ -23,7 +23,8 @@ from ...consensus.base.exit_codes import CodedError, ExitCode, truncate
 from ..wire.handshake import PROTOCOL_VERSIONS
 from ..wire.limits import MAX_HTTP_BODY_BYTES
 from .data_dir import CHAIN_FILE, KEY_FILE, DataDir, default_data_dir
-from .kinds import (
+from .text_files import read_toml, unreadable_byte
+from .value_types import (
     BUCKET,
     CHAINWORK,
     ENDPOINT,
@@ -35,14 +36,13 @@ from .kinds import (
     PINNED,
     URL,
     Endpoint,
-    Kind,
     PeerPattern,
     PinnedBlock,
+    SettingType,
     choice,
     listed,
     whole,
 )
-from .text_files import read_toml, unreadable_byte
 
 ENVIRONMENT_PREFIX: Final = "FACECHAIN_NODE_"
 CONFIG_VARIABLE: Final = "FACECHAIN_NODE_CONFIG"
@@ -65,14 +65,14 @@ UPLOADED_IMAGES_MIB: Final = 2**20
 """The default quota for uploaded images, 1 TiB. Most disks fill up before it is reached."""
 
 
-class ConfigError(CodedError):
+class SettingsError(CodedError):
     """A setting is unknown or invalid, or the configuration file cannot be read."""
 
     code = "config"
     exit_code = ExitCode.USAGE
 
 
-def _setting(default: object, kind: Kind, about: str) -> Any:
+def _setting(default: object, kind: SettingType, about: str) -> Any:
     return dataclasses.field(default=default, metadata={"kind": kind, "about": about})
 
 
@@ -261,7 +261,7 @@ def load_config(
     found = DataDir(root=root).config_file
     values = _from_file(found) if found.exists() else {}
     if values.get("data_dir", root) != root:
-        raise ConfigError(
+        raise SettingsError(
             f"{found} sets data_dir to {values['data_dir']}, but the file is in {root}; remove the line, or "
             "name the file with --config"
         )
@@ -327,15 +327,17 @@ def _from_file(path: Path) -> dict[str, Any]:
         with path.open("rb") as file:
             data = file.read(MAX_FILE_BYTES + 1)
         if len(data) > MAX_FILE_BYTES:
-            raise ConfigError(f"{path} is too large for a settings file: the limit is {MAX_FILE_BYTES} bytes")
+            raise SettingsError(
+                f"{path} is too large for a settings file: the limit is {MAX_FILE_BYTES} bytes"
+            )
         table = read_toml(data)
     except OSError as error:
-        raise ConfigError(f"cannot read {path}: {error.strerror}; check --config") from error
+        raise SettingsError(f"cannot read {path}: {error.strerror}; check --config") from error
     except UnicodeDecodeError as error:
-        raise ConfigError(f"{path} is not UTF-8 text: {unreadable_byte(error)}") from error
+        raise SettingsError(f"{path} is not UTF-8 text: {unreadable_byte(error)}") from error
     except (ValueError, RecursionError) as error:
         # Besides TOMLDecodeError, this catches a number of 5,000 digits, or 1,000 nested brackets.
-        raise ConfigError(f"{path} is not valid TOML: {error}") from error
+        raise SettingsError(f"{path} is not valid TOML: {error}") from error
     for key in table:
         _check_known(key, str(path), SETTINGS)
     return {
@@ -344,11 +346,11 @@ def _from_file(path: Path) -> dict[str, Any]:
 
 
 def _read(key: str, value: object, place: str, base: Path, *, is_text: bool) -> Any:
-    kind: Kind = SETTINGS[key].metadata["kind"]
+    kind: SettingType = SETTINGS[key].metadata["kind"]
     try:
         result = kind.read(kind.text(value) if is_text and isinstance(value, str) else value)
     except (ValueError, RuntimeError) as error:  # RuntimeError: a home directory (~user) that does not exist
-        raise ConfigError(f"{place} must be {kind.expected}, not {_shown(value)}") from error
+        raise SettingsError(f"{place} must be {kind.expected}, not {_shown(value)}") from error
     return (base / result).absolute() if isinstance(result, Path) else result
 
 
@@ -356,7 +358,7 @@ def _check_known(key: str, place: str, known: Mapping[str, object]) -> None:
     if key in known:
         return
     near = difflib.get_close_matches(key[:GOT_CHARACTERS_MAX], known, n=1, cutoff=0.0)
-    raise ConfigError(f"{place}: unknown setting {_shown(key)}; did you mean {near[0]!r}?")
+    raise SettingsError(f"{place}: unknown setting {_shown(key)}; did you mean {near[0]!r}?")
 
 
 def _shown(value: object) -> str:

@@ -29,7 +29,7 @@ from ...consensus.params import (
     check_params_of_version,
     version_of_draft,
 )
-from ...media.files.writing import write_file
+from ...media.files.atomic_write import write_file
 from .text_files import decode_text, unreadable_byte
 
 FORMAT: Final = "facechain-genesis"

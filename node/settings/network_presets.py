@@ -12,9 +12,9 @@ from typing import Final
 
 from ...consensus.base.errors import DecodeError
 from ...consensus.params import Params, Retarget, check_params
+from ...consensus.proof_of_work import bits_to_target
 from ...consensus.retarget import fixed_bits
-from ...consensus.upgrade import SECOND_VERSION, has_second_rules
-from ...consensus.work import bits_to_target
+from ...consensus.upgrade import SECOND_VERSION, has_v2_rules
 
 STANDARD: Final = "standard"
 
@@ -67,7 +67,7 @@ def check_new_params(params: Params) -> None:
         )
 
 
-def found_params(
+def new_network_params(
     preset: str, *, administrators: int, producers: int, version: int, named: Container[str] = ()
 ) -> Params:
     """Return a preset's parameters, adapted to a new network's numbers of administrators and producers.
@@ -83,8 +83,8 @@ def found_params(
     if preset == STANDARD and "spacing_ms" in named:
         plain = Params()
         params = replace(params, heartbeat_ms=plain.heartbeat_ms, half_life_ms=plain.half_life_ms)
-    if preset == STANDARD and has_second_rules(version) and producers >= SHARED_PRODUCERS_MIN:
+    if preset == STANDARD and has_v2_rules(version) and producers >= SHARED_PRODUCERS_MIN:
         params = replace(params, producer_share=SHARE, producer_window=producers)
-    if preset == STANDARD and has_second_rules(version):
+    if preset == STANDARD and has_v2_rules(version):
         params = replace(params, max_author_day_bytes=AUTHOR_DAY_BYTES)
     return params

@@ -3,9 +3,9 @@
 Everything about the chain is in this one store: headers, bodies, undo data, the ledger state, the indexes and
 the acknowledged mempool statements. Bitcoin Core spreads these over block files and several databases, and
 reconciles them after a crash. Here one transaction commits a block with all its effects, so there is nothing
-to reconcile. Image files are kept elsewhere (`node.pictures`).
+to reconcile. Image files are kept elsewhere (`node.image_store`).
 
-`port` defines the interface. Readers see a snapshot, there is one writer at a time, and a transaction is on
+`interface` defines the interface. Readers see a snapshot, there is one writer at a time, and a transaction is on
 disk when it returns. A transaction is passed as a function because it may have to run again: LMDB must abort
 it to enlarge its memory map. `lmdb_store` is the implementation that nodes use, and `memory` is an equivalent
 one for tests, which can inject failures.

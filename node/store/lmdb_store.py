@@ -17,13 +17,13 @@ from typing import Final, Self, TypeVar
 import lmdb
 
 from .errors import StoreError, StoreFull, StoreSchema
-from .gate import Gate
+from .instance_lock import InstanceLock
+from .interface import Reader, Writer
 from .lmdb_errors import store_error
 from .lmdb_file import DATA_NAME, check_file
 from .lmdb_transaction import LmdbReader, LmdbWriter, MapIsFull
-from .lock import InstanceLock
-from .port import Reader, Writer
 from .schema import BUCKETS, OLDEST_SCHEMA, RETIRED, SCHEMA_KEY, SCHEMA_VERSION, Table
+from .thread_locks import StoreLocks
 
 T = TypeVar("T")
 
@@ -47,7 +47,7 @@ _SCHEMA_BYTES: Final = 4
 
 
 class LmdbStore:
-    """The LMDB implementation of `port.Store`. Create it with `open`."""
+    """The LMDB implementation of `interface.Store`. Create it with `open`."""
 
     def __init__(
         self,
@@ -61,7 +61,7 @@ class LmdbStore:
         self._environment = environment
         self._databases = databases
         self._lock = lock
-        self._gate = Gate()
+        self._gate = StoreLocks()
 
     @classmethod
     def open(cls, folder: Path, *, map_bytes: int = MAP_BYTES_INITIAL) -> LmdbStore:
@@ -95,7 +95,7 @@ class LmdbStore:
 
     @contextmanager
     def read(self) -> Iterator[Reader]:
-        """See `port.Store.read`."""
+        """See `interface.Store.read`."""
         with self._gate.reading():
             try:
                 transaction = self._environment.begin()
@@ -109,7 +109,7 @@ class LmdbStore:
                 transaction.abort()
 
     def transact(self, change: Callable[[Writer], T], /) -> T:
-        """See `port.Store.transact`. Runs `change` again, on a larger map, when the map is full."""
+        """See `interface.Store.transact`. Runs `change` again, on a larger map, when the map is full."""
         with self._gate.writing():
             while True:
                 writer: LmdbWriter | None = None
@@ -123,7 +123,7 @@ class LmdbStore:
                     raise store_error(error, self._folder) from error
 
     def close(self) -> None:
-        """See `port.Store.close`."""
+        """See `interface.Store.close`."""
         if self._gate.close():
             self._environment.close()
             self._lock.release()

@@ -34,7 +34,7 @@ class LmdbReader:
         self._ended = False
 
     def get(self, bucket: str, key: bytes, /) -> bytes | None:
-        """See `port.Reader.get`."""
+        """See `interface.Reader.get`."""
         check_key(key)
         database = self._database(bucket)
         try:
@@ -52,7 +52,7 @@ class LmdbReader:
         reverse: bool = False,
         limit: int | None = None,
     ) -> Iterator[tuple[bytes, bytes]]:
-        """See `port.Reader.scan`."""
+        """See `interface.Reader.scan`."""
         check_bounds(start, stop, limit)
         database = self._database(bucket)
         if limit == 1 and not reverse:
@@ -60,7 +60,7 @@ class LmdbReader:
         return self._rows(bucket, start, stop, reverse=reverse, limit=limit)
 
     def count(self, bucket: str, /) -> int:
-        """See `port.Reader.count`."""
+        """See `interface.Reader.count`."""
         database = self._database(bucket)
         try:
             return self._transaction.stat(database)["entries"]
@@ -149,7 +149,7 @@ class LmdbWriter(LmdbReader):
         self.written_bytes = 0
 
     def put(self, bucket: str, key: bytes, value: bytes, /) -> None:
-        """See `port.Writer.put`."""
+        """See `interface.Writer.put`."""
         check_key(key)
         check_value(value)
         database = self._database(bucket)
@@ -160,7 +160,7 @@ class LmdbWriter(LmdbReader):
             raise self._failure(error) from error
 
     def put_many(self, bucket: str, rows: Iterable[tuple[bytes, bytes]], /) -> None:
-        """See `port.Writer.put_many`."""
+        """See `interface.Writer.put_many`."""
         database, put = self._database(bucket), self._transaction.put
         try:
             for key, value in rows:
@@ -172,7 +172,7 @@ class LmdbWriter(LmdbReader):
             raise self._failure(error) from error
 
     def delete(self, bucket: str, key: bytes, /) -> None:
-        """See `port.Writer.delete`."""
+        """See `interface.Writer.delete`."""
         check_key(key)
         database = self._database(bucket)
         try:

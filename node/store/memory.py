@@ -1,6 +1,6 @@
 """Implements the store in memory, for tests and simulations.
 
-It meets the whole contract of `port`, except that nothing survives the process. A table is copied only if it
+It meets the whole contract of `interface`, except that nothing survives the process. A table is copied only if it
 changes while a read is open. `on_operation` is called before each operation, so that a test can make the n-th
 one fail as a crash would.
 """
@@ -17,9 +17,9 @@ from types import TracebackType
 from typing import Final, Self, TypeVar
 
 from .errors import StoreClosed
-from .gate import Gate
-from .port import Reader, Writer
+from .interface import Reader, Writer
 from .schema import BUCKETS, check_bounds, check_bucket, check_key, check_value
+from .thread_locks import StoreLocks
 
 T = TypeVar("T")
 
@@ -201,12 +201,12 @@ def _no_fault(operation: Operation) -> None:
 
 
 class MemoryStore:
-    """An in-memory `port.Store`. Its contents remain available to `reopen` after `close`."""
+    """An in-memory `interface.Store`. Its contents remain available to `reopen` after `close`."""
 
     def __init__(self, *, on_operation: FaultHook = _no_fault) -> None:
         self._tables = {bucket: _Table({}, []) for bucket in BUCKETS}
         self._hook = on_operation
-        self._gate = Gate()
+        self._gate = StoreLocks()
         self._versions = Lock()
 
     @classmethod
@@ -223,7 +223,7 @@ class MemoryStore:
 
     @contextmanager
     def read(self) -> Iterator[Reader]:
-        """See `port.Store.read`."""
+        """See `interface.Store.read`."""
         with self._gate.reading():
             self._hook(Operation.READ)
             with self._versions:
@@ -240,7 +240,7 @@ class MemoryStore:
                         table.readers -= 1
 
     def transact(self, change: Callable[[Writer], T], /) -> T:
-        """See `port.Store.transact`."""
+        """See `interface.Store.transact`."""
         with self._gate.writing():
             self._hook(Operation.TRANSACT)
             writer = _MemoryWriter(self._tables, self._hook)
@@ -257,7 +257,7 @@ class MemoryStore:
             return result
 
     def close(self) -> None:
-        """See `port.Store.close`."""
+        """See `interface.Store.close`."""
         self._gate.close()
 
     def __enter__(self) -> Self:

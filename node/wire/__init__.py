@@ -15,7 +15,7 @@ One table, `messages.MESSAGES`, gives each message type its size limit, rate lim
 queues are bounded and every wait has a deadline (:mod:`.connection`, :mod:`.limits`).
 
 This package delivers well-formed messages from authenticated peers. It does not interpret them, choose peers
-or ban them; `node.protocol` and `node.peers` do that. Only :mod:`.connection`, :mod:`.transport` and
+or ban them; `node.sync` and `node.peers` do that. Only :mod:`.connection`, :mod:`.transport` and
 :mod:`.listening` use sockets, and only :mod:`.tls` uses files. The rest is sans-I/O: bytes and the time go
 in, values come out. The specification is ``docs/wire.md``.
 """

@@ -63,7 +63,7 @@ def network_group(host: str) -> str:
     return str(ip_network((address, GROUP_BITS[address.version]), strict=False))
 
 
-def may_tell(source: str, host: str) -> bool:
+def may_advertise(source: str, host: str) -> bool:
     """Return whether to accept the address `host` when a peer at `source` advertises it.
 
     A peer may not advertise an address of narrower scope than its own, such as a private address from the

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from .codec import encode
+from .length_prefixed_files import LENGTH_BYTES, join_objects
 from .limits import CHUNK_BYTES, MAX_FILE_CHUNK_BYTES, MAX_INVENTORY
 from .messages import BodyChunk, Files, GetFiles, Statements
-from .object_frames import LENGTH_BYTES, join_objects
 
 _PREFIX_BYTES = 5
 """Largest MessagePack length prefix of one item, and of the array around the items."""

@@ -10,7 +10,7 @@ from typing import Any, Final, cast
 
 from ...consensus.base.encoding import MAX_ITEMS_DEFAULT, pack, unpack
 from ...consensus.base.errors import DecodeError
-from .faults import PeerFault, Reason
+from .errors import DisconnectReason, PeerFault
 from .fields import fields_of, put_fields, take_fields
 from .limits import MAX_DETAIL_BYTES, MAX_REASON_BYTES
 from .messages import BY_NUMBER, BY_TYPE, Disconnect, Message, MessageSpec
@@ -60,10 +60,10 @@ def frame_spec(frame: bytes) -> MessageSpec:
     spec = BY_NUMBER.get(frame[0]) if frame else None
     if spec is None:
         got = f"type {frame[0]:#04x}" if frame else "an empty frame"
-        raise PeerFault(Reason.UNKNOWN_MESSAGE, f"expected a message type of this draft, got {got}")
+        raise PeerFault(DisconnectReason.UNKNOWN_MESSAGE, f"expected a message type of this draft, got {got}")
     if len(frame) > spec.max_bytes:
         raise PeerFault(
-            Reason.OVERSIZED_MESSAGE,
+            DisconnectReason.OVERSIZED_MESSAGE,
             f"{spec.name}: expected a frame of at most {spec.max_bytes} bytes, got {len(frame)}",
         )
     return spec

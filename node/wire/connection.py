@@ -1,6 +1,6 @@
 """An authenticated connection to a peer, which sends and receives whole messages.
 
-A `Connection` wraps a WebSocket with a bounded send queue, a writer task, a ping task and timeouts. Its
+A `PeerConnection` wraps a WebSocket with a bounded send queue, a writer task, a ping task and timeouts. Its
 `Session` rejects frames that break the protocol. Pings are answered here; all other messages go to the
 caller. Every way in which the connection can end is reported as a `WireError`.
 """
@@ -23,7 +23,7 @@ from aiohttp import WSCloseCode, WSMsgType, web
 
 from .codec import disconnect_frame
 from .deadline import Deadline
-from .faults import ConnectionClosed, PeerFault, PeerTimeout, Reason, WireError
+from .errors import ConnectionClosed, DisconnectReason, PeerFault, PeerTimeout, WireError
 from .handshake import HandshakeResult
 from .limits import MAX_FRAME_BYTES, ConnectionLimits, Timeouts
 from .messages import Disconnect, HandshakeRole, Message, Ping, Pong
@@ -36,7 +36,7 @@ MAX_WEBSOCKET_BYTES: Final = MAX_FRAME_BYTES + 1
 """The value for aiohttp's `max_msg_size`, which rejects messages of this size or larger."""
 
 PROBE_POLL_SECONDS: Final = 0.05
-"""How often `Connection.probe` checks whether the peer has sent anything."""
+"""How often `PeerConnection.probe` checks whether the peer has sent anything."""
 
 SURELY_WAITED_SECONDS: Final = 0.0002
 """If receiving a frame took at least this long, the receiving task must have let other asyncio tasks run."""
@@ -44,7 +44,7 @@ SURELY_WAITED_SECONDS: Final = 0.0002
 _SEND_ERRORS: Final = (ConnectionError, aiohttp.ClientError)
 
 
-class Connection:
+class PeerConnection:
     """A connection to an authenticated peer. Use it as an async context manager, or call `close`.
 
     Only one task at a time may `receive`; any number may `send`. After the first error, every call raises
@@ -130,7 +130,7 @@ class Connection:
         if isinstance(error, WireError):
             await self.close(error.reason, error.message)
         elif isinstance(error, asyncio.CancelledError):
-            await self.close(Reason.SHUTDOWN)
+            await self.close(DisconnectReason.SHUTDOWN)
         else:
             await self.close()
 
@@ -234,7 +234,7 @@ class Connection:
         while self._received_frames == frames_before and self._failure is None:
             if self._listened_seconds() - before >= seconds:
                 text = f"the peer opened another connection and was silent on this one for {seconds:g} s"
-                self._fail(PeerTimeout(Reason.PING_TIMEOUT, text))
+                self._fail(PeerTimeout(DisconnectReason.PING_TIMEOUT, text))
                 return
             await asyncio.sleep(PROBE_POLL_SECONDS)
 
@@ -243,7 +243,7 @@ class Connection:
         since = self._listens_since
         return self._waited_seconds + (0.0 if since is None else time.monotonic() - since)
 
-    async def close(self, reason: str = Reason.DONE, detail: str = "") -> None:
+    async def close(self, reason: str = DisconnectReason.DONE, detail: str = "") -> None:
         """Flush the send queue, send a Disconnect and close, all within `Timeouts.close_seconds`. Idempotent."""
         await self._end(ConnectionClosed(reason, detail or "this node closed the connection"))
 
@@ -251,7 +251,7 @@ class Connection:
         """Drop the connection to a peer that is not reading, and free its send queue immediately."""
         text = f"memory is short, and the peer has not read {self._queued_bytes} queued bytes"
         self._drop_queue()
-        self._fail(PeerTimeout(Reason.SLOW_READER, text))
+        self._fail(PeerTimeout(DisconnectReason.SLOW_READER, text))
 
     def _drop_queue(self) -> None:
         while self._queue:
@@ -286,31 +286,34 @@ class Connection:
     def _on_silence(self) -> None:
         """Start closing the connection after an idle timeout. The pending `receive` then raises the error."""
         idle_seconds = self._timeouts.idle_seconds
-        silent = PeerTimeout(Reason.IDLE_TIMEOUT, f"the peer sent nothing for {idle_seconds:g} s")
+        silent = PeerTimeout(DisconnectReason.IDLE_TIMEOUT, f"the peer sent nothing for {idle_seconds:g} s")
         self._ending = asyncio.create_task(self._end(silent), name="wire silence")
 
     def _error_for(self, received: aiohttp.WSMessage) -> WireError:
         """Return the error for a WebSocket message that is not binary, such as text, an error or a close."""
         if received.type in {WSMsgType.TEXT, WSMsgType.PING, WSMsgType.PONG}:
             return PeerFault(
-                Reason.UNEXPECTED_MESSAGE, f"expected a binary WebSocket message, got {received.type.name}"
+                DisconnectReason.UNEXPECTED_MESSAGE,
+                f"expected a binary WebSocket message, got {received.type.name}",
             )
         if received.type is WSMsgType.ERROR and isinstance(received.data, aiohttp.WebSocketError):
             too_big = received.data.code == WSCloseCode.MESSAGE_TOO_BIG
-            reason = Reason.OVERSIZED_MESSAGE if too_big else Reason.MALFORMED_MESSAGE
+            reason = DisconnectReason.OVERSIZED_MESSAGE if too_big else DisconnectReason.MALFORMED_MESSAGE
             return PeerFault(
                 reason,
                 f"expected a WebSocket message of at most {MAX_FRAME_BYTES} bytes, got: {received.data}",
             )
         if received.type is WSMsgType.CLOSE and received.data == WSCloseCode.MESSAGE_TOO_BIG:
             return ConnectionClosed(
-                Reason.OVERSIZED_MESSAGE, "the peer refused a message as too big", by_peer=True
+                DisconnectReason.OVERSIZED_MESSAGE, "the peer refused a message as too big", by_peer=True
             )
-        return ConnectionClosed(Reason.CONNECTION_LOST, "the connection ended without a Disconnect message")
+        return ConnectionClosed(
+            DisconnectReason.CONNECTION_LOST, "the connection ended without a Disconnect message"
+        )
 
     def _slow_reader(self) -> PeerTimeout:
         return PeerTimeout(
-            Reason.SLOW_READER,
+            DisconnectReason.SLOW_READER,
             f"the peer did not read {self._queued_bytes} queued bytes within {self._timeouts.send_seconds:g} s",
         )
 
@@ -330,7 +333,9 @@ class Connection:
                     error.__traceback__
                 )  # aiohttp keeps the error, whose traceback would keep the frame
                 frame = b""
-                self._fail(ConnectionClosed(Reason.CONNECTION_LOST, f"the connection broke: {error}"))
+                self._fail(
+                    ConnectionClosed(DisconnectReason.CONNECTION_LOST, f"the connection broke: {error}")
+                )
                 return
             finally:
                 self._send_deadline.end()
@@ -344,7 +349,7 @@ class Connection:
                 waited = self._waited_seconds - self._waited_before_ping
                 if waited >= self._timeouts.pong_seconds:
                     text = f"the peer did not answer a ping within {self._timeouts.pong_seconds:g} s"
-                    self._fail(PeerTimeout(Reason.PING_TIMEOUT, text))
+                    self._fail(PeerTimeout(DisconnectReason.PING_TIMEOUT, text))
                     return
                 continue
             self._waited_before_ping = self._waited_seconds
@@ -355,7 +360,9 @@ class Connection:
 
     def _on_task_done(self, task: asyncio.Task[None]) -> None:
         if not task.cancelled() and (error := task.exception()) is not None:
-            self._fail(ConnectionClosed(Reason.CONNECTION_LOST, f"{task.get_name()} failed: {error}"))
+            self._fail(
+                ConnectionClosed(DisconnectReason.CONNECTION_LOST, f"{task.get_name()} failed: {error}")
+            )
 
     def _fail(self, failure: WireError) -> WireError:
         """Record the failure and shut the socket down at once, which wakes up `receive` and all waiting senders."""

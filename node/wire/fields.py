@@ -19,7 +19,7 @@ _LENGTH_BYTES = 5
 """Largest MessagePack prefix of a byte string, text or array."""
 
 
-class Field(Protocol):
+class FieldType(Protocol):
     """The interface of a message field's type. `put` converts a value for encoding, and `take` reverses it."""
 
     @property
@@ -192,7 +192,7 @@ class Choice(_Scalar):
 
 
 @dataclass(frozen=True, slots=True)
-class Rows:
+class RowsField:
     """Tuple of at most `items` values of the annotated dataclass `row`, packed as an array of arrays."""
 
     row: type[Any]
@@ -221,10 +221,10 @@ U32 = Annotated[int, Uint(32)]
 U64 = Annotated[int, Uint(64)]
 Hash = Annotated[bytes, Fixed(HASH_BYTES)]
 
-_FIELDS: dict[type[Any], tuple[tuple[str, Field], ...]] = {}
+_FIELDS: dict[type[Any], tuple[tuple[str, FieldType], ...]] = {}
 
 
-def fields_of(cls: type[Any]) -> tuple[tuple[str, Field], ...]:
+def fields_of(cls: type[Any]) -> tuple[tuple[str, FieldType], ...]:
     """Return (name, field type) for every field of an annotated dataclass, in wire order."""
     if cls not in _FIELDS:
         hints = get_type_hints(cls, include_extras=True)

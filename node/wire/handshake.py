@@ -23,7 +23,7 @@ from ...consensus.base.errors import DecodeError
 from ...consensus.base.hashing import sha256
 from ...consensus.base.signing import NodeKey, Purpose, verify_signature
 from .codec import decode, disconnect_frame, encode
-from .faults import (
+from .errors import (
     AlreadyConnected,
     BadHandshakeSignature,
     CertificateMismatch,

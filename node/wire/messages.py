@@ -26,7 +26,7 @@ from .fields import (
     Hash,
     Octets,
     Packed,
-    Rows,
+    RowsField,
     Text,
     array_bytes,
 )
@@ -84,7 +84,7 @@ class Proof:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Disconnect:
-    """The last message before closing: a reason code (normally a `faults.Reason`) and a line of text."""
+    """The last message before closing: a reason code (normally a `errors.DisconnectReason`) and a line of text."""
 
     reason: Annotated[str, Text(limits.MAX_REASON_BYTES)]
     detail: Annotated[str, Text(limits.MAX_DETAIL_BYTES)] = ""
@@ -276,14 +276,14 @@ class Address:
 class Addresses:
     """The reply to GetAddresses: addresses of nodes that accept connections."""
 
-    addresses: Annotated[tuple[Address, ...], Rows(Address, limits.MAX_ADDRESSES)]
+    addresses: Annotated[tuple[Address, ...], RowsField(Address, limits.MAX_ADDRESSES)]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ShareAddresses:
     """Unsolicited addresses: the sender's own, or ones that it recently learned. Since wire version 2."""
 
-    addresses: Annotated[tuple[Address, ...], Rows(Address, limits.MAX_SHARED_ADDRESSES)]
+    addresses: Annotated[tuple[Address, ...], RowsField(Address, limits.MAX_SHARED_ADDRESSES)]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -318,7 +318,7 @@ class GetFiles:
 class Files:
     """The reply to GetFiles: the requested files that the sender has and that fit, in order. It may be empty.
 
-    If `size` is 0, `data` contains whole files, each prefixed with its length (`node.wire.object_frames`). A
+    If `size` is 0, `data` contains whole files, each prefixed with its length (`node.wire.length_prefixed_files`). A
     larger file is sent alone and in parts: `data` is then one part, and `size` is the size of the whole file.
     """
 

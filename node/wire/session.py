@@ -15,7 +15,7 @@ from typing import Final
 
 from ...consensus.base.errors import DecodeError
 from .codec import decode_fields, encode, frame_spec
-from .faults import PeerFault, Reason
+from .errors import DisconnectReason, PeerFault
 from .handshake import PROTOCOL_VERSIONS
 from .limits import PACE_SHARE
 from .messages import (
@@ -139,7 +139,8 @@ class Session:
         self._check_phase(spec)
         if not self._accepts[spec.message].take(now):
             raise PeerFault(
-                Reason.RATE_LIMIT, f"{spec.name}: expected at most {spec.per_minute} per minute, got more"
+                DisconnectReason.RATE_LIMIT,
+                f"{spec.name}: expected at most {spec.per_minute} per minute, got more",
             )
         # Check by type before parsing. A NotFound names its request only in its content, so check again
         # after.
@@ -147,7 +148,7 @@ class Session:
         try:
             message = decode_fields(spec, frame)
         except DecodeError as error:
-            raise PeerFault(Reason.MALFORMED_MESSAGE, error.message) from error
+            raise PeerFault(DisconnectReason.MALFORMED_MESSAGE, error.message) from error
         if spec.message in REPLIES:
             answered = _answered_by(message)
             self._check_awaited((answered,), spec)
@@ -160,25 +161,25 @@ class Session:
     def _check_phase(self, spec: MessageSpec) -> None:
         if spec.since > self.version:
             raise PeerFault(
-                Reason.UNKNOWN_MESSAGE,
+                DisconnectReason.UNKNOWN_MESSAGE,
                 f"expected a message type of wire version {self.version}, got {spec.name} of version {spec.since}",
             )
         if spec.phase is Phase.HANDSHAKE:
             raise PeerFault(
-                Reason.UNEXPECTED_MESSAGE, f"expected no {spec.name} after the handshake, got one"
+                DisconnectReason.UNEXPECTED_MESSAGE, f"expected no {spec.name} after the handshake, got one"
             )
 
     def _check_awaited(self, requests: tuple[type[Message], ...], spec: MessageSpec) -> None:
         if requests and not any(self._awaited[request] for request in requests):
             raise PeerFault(
-                Reason.UNSOLICITED_REPLY,
+                DisconnectReason.UNSOLICITED_REPLY,
                 f"expected {spec.name} only as an answer, got one nobody asked for",
             )
 
     def _on_pong(self, pong: Pong, now: float) -> None:
         if self._ping is None or self._ping[0] != pong.nonce:
             raise PeerFault(
-                Reason.UNSOLICITED_REPLY, "expected a Pong with the last Ping's nonce, got another"
+                DisconnectReason.UNSOLICITED_REPLY, "expected a Pong with the last Ping's nonce, got another"
             )
         self.round_trip_seconds = now - self._ping[1]
         best = self.best_round_trip_seconds

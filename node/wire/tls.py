@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from ...consensus.base.hashing import sha256
-from ...media.files.writing import write_file
+from ...media.files.atomic_write import write_file
 
 CERTIFICATE_FILE: Final = "p2p-tls.pem"
 """File in the data directory with both the TLS private key and the certificate, so that they always match."""

@@ -1,6 +1,6 @@
 """Dials peers and accepts their connections, over WebSocket on TLS 1.3 at the path /p2p.
 
-In both directions, the identity handshake must succeed before the caller gets a `Connection`. A socket is
+In both directions, the identity handshake must succeed before the caller gets a `PeerConnection`. A socket is
 closed if its handshake misses the deadline, and an inbound socket counts against a limit from the moment it
 is accepted.
 """
@@ -24,15 +24,15 @@ from yarl import URL
 
 from ...consensus.base.hashing import sha256
 from .codec import disconnect_frame
-from .connection import MAX_WEBSOCKET_BYTES, Connection, WebSocket
-from .faults import (
+from .connection import MAX_WEBSOCKET_BYTES, PeerConnection, WebSocket
+from .errors import (
     ConnectFailed,
+    DisconnectReason,
     HandshakeError,
     HandshakeProtocolError,
     HandshakeRefused,
     HandshakeTimeout,
     ListenFailed,
-    Reason,
     WireError,
 )
 from .handshake import Handshake, HandshakeDone, HandshakeResult, LocalNode
@@ -60,7 +60,7 @@ _BACKLOG: Final = 128
 
 _log = logging.getLogger(__name__)
 
-OnConnection = Callable[[Connection], Awaitable[None]]
+OnConnection = Callable[[PeerConnection], Awaitable[None]]
 """A callback that serves one inbound connection. The connection is closed when it returns or raises."""
 
 OnRefused = Callable[[tuple[str, int], HandshakeError], None]
@@ -74,7 +74,7 @@ async def connect(
     local: LocalNode,
     limits: ConnectionLimits = DEFAULT_LIMITS,
     timeouts: Timeouts = DEFAULT_TIMEOUTS,
-) -> Connection:
+) -> PeerConnection:
     """Connect to a peer and run the handshake that authenticates both nodes.
 
     Raises:
@@ -105,7 +105,7 @@ async def connect(
     except BaseException:
         await session.close()
         raise
-    return Connection(
+    return PeerConnection(
         websocket=websocket,
         peer=peer,
         remote=(remote[0], remote[1]),
@@ -119,7 +119,7 @@ def _admit_all(_host: str) -> bool:
     return True
 
 
-def _evict_nobody(_newcomer: Connection) -> bool:
+def _evict_nobody(_newcomer: PeerConnection) -> bool:
     return False
 
 
@@ -147,7 +147,7 @@ class Listener:
         on_connection: OnConnection,
         on_refused: OnRefused | None = None,
         admits_host: Callable[[str], bool] = _admit_all,
-        make_room: Callable[[Connection], bool] = _evict_nobody,
+        make_room: Callable[[PeerConnection], bool] = _evict_nobody,
         limits: ConnectionLimits = DEFAULT_LIMITS,
         timeouts: Timeouts = DEFAULT_TIMEOUTS,
     ) -> None:
@@ -172,7 +172,7 @@ class Listener:
         )
         self._admissions: dict[int, asyncio.Task[None]] = {}
         """The task of each socket that is still in the handshake, keyed by the number of its `PendingSockets` slot."""
-        self._connections: set[Connection] = set()
+        self._connections: set[PeerConnection] = set()
         self._socket: socket.socket | None = None
         self._server: web.Server | None = None
         self._accepting: asyncio.Task[None] | None = None
@@ -185,7 +185,7 @@ class Listener:
         return int(self._socket.getsockname()[1])
 
     @property
-    def connections(self) -> frozenset[Connection]:
+    def connections(self) -> frozenset[PeerConnection]:
         """The open, authenticated inbound connections."""
         return frozenset(self._connections)
 
@@ -215,7 +215,9 @@ class Listener:
         self._accepting.cancel()
         await asyncio.wait((self._accepting,))
         self._socket.close()
-        await asyncio.gather(*(connection.close(Reason.SHUTDOWN) for connection in self.connections))
+        await asyncio.gather(
+            *(connection.close(DisconnectReason.SHUTDOWN) for connection in self.connections)
+        )
         self._server.pre_shutdown()
         await self._server.shutdown(self._timeouts.close_seconds)
 
@@ -304,7 +306,7 @@ class Listener:
         except ConnectionError:  # the client has disconnected
             return web.Response(status=400)
         except HandshakeError as error:
-            level = logging.DEBUG if error.reason == Reason.SELF_CONNECTION else logging.INFO
+            level = logging.DEBUG if error.reason == DisconnectReason.SELF_CONNECTION else logging.INFO
             _log.log(level, "refused inbound %s:%d: %s", remote[0], remote[1], error)
             if self._on_refused is not None:
                 self._on_refused((remote[0], remote[1]), error)
@@ -316,7 +318,7 @@ class Listener:
 
     async def _authenticate(
         self, websocket: web.WebSocketResponse, deadline: float, remote: tuple[str, int]
-    ) -> Connection:
+    ) -> PeerConnection:
         machine = Handshake(
             role=HandshakeRole.RESPONDER,
             local=self._local,
@@ -324,14 +326,15 @@ class Listener:
             certificate_hash=self._identity.certificate_hash,
         )
         peer = await _shake_hands(websocket, machine, deadline, self._timeouts)
-        return Connection(
+        return PeerConnection(
             websocket=websocket, peer=peer, remote=remote, limits=self._limits, timeouts=self._timeouts
         )
 
-    async def _serve(self, connection: Connection) -> None:
+    async def _serve(self, connection: PeerConnection) -> None:
         if len(self._connections) >= self._limits.max_inbound and not self._make_room(connection):
             await connection.close(
-                Reason.TOO_MANY_CONNECTIONS, f"this node takes {self._limits.max_inbound} connections"
+                DisconnectReason.TOO_MANY_CONNECTIONS,
+                f"this node takes {self._limits.max_inbound} connections",
             )
             return
         self._connections.add(connection)
@@ -350,7 +353,7 @@ async def _listen(host: str, port: int) -> socket.socket:
         return await open_socket(host, port, backlog=_BACKLOG)
     except OSError as error:
         raise ListenFailed(
-            Reason.CANNOT_LISTEN,
+            DisconnectReason.CANNOT_LISTEN,
             f"cannot listen for peers on {host}:{port}: {error.strerror}; choose another --listen",
         ) from error
 
@@ -370,11 +373,12 @@ async def _upgrade(
             )
     except TimeoutError:
         raise ConnectFailed(
-            Reason.UNREACHABLE, f"{host}:{port} did not answer within {timeouts.connect_seconds:g} s"
+            DisconnectReason.UNREACHABLE,
+            f"{host}:{port} did not answer within {timeouts.connect_seconds:g} s",
         ) from None
     except (aiohttp.ClientError, OSError, ValueError) as error:
         raise ConnectFailed(
-            Reason.UNREACHABLE, f"cannot reach a facechain peer at {host}:{port}: {error}"
+            DisconnectReason.UNREACHABLE, f"cannot reach a facechain peer at {host}:{port}: {error}"
         ) from error
 
 
@@ -419,13 +423,15 @@ async def _exchange(websocket: WebSocket, machine: Handshake) -> HandshakeResult
             for frame in machine.frames_to_send():
                 await websocket.send_bytes(frame)
         except (ConnectionError, aiohttp.ClientError) as error:
-            raise HandshakeRefused(Reason.CONNECTION_LOST, f"the connection broke: {error}") from error
+            raise HandshakeRefused(
+                DisconnectReason.CONNECTION_LOST, f"the connection broke: {error}"
+            ) from error
         received = await websocket.receive()
         if received.type in {WSMsgType.TEXT, WSMsgType.PING, WSMsgType.PONG}:
             raise HandshakeProtocolError(f"expected a binary message, got {received.type.name}")
         if received.type is not WSMsgType.BINARY:
             raise HandshakeRefused(
-                Reason.CONNECTION_LOST, "the peer closed the connection during the handshake"
+                DisconnectReason.CONNECTION_LOST, "the peer closed the connection during the handshake"
             )
         for event in machine.receive(received.data):
             if isinstance(event, HandshakeDone):

@@ -23,16 +23,16 @@ from facechain.gan.data.datasets import FaceSet, Pixels, open_dataset, split_by_
 from facechain.gan.device import open_device
 from facechain.gan.faces.generation import quantize
 from facechain.gan.faces.sheets import sample_grid
-from facechain.gan.metrics.assessment import spread
 from facechain.gan.metrics.extractors import RESNET18, open_network
 from facechain.gan.metrics.frechet import frechet_distance
+from facechain.gan.metrics.run_frechet_distance import evenly_spaced
 from facechain.gan.model.config import PrivacyConfig, PrivacyUnit
 from facechain.gan.model.presets import PPSA_ADAPT
 from facechain.gan.training.adaptation import AdaptingTrainer
-from facechain.gan.training.private.adaptation import PrivateAdaptingTrainer
-from facechain.gan.training.private.secret import KEY_BYTES, Secret
+from facechain.gan.training.dp.adaptation import PrivateAdaptingTrainer
+from facechain.gan.training.dp.secret_noise import KEY_BYTES, Secret
 from facechain.gan.training.runs import DEFAULT_HOLDOUT_SHARE
-from facechain.gan.training.start import EMBEDDED, open_start
+from facechain.gan.training.starting_weights import EMBEDDED, open_start
 
 GREY, PLAIN, PRIVATE = "embedded generator, turned grey", "adapted without noise", "adapted at ε = 10"
 COLUMNS = 16
@@ -101,12 +101,12 @@ def main() -> None:
     options = parser.parse_args()
     count = options.count
     private, test = load(options.data)
-    images = {**generate(private, count), "private faces": spread(private.images, count)}
+    images = {**generate(private, count), "private faces": evenly_spaced(private.images, count)}
     if options.sheet:
-        rows = np.concatenate([spread(part, 2 * COLUMNS) for part in images.values()])
+        rows = np.concatenate([evenly_spaced(part, 2 * COLUMNS) for part in images.values()])
         options.sheet.write_bytes(sample_grid(rows, columns=COLUMNS))
     network = open_network(RESNET18)
-    reference = network.features(spread(test.images, count)).pooled
+    reference = network.features(evenly_spaced(test.images, count)).pooled
     features = {name: network.features(part).pooled for name, part in images.items()}
     for name, found in features.items():
         print(f"{name}: fd_resnet18 {frechet_distance(found, reference):.3f}", flush=True)

@@ -12,7 +12,7 @@ import sys
 from dataclasses import asdict
 
 from facechain.consensus.payloads import Cancel
-from facechain.node.protocol.sync import DEFAULT_LIMITS, SyncLimits
+from facechain.node.sync.synchronizer import DEFAULT_LIMITS, SyncLimits
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
 from support.gossip import Gossip
 

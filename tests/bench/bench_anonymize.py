@@ -26,7 +26,7 @@ import torch
 from scipy.stats import binomtest
 from sklearn.svm import SVC
 
-from facechain.gan.anonymizer.examples import open_split, read_attributes
+from facechain.gan.anonymizer_training.examples import open_split, read_attributes
 from facechain.gan.faces.sheets import sample_grid
 from facechain.gan.model.face_embedding import CELEBA_CROP, FaceEmbedding
 from facechain.media.anonymization.face_crop import ATTRIBUTES, MASK, SIDE, VALUES

@@ -31,12 +31,11 @@ from typing import Any
 import numpy as np
 
 from facechain.consensus.block import Block, seal_header
-from facechain.consensus.record_runs import FAN, MAX_RUN_ROWS
+from facechain.consensus.record_runs import MAX_RUN_ROWS, MERGE_FAN_IN
 from facechain.consensus.records import RECORD_BYTES
-from facechain.node.blocks import block_store
-from facechain.node.blocks import index as chain_index
-from facechain.node.chain import execution
+from facechain.node.chain import plan_execution
 from facechain.node.chain.state import ChainState
+from facechain.node.index import block_store, chain_index
 from facechain.node.store.lmdb_file import DATA_NAME
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.record_runs.directory import live_runs
@@ -130,8 +129,8 @@ class Chain:
 def merge_cycle(per_block: int) -> int:
     """Return after how many blocks the largest merge comes again."""
     blocks = 1
-    while blocks * FAN * per_block <= MAX_RUN_ROWS:
-        blocks *= FAN
+    while blocks * MERGE_FAN_IN * per_block <= MAX_RUN_ROWS:
+        blocks *= MERGE_FAN_IN
     return blocks
 
 
@@ -175,7 +174,7 @@ def lookups(chain: ChainState, known: list[bytes]) -> dict[str, float]:
 def measure(place: Path, records: int, per_block: int) -> dict[str, Any]:
     parts, memory = Parts(), Memory()
     for module, name in (
-        (execution, "connect_block"),
+        (plan_execution, "connect_block"),
         (block_store, "write_parts"),
         (block_store, "apply_delta"),
         (block_store, "write_index"),

@@ -14,10 +14,10 @@ import tempfile
 import time
 from pathlib import Path
 
-from facechain.consensus.audit.light import LightClient
+from facechain.consensus.audit.light_client import LightClient
 from facechain.consensus.base import signing
 from facechain.node.chain.state import ChainState
-from facechain.node.proofs.light import HeaderProver
+from facechain.node.proofs.light_client import HeaderProver
 from facechain.node.store.lmdb_store import LmdbStore
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
 

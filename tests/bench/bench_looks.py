@@ -1,7 +1,7 @@
 """How far apart looks are: images of one generator from one another, and altered copies from their originals.
 
 Prints one JSON line. Run: python tests/bench/bench_looks.py [--count N] [--images FOLDER|ZIP]
-(default: the embedded generator). `MATCH_DISTANCE` in media/pixels/perceptual.py is chosen from it, and the tables
+(default: the embedded generator). `MATCH_DISTANCE` in media/pixels/perceptual_hashing.py is chosen from it, and the tables
 in docs/matching.md, section "Distances of the perceptual hash", are its output.
 """
 
@@ -23,8 +23,8 @@ from numpy.typing import NDArray
 from PIL import Image
 
 from facechain.media.matching.comparison import compare
-from facechain.media.pixels.image import Pixels
-from facechain.media.pixels.perceptual import MATCH_DISTANCE, perceptual_hashes
+from facechain.media.pixels.perceptual_hashing import MATCH_DISTANCE, perceptual_hashes
+from facechain.media.pixels.pixel_hashing import Pixels
 
 Images = NDArray[np.uint8]
 QUANTILES: Final = (0.0, 0.0001, 0.001, 0.01, 0.1, 0.5)

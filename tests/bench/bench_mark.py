@@ -34,7 +34,7 @@ import cv2
 import numpy as np
 from PIL import Image, ImageOps
 
-from facechain.media.marks.source_field import TRAINED
+from facechain.media.marks.source_type_writer import TRAINED
 from facechain.node.client import MarkingClient, NodeClient
 from support.marking import chain
 from support.memory import resident_kib

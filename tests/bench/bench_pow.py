@@ -17,13 +17,19 @@ from contextlib import suppress
 from statistics import median
 from typing import Final
 
-from facechain.node.mining.backends import Backend, Search, chosen, has_graphics_card, open_search
+from facechain.node.mining.backends import (
+    MiningBackend,
+    NonceSearchFunction,
+    has_graphics_card,
+    open_search,
+    resolve_backend,
+)
 from facechain.node.mining.search import PREFIX_BYTES
 from facechain.node.mining.worker import REPORT_SECONDS
-from facechain.node.mining.workers import HashlibWorkers
+from facechain.node.mining.worker_pool import MiningWorkerPool
 
 PREFIX: Final = bytes(range(PREFIX_BYTES))
-CHUNKS: Final = {Backend.HASHLIB: 50_000, Backend.COMPILED: 2_000_000}
+CHUNKS: Final = {MiningBackend.HASHLIB: 50_000, MiningBackend.COMPILED: 2_000_000}
 GRAPHICS_CHUNK: Final = 2**32
 NEVER: Final = 1
 """A target that no hash of this bench meets."""
@@ -32,7 +38,7 @@ WARM_SECONDS: Final = 5.0
 """In which the workers go over to the best backend."""
 
 
-def hashes_per_second(search: Search, chunk: int) -> float:
+def hashes_per_second(search: NonceSearchFunction, chunk: int) -> float:
     """Return what one core does, by its processor time: the machine's other work does not count."""
     done, begun = 0, time.thread_time()
     while time.thread_time() - begun < SECONDS:
@@ -43,7 +49,7 @@ def hashes_per_second(search: Search, chunk: int) -> float:
 
 def graphics_hashes_per_second(rounds: int) -> int:
     """Return what a graphics card does, by the clock."""
-    search, rates = open_search(Backend.CUDA), []
+    search, rates = open_search(MiningBackend.CUDA), []
     for number in range(rounds):
         begun = time.perf_counter()
         search(PREFIX, NEVER, number * GRAPHICS_CHUNK, GRAPHICS_CHUNK)
@@ -52,7 +58,7 @@ def graphics_hashes_per_second(rounds: int) -> int:
 
 
 async def workers_hashes_per_second(count: int) -> float:
-    async with HashlibWorkers(count, Backend.AUTO) as workers:
+    async with MiningWorkerPool(count, MiningBackend.AUTO) as workers:
         with suppress(TimeoutError):
             await asyncio.wait_for(workers.mine(PREFIX, NEVER), WARM_SECONDS + 2 * REPORT_SECONDS)
         return workers.hashes_per_second
@@ -61,7 +67,7 @@ async def workers_hashes_per_second(count: int) -> float:
 async def interruptions_ms() -> list[float]:
     """Return the times from giving up a search until a worker has answered the next one, which any nonce meets."""
     spent = []
-    async with HashlibWorkers(1, Backend.AUTO) as workers:
+    async with MiningWorkerPool(1, MiningBackend.AUTO) as workers:
         for seconds in (WARM_SECONDS, *(0.1 + number / 1_000 for number in range(30))):
             with suppress(TimeoutError):
                 await asyncio.wait_for(workers.mine(PREFIX, NEVER), seconds)
@@ -74,7 +80,9 @@ async def interruptions_ms() -> list[float]:
 def main(words: list[str]) -> None:
     numbers = [int(word) for word in words]
     rounds, workers = [*numbers, *(5, os.cpu_count() or 1)[len(numbers) :]]
-    searches = {item: open_search(item) for item in {Backend.HASHLIB, chosen(Backend.AUTO)}}
+    searches = {
+        item: open_search(item) for item in {MiningBackend.HASHLIB, resolve_backend(MiningBackend.AUTO)}
+    }
     turns = [
         {item: hashes_per_second(find, CHUNKS[item]) for item, find in searches.items()}
         for _ in range(rounds)
@@ -84,7 +92,7 @@ def main(words: list[str]) -> None:
     result = {
         "bench": "pow",
         "backend": best.value,
-        "ratio": round(median(turn[best] / turn[Backend.HASHLIB] for turn in turns), 1),
+        "ratio": round(median(turn[best] / turn[MiningBackend.HASHLIB] for turn in turns), 1),
         "hashes_per_second": {item.value: round(median(turn[item] for turn in turns)) for item in searches},
         "workers": workers,
         "workers_hashes_per_second": round(asyncio.run(workers_hashes_per_second(workers))),

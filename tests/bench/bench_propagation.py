@@ -30,7 +30,7 @@ from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import Statement
 from facechain.node.service import clock_ms
-from facechain.node.settings.kinds import Endpoint
+from facechain.node.settings.value_types import Endpoint
 from support.chain import PRODUCER, SUBMITTER, ChainBuilder, make_genesis, solve
 from support.deadline import wait_until
 from support.litecoin import INSTALLED, STEP_SECONDS_MAX, TRUSTING, Rpc, daemon

@@ -1,7 +1,7 @@
 """What the readings of a picture find: changed copies of registered faces, and strangers that are taken for one.
 
 Prints one JSON line. Run: python tests/bench/bench_readings.py [--registered N] [--strangers N] [--copies N]
-[--images FOLDER|ZIP] (default: the embedded generator). `READING_DISTANCE` in media/pixels/query_transforms.py is chosen from it,
+[--images FOLDER|ZIP] (default: the embedded generator). `TRANSFORM_DISTANCE` in media/pixels/query_transforms.py is chosen from it,
 and the tables in docs/matching.md are its output.
 
 Copies are made as people make them: the face is enlarged to 256 pixels, changed, and saved as a JPEG of quality 90.
@@ -26,9 +26,9 @@ from numpy.typing import NDArray
 from PIL import Image, ImageDraw, ImageFont, ImageOps
 
 from facechain.media.matching.comparison import compare
-from facechain.media.pixels.image import Pixels
-from facechain.media.pixels.perceptual import MATCH_DISTANCE
-from facechain.media.pixels.query_transforms import READING_DISTANCE, Reading, read_again
+from facechain.media.pixels.perceptual_hashing import MATCH_DISTANCE
+from facechain.media.pixels.pixel_hashing import Pixels
+from facechain.media.pixels.query_transforms import TRANSFORM_DISTANCE, QueryHash, query_hashes
 
 SIDE: Final = 256
 STRICTER: Final = (32, 36, 40, 44, 48)
@@ -116,7 +116,7 @@ def changed_copies(images: Images, change: Change) -> Iterator[Image.Image]:
         yield _saved(change(enlarged, random))
 
 
-def _apart(readings: tuple[Reading, ...], registered: NDArray[np.float32]) -> NDArray[np.float32]:
+def _apart(readings: tuple[QueryHash, ...], registered: NDArray[np.float32]) -> NDArray[np.float32]:
     """Return the distance of each reading from each registered look."""
     looks = np.frombuffer(b"".join(item.look for item in readings), np.uint8).reshape(-1, 32)
     own = np.unpackbits(looks, axis=1).astype(np.float32)
@@ -132,9 +132,9 @@ def find_copies(images: Images, change: Change) -> dict[str, float]:
     looks = bits(images).astype(np.float32)
     found: Counter[str] = Counter()
     for number, copy in enumerate(map(pixels_of, changed_copies(images, change))):
-        apart = _apart(read_again(copy), looks[number : number + 1])[:, 0]
+        apart = _apart(query_hashes(copy), looks[number : number + 1])[:, 0]
         others = apart[1:].min()
-        if apart[0] <= MATCH_DISTANCE or others <= READING_DISTANCE:
+        if apart[0] <= MATCH_DISTANCE or others <= TRANSFORM_DISTANCE:
             found[compare(copy, pixels_of(Image.fromarray(images[number]))).outcome.value] += 1
         found["as it is"] += int(apart[0] <= MATCH_DISTANCE)
         for threshold in STRICTER:
@@ -143,7 +143,7 @@ def find_copies(images: Images, change: Change) -> dict[str, float]:
 
 
 def match_strangers(
-    registered: Images, people: NDArray[np.str_], queries: Iterator[tuple[str, tuple[Reading, ...]]]
+    registered: Images, people: NDArray[np.str_], queries: Iterator[tuple[str, tuple[QueryHash, ...]]]
 ) -> dict[str, int]:
     """Count pairs of different faces that match, by the picture as it is and by all readings, at each threshold.
 
@@ -165,11 +165,11 @@ def measure(images: Images, people: NDArray[np.str_], *, registered: int, copies
     """Register the first images, and ask about changed copies of them and about all others."""
     own, strangers = images[:registered], images[registered:]
     asked = people[registered:].tolist()
-    same = (read_again(pixels_of(Image.fromarray(image))) for image in strangers)
+    same = (query_hashes(pixels_of(Image.fromarray(image))) for image in strangers)
     pages = changed_copies(strangers[:copies], COPIES["on a white page with text"])
-    on_pages = (read_again(pixels_of(page)) for page in pages)
+    on_pages = (query_hashes(pixels_of(page)) for page in pages)
     return {
-        "threshold": READING_DISTANCE,
+        "threshold": TRANSFORM_DISTANCE,
         "strangers": match_strangers(own, people[:registered], zip(asked, same, strict=True)),
         "strangers on pages": match_strangers(
             own, people[:registered], zip(asked[:copies], on_pages, strict=False)

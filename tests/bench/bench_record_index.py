@@ -22,14 +22,14 @@ import numpy as np
 from facechain.consensus.audit.absence import AbsenceProof
 from facechain.consensus.base.encoding import pack
 from facechain.consensus.base.kv import Bucket, Overlay
-from facechain.consensus.record_runs import FAN, MAX_RUN_ROWS, RunStack, sorted_hashes
+from facechain.consensus.record_runs import MAX_RUN_ROWS, MERGE_FAN_IN, RunStack, sorted_hashes
 from facechain.consensus.records import RECORD_BYTES, Records
-from facechain.node.blocks.block_store import apply_delta
+from facechain.node.index.block_store import apply_delta
+from facechain.node.store.interface import Writer
 from facechain.node.store.lmdb_store import LmdbStore
-from facechain.node.store.port import Writer
-from facechain.node.store.record_runs.placed import PlacedRecords
+from facechain.node.store.record_runs.merkle_trees import RunTrees, StoredRuns
+from facechain.node.store.record_runs.row_layout import PlacedRecords
 from facechain.node.store.record_runs.table import add_block
-from facechain.node.store.record_runs.trees import RunTrees, StoredRuns
 from facechain.node.store.schema import Table, height_key
 
 SMALL_RECORDS = 200_000
@@ -75,8 +75,8 @@ def prove(store: LmdbStore, trees: RunTrees, pixel_hash: bytes) -> tuple[float, 
 def measure(place: Path, records: int, per_block: int) -> dict[str, Any]:
     random, trees = np.random.default_rng(1), RunTrees()
     blocks, cycle = -(-records // per_block), 1
-    while cycle * FAN * per_block <= MAX_RUN_ROWS:
-        cycle *= FAN
+    while cycle * MERGE_FAN_IN * per_block <= MAX_RUN_ROWS:
+        cycle *= MERGE_FAN_IN
     costs = []
     with LmdbStore.open(place) as store:
         for height in range(1, blocks + 1):

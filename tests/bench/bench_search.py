@@ -34,14 +34,14 @@ from numpy.typing import NDArray
 from PIL import Image
 
 from facechain.media.matching.candidates import NOMINATED_MAX
-from facechain.media.matching.comparison import Outcome, compare
-from facechain.media.pixels.perceptual import HASH_BYTES, LUMA_WEIGHTS, cosines, perceptual_hashes
-from facechain.media.pixels.query_transforms import read_again
-from facechain.node.blocks.hash_index import HashIndex
-from facechain.node.blocks.index import ChainReader, Place, RecordPlace, write_rows
-from facechain.node.blocks.likeness import Wanted
+from facechain.media.matching.comparison import ComparisonOutcome, compare
+from facechain.media.pixels.perceptual_hashing import HASH_BYTES, LUMA_WEIGHTS, cosines, perceptual_hashes
+from facechain.media.pixels.query_transforms import query_hashes
+from facechain.node.index.chain_index import ChainReader, Place, RecordPlace, write_rows
+from facechain.node.index.linear_search import HashQuery
+from facechain.node.index.perceptual_index import HashIndex
+from facechain.node.store.interface import Store
 from facechain.node.store.lmdb_store import LmdbStore
-from facechain.node.store.port import Store
 from facechain.node.store.schema import Table, height_key
 
 Hashes = NDArray[np.uint8]
@@ -72,8 +72,10 @@ def like_faces(faces: Images, count: int, random: np.random.Generator) -> Hashes
     return found
 
 
-def wanted_for(image: Image.Image) -> list[Wanted]:
-    return [Wanted(look=item.look, max_distance=item.match_distance) for item in read_again(pixels_of(image))]
+def wanted_for(image: Image.Image) -> list[HashQuery]:
+    return [
+        HashQuery(look=item.look, max_distance=item.match_distance) for item in query_hashes(pixels_of(image))
+    ]
 
 
 def fill(store: Store, hashes: Hashes) -> None:
@@ -90,7 +92,7 @@ def row_of(place: RecordPlace) -> int:
     return place.height * BATCH + place.record
 
 
-def search_ours(hashes: Hashes, queries: Sequence[list[Wanted]]) -> tuple[list[list[int]], dict[str, Any]]:
+def search_ours(hashes: Hashes, queries: Sequence[list[HashQuery]]) -> tuple[list[list[int]], dict[str, Any]]:
     """Return the rows that each query finds, and what that cost."""
     with tempfile.TemporaryDirectory() as folder, LmdbStore.open(Path(folder) / "store") as store:
         fill(store, hashes)
@@ -114,7 +116,7 @@ def search_ours(hashes: Hashes, queries: Sequence[list[Wanted]]) -> tuple[list[l
     }
 
 
-def search_peer(hashes: Hashes, queries: Sequence[list[Wanted]]) -> tuple[list[list[int]], float]:
+def search_peer(hashes: Hashes, queries: Sequence[list[HashQuery]]) -> tuple[list[list[int]], float]:
     """Return the same from faiss, which gets all hashes of a query in one call, and its queries a second."""
     faiss.omp_set_num_threads(1)
     index = faiss.IndexBinaryFlat(8 * HASH_BYTES)
@@ -184,8 +186,8 @@ def measure_strangers(faces: Images) -> dict[str, Any]:
         "faces": len(faces),
         "ordered_pairs": len(faces) * (len(faces) - 1),
         "strangers_nominated": outcomes.total(),
-        "strangers_resembling": outcomes[Outcome.CHANGED],
-        "strangers_confirmed": outcomes[Outcome.SAME],
+        "strangers_resembling": outcomes[ComparisonOutcome.CHANGED],
+        "strangers_confirmed": outcomes[ComparisonOutcome.SAME],
     }
 
 

@@ -29,7 +29,7 @@ def rate(trainer):
 def main(rounds=5):
     images, device = made_faces(people=32, per_person=4, side=32).images, open_device("cpu", bf16=False)
     quick = Trainer(PPSA_PLUS, images, device)
-    with patch("facechain.gan.training.step.quicken"):
+    with patch("facechain.gan.training.step.use_fast_cpu_layers"):
         plain = Trainer(PPSA_PLUS, images, device)
     _cold, *pairs = [(rate(quick), rate(plain)) for _ in range(rounds + 1)]
     speed, ratio = median(a for a, _ in pairs), median(a / b for a, b in pairs)

@@ -24,8 +24,8 @@ from PIL import Image, ImageDraw, ImageFont
 from scipy import ndimage
 
 from facechain.media.errors import MarkError
-from facechain.media.matching.comparison import Outcome, compare
-from facechain.media.pixels.image import Pixels
+from facechain.media.matching.comparison import ComparisonOutcome, compare
+from facechain.media.pixels.pixel_hashing import Pixels
 from facechain.media.watermark import read
 from facechain.media.watermark.embedding import embed
 
@@ -130,7 +130,7 @@ def measure(pictures: Sequence[Image.Image]) -> dict[str, Any]:
     setting: list[float] = []
     reading: dict[str, list[float]] = {name: [] for name in (*CHANGES, "none")}
     kept = dict.fromkeys(CHANGES, 0)
-    compared = {outcome: dict.fromkeys(CHANGES, 0) for outcome in Outcome}
+    compared = {outcome: dict.fromkeys(CHANGES, 0) for outcome in ComparisonOutcome}
     likeness: list[tuple[float, float]] = []
     claims = refused = 0
     for picture in pictures:

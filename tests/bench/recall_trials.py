@@ -24,7 +24,7 @@ from facechain.gan.metrics.distances import NEIGHBOURS, Sample, compare
 from facechain.gan.metrics.extractors import DLIB_FACE, EFFICIENTNET, open_network
 from facechain.gan.model.config import override
 from facechain.gan.model.presets import PPSA_PLUS
-from facechain.gan.training.start import open_start
+from facechain.gan.training.starting_weights import open_start
 from facechain.gan.training.step import Trainer
 
 RELEASED = next(EARLIER.glob("ff95f518*"))

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from urllib.request import urlopen
 
-from facechain.media.pixels.image import decode_image, pixel_hash
+from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
 from support.pictures import make_picture
 
 FACES = 300

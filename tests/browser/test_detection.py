@@ -7,7 +7,7 @@ import pytest
 from PIL import Image
 from playwright.async_api import FilePayload, Page
 
-from facechain.media.pixels.image import file_hash
+from facechain.media.pixels.pixel_hashing import file_hash
 from support.api import register, serve
 from support.browser import browse
 from support.pictures import make_picture

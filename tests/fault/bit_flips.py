@@ -7,8 +7,8 @@ import tempfile
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from facechain.node.maintenance.damage import StoreDamage
-from facechain.node.maintenance.offline import ReadOnlyStore
+from facechain.node.maintenance.errors import StoreDamage
+from facechain.node.maintenance.read_only_store import ReadOnlyStore
 from facechain.node.maintenance.verify import NOT_CHECKED, Level, verify_store
 from facechain.node.store.errors import StoreError
 from facechain.node.store.lmdb_file import DATA_NAME

@@ -24,8 +24,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from facechain.node.maintenance.offline import alone
-from facechain.node.maintenance.replace import compact
+from facechain.node.maintenance.read_only_store import exclusive_access
+from facechain.node.maintenance.replace_data_file import compact
 from fault.bit_flips import Flips, flip_bits
 from fault.chain_script import Script, write_script
 from fault.check_store import (
@@ -193,7 +193,7 @@ def check_flips(seed: int, count: int) -> Flips:
         root = Path(place)
         write_script(seed, steps=STEPS).save(root / "script")
         run_to_end(root / "store", root / "script")
-        with alone(root / "store"):
+        with exclusive_access(root / "store"):
             compact(root / "store")  # otherwise most bits are in pages that are free
         return flip_bits(root / "store", count, seed)
 

@@ -24,19 +24,19 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from facechain.consensus.apply import Transition
 from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.params import Genesis
 from facechain.consensus.state import StateView
+from facechain.consensus.state_transition import Transition
 from facechain.consensus.statement import Statement
 from facechain.consensus.validation import check_statement
-from facechain.node.blocks.index import ChainReader
-from facechain.node.maintenance.damage import MaintenanceRefused, StoreDamage
-from facechain.node.maintenance.offline import ReadOnlyStore
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.maintenance.errors import MaintenanceRefused, StoreDamage
+from facechain.node.maintenance.read_only_store import ReadOnlyStore
 from facechain.node.maintenance.verify import Level, verify_store
 from facechain.node.store.errors import StoreError
+from facechain.node.store.interface import Reader
 from facechain.node.store.lmdb_file import DATA_NAME
-from facechain.node.store.port import Reader
 from facechain.node.store.schema import Table
 from fault.chain_script import Script, write_script
 

@@ -15,15 +15,15 @@ from pathlib import Path
 from facechain.consensus.base.kv import Bucket
 from facechain.consensus.params import Genesis
 from facechain.consensus.statement import Statement
-from facechain.node.blocks.index import ChainReader
 from facechain.node.chain.runner import open_tip
 from facechain.node.chain.state import ChainState
+from facechain.node.index.chain_index import ChainReader
 from facechain.node.maintenance.prune import prune
 from facechain.node.mempool import DurableMempool
 from facechain.node.mempool.durable import CONFIRMED
 from facechain.node.store.errors import StoreError
+from facechain.node.store.interface import Reader
 from facechain.node.store.lmdb_store import LmdbStore
-from facechain.node.store.port import Reader
 from facechain.node.store.schema import Table
 from fault.chain_script import PRUNE_KEEP, Script, Step
 

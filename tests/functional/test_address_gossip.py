@@ -12,9 +12,9 @@ import pytest
 from facechain.consensus.base.signing import NodeKey
 from facechain.consensus.params import Genesis
 from facechain.node.service import clock_ms
-from facechain.node.settings.kinds import Endpoint
-from facechain.node.wire.connection import Connection
-from facechain.node.wire.faults import WireError
+from facechain.node.settings.value_types import Endpoint
+from facechain.node.wire.connection import PeerConnection
+from facechain.node.wire.errors import WireError
 from facechain.node.wire.handshake import LocalNode
 from facechain.node.wire.messages import (
     Address,
@@ -41,7 +41,7 @@ def genesis() -> Genesis:
 @contextlib.asynccontextmanager
 async def visit(
     node: LiveNode, genesis: Genesis, name: str, *, versions: tuple[int, int] = (1, 2), port: int = 0
-) -> AsyncIterator[Connection]:
+) -> AsyncIterator[PeerConnection]:
     """Connect as a peer whose every message the test writes."""
     local = LocalNode(
         key=NodeKey.from_seed(seed(name)),
@@ -55,7 +55,7 @@ async def visit(
         yield connection
 
 
-async def collect(connection: Connection, last: type[Message]) -> list[Message]:
+async def collect(connection: PeerConnection, last: type[Message]) -> list[Message]:
     """Read until a message of a type came."""
     got: list[Message] = []
     async with asyncio.timeout(SECONDS):

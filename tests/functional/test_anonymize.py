@@ -12,8 +12,8 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.media.anonymization import anonymize_files
-from facechain.media.pixels.image import decode_image, pixel_hash
-from facechain.media.pixels.perceptual import perceptual_hash
+from facechain.media.pixels.perceptual_hashing import perceptual_hash
+from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
 from facechain.node.client.batch.folder import read_images
 from facechain.node.client.batch.source import BatchRejected
 from support import marking

@@ -9,8 +9,8 @@ import pytest
 
 from facechain.consensus.audit.absence_file import MAGIC as ABSENCE_MAGIC
 from facechain.consensus.payloads import Attestation, Retract
-from facechain.media.pixels.image import MAX_SIDE_PIXELS
-from facechain.node.explorer import searching
+from facechain.media.pixels.pixel_hashing import MAX_SIDE_PIXELS
+from facechain.node.explorer import search
 from facechain.node.explorer.rendering import ago, count, size, static_files, when
 from support.api import Served, register, serve, write_objects
 from support.chain import ADMIN, SUBMITTER, seed
@@ -205,7 +205,7 @@ async def test_search_goes_to_whatever_is_named() -> None:
 
 
 async def test_search_lists_what_begins_alike(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(searching, "_HASH", re.compile("(0x)([0-9a-f]{0,64})"))
+    monkeypatch.setattr(search, "_HASH", re.compile("(0x)([0-9a-f]{0,64})"))
     async with serve() as served:
         told = await register(served.node)
         listed = await served.page("/search?q=0x")  # everything begins so
@@ -217,7 +217,7 @@ async def test_search_lists_what_begins_alike(monkeypatch: pytest.MonkeyPatch) -
 
 async def test_search_reads_heights_as_people_write_them() -> None:
     for text in ("45", "#45", "1 067", "1,067", "1.067", "# 45"):
-        assert bool(searching._HEIGHT.fullmatch(text)) == (text != "# 45"), text
+        assert bool(search._HEIGHT.fullmatch(text)) == (text != "# 45"), text
     async with serve() as served:
         assert "up to block 0" in await served.page("/search?q=1%20067", status=404)
 

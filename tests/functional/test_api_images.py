@@ -12,10 +12,10 @@ import pytest
 
 from facechain.cli.common import registrar
 from facechain.cli.main import run
-from facechain.node.api.auth.tokens import Scope, Tokens
-from facechain.node.api.handlers import image_handlers
+from facechain.node.api.auth.named_tokens import Scope, Tokens
+from facechain.node.api.handlers import register_images
 from facechain.node.api.routes import ROUTES, Access
-from facechain.node.registrar import register
+from facechain.node.upload_registration import register
 from support.api import Served, bearer, serve
 from support.api_thread import ApiThread
 from support.chain import STRANGER, SUBMITTER, make_genesis
@@ -121,7 +121,7 @@ async def test_what_one_request_and_all_together_may_take_is_bounded(
         monkeypatch.setattr(registrar, "FILES_MAX", 1)
         status, content = await send(served, museum, two, ZIP)
         assert (status, content["error"]["expected"]) == (400, "at most 1 files")
-        monkeypatch.setattr(image_handlers, "REGISTRATIONS_MAX", 0)
+        monkeypatch.setattr(register_images, "REGISTRATIONS_MAX", 0)
         status, content, headers = await served.post(
             make_picture(1).data, content_type="image/png", token=museum, path="/v1/images"
         )

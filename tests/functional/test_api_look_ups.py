@@ -5,11 +5,11 @@ from functools import partial
 
 from facechain.consensus.kinds import Role, RoleAction, StageType
 from facechain.consensus.payloads import Attestation, Retract, RoleProposal
-from facechain.media.pixels.perceptual import hamming
-from facechain.media.watermark_code import watermark_code
-from facechain.node.api.base.snapshot import SnapshotReader
+from facechain.media.pixels.perceptual_hashing import hamming
+from facechain.media.watermark.registration_code import watermark_code
+from facechain.node.api.base.chain_snapshot import SnapshotReader
 from facechain.node.api.views.images import image_view
-from facechain.node.proofs.mentions import MEASUREMENTS_EACH
+from facechain.node.proofs.related_statements import MEASUREMENTS_EACH
 from support.api import register, serve
 from support.chain import ADMIN, PRODUCER, SUBMITTER, make_stage, seed
 from support.pictures import altered, picture_batch

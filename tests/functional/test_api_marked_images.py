@@ -22,11 +22,11 @@ import pytest
 from PIL import Image
 from PIL.PngImagePlugin import PngInfo
 
-from facechain.cli.common.marking import write_trial_certificate
-from facechain.cli.testnet.founding import found_testnet
+from facechain.cli.common.certificate_options import write_trial_certificate
+from facechain.cli.testnet.create import create_testnet
 from facechain.cli.testnet.network import TrialNetwork
-from facechain.node import registrar
-from facechain.node.api.auth.tokens import Scope, Tokens
+from facechain.node import upload_registration
+from facechain.node.api.auth.named_tokens import Scope, Tokens
 from facechain.node.settings.config import NodeConfig
 from support.api import Served, bearer, serve
 from support.chain import STRANGER, SUBMITTER, make_genesis
@@ -167,7 +167,7 @@ def test_publishing_and_leaving_out_the_perceptual_hash_are_explicit(testnet: di
 
 
 def test_an_image_that_was_returned_is_registered_once_after_the_node_is_killed(tmp_path: Path) -> None:
-    network = found_testnet(tmp_path / "net", count=1, mines=True)
+    network = create_testnet(tmp_path / "net", count=1, mines=True)
     token, folder = network.signing_token_file.read_text().strip(), network.root / "node-1"
     with NodeProcess(folder, network.genesis_file) as node:
         status, marked, headers = ask(
@@ -188,7 +188,7 @@ async def marking_node(folder: Path, *, certified: bool = True) -> AsyncIterator
     if certified:
         write_trial_certificate(config.layout, chain())
     token = tokens.add("service", Scope.SUBMIT, SUBMITTER)
-    marking = registrar.MarkingClients(config, genesis.network_id)
+    marking = upload_registration.MarkingClients(config, genesis.network_id)
     async with serve(LoneNode(genesis), tokens=tokens, marking=marking) as served:
         yield served, token
 
@@ -258,8 +258,12 @@ async def test_a_node_without_a_certificate_says_so_and_marks_once_it_has_one(tm
 async def test_a_full_backlog_is_refused_and_a_receipt_does_not_wait_for_ever(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(registrar, "AsyncMarkingClient", partial(registrar.AsyncMarkingClient, backlog_max=1))
-    monkeypatch.setattr(registrar, "RECEIPT_WAIT_SECONDS", 0.05)
+    monkeypatch.setattr(
+        upload_registration,
+        "AsyncMarkingClient",
+        partial(upload_registration.AsyncMarkingClient, backlog_max=1),
+    )
+    monkeypatch.setattr(upload_registration, "RECEIPT_WAIT_SECONDS", 0.05)
     async with marking_node(tmp_path) as (served, token):
         _, _, headers = await mark(served, token, "model=a&watermark=false")
         receipt = await served.get(f"{headers['Facechain-Receipt']}?wait=1", headers=bearer(token))
@@ -276,7 +280,7 @@ async def test_a_full_backlog_is_refused_and_a_receipt_does_not_wait_for_ever(
 async def test_an_idle_key_is_forgotten_and_opened_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(registrar, "KEY_IDLE_SECONDS", 0.2)
+    monkeypatch.setattr(upload_registration, "KEY_IDLE_SECONDS", 0.2)
     async with marking_node(tmp_path) as (served, token):
         for _ in range(2):
             await served.get(f"{PATH}/{'ab' * 32}", status=404, headers=bearer(token))
@@ -288,7 +292,7 @@ async def test_an_idle_key_is_forgotten_and_opened_again(
 def test_a_node_does_not_start_with_the_wrong_key_for_its_certificate(
     tmp_path: Path, capsys: Capture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    network = found_testnet(tmp_path / "net", count=1, mines=False)
+    network = create_testnet(tmp_path / "net", count=1, mines=False)
     write_trial_certificate(network.wallet, chain())
     monkeypatch.setenv("FACECHAIN_NODE_MARK_CERTIFICATE", str(network.wallet.certificate / "chain.pem"))
     arguments = ("--data-dir", str(network.root / "node-1"), "--genesis", str(network.genesis_file))

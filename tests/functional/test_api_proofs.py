@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from facechain.consensus.audit.light import LightClient
-from facechain.consensus.audit.proof_files import decode_frames
+from facechain.consensus.audit.light_client import LightClient
+from facechain.consensus.audit.role_and_header_files import decode_frames
 from facechain.consensus.audit.state_proof import RoleProof
 from facechain.consensus.kinds import Role
 from facechain.node.api.handlers import proof_handlers

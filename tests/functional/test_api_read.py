@@ -11,8 +11,7 @@ from facechain.consensus.kinds import Role, RoleAction
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Checkpoint, RoleProposal
 from facechain.consensus.statement import Statement
-from facechain.node.blocks.index import ChainReader
-from facechain.node.client.base.answers import (
+from facechain.node.client.base.responses import (
     Account,
     BlockName,
     NodeStatus,
@@ -21,6 +20,7 @@ from facechain.node.client.base.answers import (
     StatementStatus,
 )
 from facechain.node.clock_health import ClockTrouble
+from facechain.node.index.chain_index import ChainReader
 from facechain.node.settings.genesis_file import GenesisDocument, params_from_json
 from facechain.node.store.schema import Table
 from support.api import TOKEN, bearer, register, serve
@@ -312,7 +312,7 @@ async def test_no_answer_allows_another_origin() -> None:
 
 
 async def test_peers_are_listed() -> None:
-    from facechain.node.api.base.port import PeerInfo
+    from facechain.node.api.base.interface import PeerInfo
 
     node = LoneNode()
     node.connected = [

@@ -7,12 +7,12 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from facechain.node.api.auth.token import TokenFileError, load_or_create_token
+from facechain.node.api.auth.token_file import TokenFileError, load_or_create_token
 from facechain.node.api.base.events import QUEUED_EVENTS_MAX, EventHub, TipChanged
 from facechain.node.api.handlers.context import ApiConfig
 from facechain.node.api.routes import ROUTES
 from facechain.node.http_server import ApiListenError, ApiServer
-from facechain.node.keys.private_files import TooOpen
+from facechain.node.keys.private_files import UnsafePermissions
 from facechain.node.wire.limits import MAX_HTTP_FIELD_BYTES, MAX_HTTP_HEADERS, MAX_HTTP_LINE_BYTES
 from support.api import TOKEN, Served, bearer, serve
 from support.chain import SUBMITTER, make_stage
@@ -257,7 +257,7 @@ def test_an_open_or_empty_token_file_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "api-token"
     path.write_text("a" * 64)
     path.chmod(0o644)
-    with pytest.raises(TooOpen):
+    with pytest.raises(UnsafePermissions):
         load_or_create_token(path)
     path.write_text("short")
     path.chmod(0o600)

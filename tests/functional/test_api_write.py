@@ -6,9 +6,9 @@ import pytest
 
 from facechain.consensus.base.encoding import pack
 from facechain.consensus.statement import Statement
-from facechain.node.client.base.answers import StatementStatus
-from facechain.node.mempool import MempoolLimits, allowance
-from facechain.node.wire.object_frames import join_objects
+from facechain.node.client.base.responses import StatementStatus
+from facechain.node.mempool import MempoolLimits, throttle
+from facechain.node.wire.length_prefixed_files import join_objects
 from support.api import TOKEN, bearer, register, serve
 from support.chain import STRANGER, SUBMITTER, make_stage, seed
 from support.lone_node import LoneNode
@@ -104,8 +104,8 @@ async def test_full_mempool_is_429_with_retry_after_and_recovers() -> None:
 async def test_a_request_of_somebody_who_has_to_wait_is_429_as_a_whole(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(allowance, "IDLE_STATEMENTS", 1)
-    monkeypatch.setattr(allowance, "OWN_MIN", 1)
+    monkeypatch.setattr(throttle, "IDLE_STATEMENTS", 1)
+    monkeypatch.setattr(throttle, "OWN_MIN", 1)
     async with serve() as served:
         items = [_batch(served.node, number).encode() for number in range(5)]
         status, answer, _ = await served.post(pack([*items, b"nonsense"]), content_type=MANY)

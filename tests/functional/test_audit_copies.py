@@ -11,7 +11,7 @@ import pytest
 from PIL import Image, ImageOps
 
 from facechain.cli.main import run
-from facechain.media.pixels.image import file_hash
+from facechain.media.pixels.pixel_hashing import file_hash
 from facechain.node.client import NodeClient
 from facechain.node.client.auditing.audited_image import read_image
 from facechain.node.client.base.api import NodeApi

@@ -24,9 +24,9 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from facechain.cli.testnet.founding import PRODUCER, found_testnet
-from facechain.cli.testnet.process import clean_environment, own_command
-from facechain.cli.testnet.record import NetworkRecord
+from facechain.cli.testnet.create import PRODUCER, create_testnet
+from facechain.cli.testnet.process import clean_environment, facechain_command
+from facechain.cli.testnet.state_file import NetworkRecord
 from facechain.consensus.kinds import StageType
 from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch
 from facechain.gan.stages import StageRecord
@@ -92,7 +92,7 @@ class World:
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
     root = tmp_path_factory.mktemp("bad-input")
-    network = found_testnet(root / "network", count=2, mines=True)
+    network = create_testnet(root / "network", count=2, mines=True)
     with NodeProcess(network.root / "node-2", network.genesis_file) as other:
         assert other.end() == 0
     registered = root / "registered"
@@ -122,7 +122,7 @@ def call(
     """Run a command as the person of the network."""
     own = {"FACECHAIN_DATA_DIR": str(world.network.wallet.root), **variables}
     return subprocess.run(
-        own_command(*arguments),
+        facechain_command(*arguments),
         env=clean_environment(own),
         stdin=subprocess.DEVNULL,
         capture_output=True,
@@ -234,7 +234,7 @@ def node_down(world: World) -> tuple[str, ...]:
 
 
 def peer_of_another_network(world: World) -> tuple[str, ...]:
-    other = found_testnet(world.root / "other", count=1, mines=False)
+    other = create_testnet(world.root / "other", count=1, mines=False)
     return world.start(world.root / "node", "--genesis", str(other.genesis_file), "--peers", world.node.peer)
 
 
@@ -270,7 +270,7 @@ def taken_api_port(world: World) -> tuple[str, ...]:
 
 
 def store_of_another_network(world: World) -> tuple[str, ...]:
-    other = found_testnet(world.root / "other", count=1, mines=False)
+    other = create_testnet(world.root / "other", count=1, mines=False)
     return world.start(world.stopped_node(), "--genesis", str(other.genesis_file))
 
 

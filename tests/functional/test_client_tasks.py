@@ -17,7 +17,7 @@ from facechain.node.client import (
     read_view_key,
     verify_proof,
 )
-from facechain.node.client.submitting.authoring import Author
+from facechain.node.client.submitting.statement_signing import Author
 from facechain.node.keys.view_keys import public_bytes, write_view_key
 from support.api_thread import ApiThread
 from support.chain import ADMIN, SUBMITTER, keys, make_genesis

@@ -15,9 +15,9 @@ import yaml
 from facechain.cli.errors import ExitCode
 from facechain.cli.main import COMMANDS, load
 from facechain.consensus.kinds import Role
-from facechain.media.marks.reading import read_marks
-from facechain.node.api.auth.token import load_or_create_token
-from facechain.node.api.auth.tokens import Tokens
+from facechain.media.marks.mark_summary import read_marks
+from facechain.node.api.auth.named_tokens import Tokens
+from facechain.node.api.auth.token_file import load_or_create_token
 from facechain.node.api.middleware import OPEN_PATHS
 from facechain.node.settings.config import load_config
 from facechain.node.settings.genesis_file import read_genesis

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from facechain.cli.testnet.founding import PRODUCER, found_testnet
-from facechain.cli.testnet.record import NetworkRecord
+from facechain.cli.testnet.create import PRODUCER, create_testnet
+from facechain.cli.testnet.state_file import NetworkRecord
 from facechain.node.maintenance.verify import Level, verify_store
 from support.node_processes import NodeProcess, error_line, run_command
 
@@ -19,7 +19,7 @@ BLOCKS = 3
 
 @pytest.fixture
 def network(tmp_path: Path) -> NetworkRecord:
-    return found_testnet(tmp_path / "network", count=1, mines=True)
+    return create_testnet(tmp_path / "network", count=1, mines=True)
 
 
 def db(data_dir: Path, *words: str) -> dict[str, Any]:

@@ -11,14 +11,14 @@ import pytest
 from facechain.consensus.block import Block, seal_header
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import Statement
-from facechain.node.blocks import stored_block
-from facechain.node.blocks.stored_block import StoredBlock, whole
 from facechain.node.chain.runner import ChainRunner
 from facechain.node.chain.state import ChainState
 from facechain.node.chain.update import ChainUpdate
+from facechain.node.index import lazy_block
+from facechain.node.index.lazy_block import StoredBlock, blocks_in_memory
+from facechain.node.store.interface import Store
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.memory import MemoryStore
-from facechain.node.store.port import Store
 from facechain.node.store.schema import BUCKETS, SCHEMA_KEY, Table
 from support.chain import PRODUCER, SUBMITTER, ChainBuilder, make_genesis, solve
 from support.long_chain import LongChain, connect_all
@@ -70,7 +70,7 @@ async def test_two_thousand_blocks_go_off_and_their_statements_are_sealed_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     made = statements()
-    monkeypatch.setattr(stored_block, "HELD_BODY_BYTES", sum(item.size_bytes for item in made[:30]))
+    monkeypatch.setattr(lazy_block, "HELD_BODY_BYTES", sum(item.size_bytes for item in made[:30]))
     trunk = LongChain(GENESIS)
     common = list(trunk.mine_many(3))
     losing_end, winning_end = trunk.fork(), trunk.fork()
@@ -89,7 +89,7 @@ async def test_two_thousand_blocks_go_off_and_their_statements_are_sealed_again(
             assert told[-1] == update
             assert [block.hash for block in update.disconnected] == [block.hash for block in losing]
             assert [block.hash for block in update.connected] == [block.hash for block in winning]
-            held = list(whole(update.disconnected))
+            held = list(blocks_in_memory(update.disconnected))
             assert 0 < sum(len(block.body.statements) for block in held) <= 30
             left = random.Random(1).sample(
                 [item for item in update.disconnected if isinstance(item, StoredBlock)], 60

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from PIL import Image
 
-from facechain.cli.testnet.process import clean_environment, own_command
+from facechain.cli.testnet.process import clean_environment, facechain_command
 from support.deadline import wait_until
 
 DEADLINE_SECONDS = 400.0
@@ -52,7 +52,7 @@ def shown(tmp_path_factory: pytest.TempPathFactory) -> Run:
     scratch, sheet = folder / "scratch", folder / "out" / "sheet.png"
     scratch.mkdir()
     done = subprocess.run(
-        own_command("demo", "--sheet", str(sheet)),
+        facechain_command("demo", "--sheet", str(sheet)),
         env=environment(scratch),
         capture_output=True,
         text=True,
@@ -109,7 +109,7 @@ def test_nothing_is_left(shown: Run) -> None:
 )
 def test_interrupted_it_leaves_nothing(tmp_path: Path, number: signal.Signals, processes: int) -> None:
     with subprocess.Popen(
-        own_command("demo", "--sheet", str(tmp_path / "sheet.png")),
+        facechain_command("demo", "--sheet", str(tmp_path / "sheet.png")),
         env=environment(tmp_path),
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,

@@ -12,8 +12,8 @@ from facechain.consensus.block import Block
 from facechain.consensus.statement import Statement
 from facechain.node.api.base.events import Event
 from facechain.node.api.handlers.event_stream import event_view
-from facechain.node.protocol.equivocation import Equivocation
 from facechain.node.service import clock_ms
+from facechain.node.sync.equivocation import Equivocation
 from support.api import serve
 from support.chain import PRODUCER, SUBMITTER, ChainBuilder, make_genesis, make_stage
 from support.live import LiveNode, live_node

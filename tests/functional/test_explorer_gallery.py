@@ -10,9 +10,9 @@ from PIL import Image
 
 from facechain.cli.main import run
 from facechain.consensus.payloads import Retract
-from facechain.node.explorer.gallery import from_the_middle
+from facechain.node.explorer.gallery import rank_by_typicality
 from facechain.node.explorer.thumbnails import SIDE_PIXELS, make_thumbnail
-from facechain.node.pictures.folders import ImageFolders
+from facechain.node.image_store.folders import ImageFolders
 from facechain.node.settings.data_dir import DataDir
 from support.api import register, serve, write_objects
 from support.api_thread import ApiThread
@@ -84,7 +84,7 @@ async def test_thumbnails_are_made_of_what_the_node_holds(tmp_path: Path) -> Non
 
 def test_the_middle_of_a_cluster_is_what_most_of_it_have_in_common() -> None:
     looks = np.array([[0b11110000], [0b11100000], [0b10101010], [0b00001111]], np.uint8)
-    found = list(from_the_middle(np.array([4, 4, 1, 4], np.uint16), looks))
+    found = list(rank_by_typicality(np.array([4, 4, 1, 4], np.uint16), looks))
     assert [(name, list(numbers), spread) for name, numbers, spread in found] == [
         (1, [2], 0.0),
         (4, [1, 0, 3], 8 / 3),

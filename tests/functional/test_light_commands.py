@@ -10,8 +10,8 @@ import pytest
 
 from facechain.cli.errors import CheckFailedError
 from facechain.cli.main import run
-from facechain.consensus.audit.light import ProvenHeader
-from facechain.consensus.audit.proof_files import RoleFile, encode_frames, encode_headers_file
+from facechain.consensus.audit.light_client import ProvenHeader
+from facechain.consensus.audit.role_and_header_files import RoleFile, encode_frames, encode_headers_file
 from facechain.consensus.audit.state_proof import RoleProof
 from facechain.consensus.kinds import Role
 from facechain.node.client.auditing.header_chain import HeaderChain

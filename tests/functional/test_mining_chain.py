@@ -14,7 +14,7 @@ from facechain.node.chain.state import ChainState
 from facechain.node.chain.template import Template
 from facechain.node.mining import controller as controller_module
 from facechain.node.mining.controller import MinerController, MiningSituation, mining_situation
-from facechain.node.mining.workers import HashlibWorkers
+from facechain.node.mining.worker_pool import MiningWorkerPool
 from facechain.node.service import SystemClock, clock_ms
 from facechain.node.store.lmdb_store import LmdbStore
 from support.deadline import eventually
@@ -69,7 +69,7 @@ async def runner(ledger: Ledger, tmp_path: Path) -> AsyncIterator[ChainRunner]:
             yield started
 
 
-def miner(ledger: Ledger, runner: ChainRunner, workers: HashlibWorkers) -> MinerController:
+def miner(ledger: Ledger, runner: ChainRunner, workers: MiningWorkerPool) -> MinerController:
     """A miner that hears of new tips."""
     controller = MinerController(
         key=PRODUCER,
@@ -86,7 +86,7 @@ def miner(ledger: Ledger, runner: ChainRunner, workers: HashlibWorkers) -> Miner
 async def test_submitted_statements_are_mined_and_leave_the_pool(ledger: Ledger, runner: ChainRunner) -> None:
     statements = [ledger.stage(AUTHOR, sequence) for sequence in range(3)]
     assert all(answer.queued for answer in await runner.submit(statements[:2]))
-    async with HashlibWorkers(2) as workers:
+    async with MiningWorkerPool(2) as workers:
         controller = miner(ledger, runner, workers)
         mining = asyncio.create_task(controller.run())
         pool = runner.mempool.pool
@@ -119,13 +119,13 @@ async def test_full_blocks_that_are_found_at_once_are_written_together(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seconds: float, at_once: int, expected: list[int]
 ) -> None:
     monkeypatch.setattr(controller_module, "TOGETHER_SECONDS", seconds)
-    monkeypatch.setattr(runner_module, "AT_ONCE_MAX", at_once)
+    monkeypatch.setattr(runner_module, "INLINE_STATEMENTS_MAX", at_once)
     ledger, moves = Ledger(authors=(AUTHOR,), params=replace(EASY, max_statements=1)), []
     with LmdbStore.open(tmp_path / "store") as store:
         async with ChainRunner.open(ChainState.open(store, ledger.genesis), clock_ms) as runner:
             await runner.submit([ledger.stage(AUTHOR, sequence) for sequence in range(20)])
             runner.moved.subscribe(lambda update, _: moves.append(len(update.connected)))
-            async with HashlibWorkers(1) as workers:
+            async with MiningWorkerPool(1) as workers:
                 mining = asyncio.create_task(miner(ledger, runner, workers).run())
                 await eventually(lambda: sum(moves) == 20 or mining.done(), seconds=SECONDS, what="20 blocks")
                 mining.cancel()

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from facechain.node.mining.backends import Backend
+from facechain.node.mining.backends import MiningBackend
 from facechain.node.mining.search import PREFIX_BYTES, search
 from facechain.node.mining.worker import NICENESS
-from facechain.node.mining.workers import IMPORT_ROOT, HashlibWorkers, MinerBroken, WorkersBusy
+from facechain.node.mining.worker_pool import IMPORT_ROOT, MinerBroken, MiningWorkerPool, WorkersBusy
 from support.deadline import eventually, wait_until
 
 PREFIX = bytes(range(PREFIX_BYTES))
@@ -24,8 +24,8 @@ SECONDS = 20.0
 
 
 @pytest.fixture
-async def workers() -> AsyncIterator[HashlibWorkers]:
-    async with HashlibWorkers(2) as started:
+async def workers() -> AsyncIterator[MiningWorkerPool]:
+    async with MiningWorkerPool(2) as started:
         yield started
 
 
@@ -41,7 +41,7 @@ def is_running(process_id: int) -> bool:
     return state_of(process_id) not in "ZX"
 
 
-async def searching(workers: HashlibWorkers) -> asyncio.Task[int]:
+async def searching(workers: MiningWorkerPool) -> asyncio.Task[int]:
     """A hopeless search that is under way."""
     before = workers.hashes_total
     task = asyncio.create_task(workers.mine(PREFIX, HARD))
@@ -55,7 +55,7 @@ async def cancel(task: asyncio.Task[int]) -> None:
         await task
 
 
-async def test_the_nonce_meets_the_target(workers: HashlibWorkers) -> None:
+async def test_the_nonce_meets_the_target(workers: MiningWorkerPool) -> None:
     for round_ in range(3):
         prefix = bytes([round_]) + PREFIX[1:]
         nonce = await workers.mine(prefix, EASY)
@@ -65,7 +65,7 @@ async def test_the_nonce_meets_the_target(workers: HashlibWorkers) -> None:
     assert workers.hashes_per_second > 0
 
 
-async def test_cancelling_stops_the_processes_work_and_the_next_job_runs(workers: HashlibWorkers) -> None:
+async def test_cancelling_stops_the_processes_work_and_the_next_job_runs(workers: MiningWorkerPool) -> None:
     await cancel(await searching(workers))
     nonce = await workers.mine(PREFIX, EASY)
     digest = hashlib.sha256(PREFIX + nonce.to_bytes(8, "big")).digest()
@@ -78,7 +78,7 @@ async def test_cancelling_stops_the_processes_work_and_the_next_job_runs(workers
     )
 
 
-async def test_a_second_call_at_once_is_refused(workers: HashlibWorkers) -> None:
+async def test_a_second_call_at_once_is_refused(workers: MiningWorkerPool) -> None:
     task = await searching(workers)
     with pytest.raises(WorkersBusy):
         await workers.mine(PREFIX, EASY)
@@ -86,7 +86,7 @@ async def test_a_second_call_at_once_is_refused(workers: HashlibWorkers) -> None
 
 
 async def test_a_killed_worker_is_started_again_and_goes_on(
-    workers: HashlibWorkers, caplog: pytest.LogCaptureFixture
+    workers: MiningWorkerPool, caplog: pytest.LogCaptureFixture
 ) -> None:
     task = await searching(workers)
     killed = workers.process_ids[0]
@@ -103,7 +103,7 @@ async def test_a_killed_worker_is_started_again_and_goes_on(
     await workers.mine(PREFIX, EASY)
 
 
-async def test_workers_give_way_and_ignore_ctrl_c(workers: HashlibWorkers) -> None:
+async def test_workers_give_way_and_ignore_ctrl_c(workers: MiningWorkerPool) -> None:
     task = await searching(workers)
     for process_id in workers.process_ids:
         assert os.getpriority(os.PRIO_PROCESS, process_id) >= NICENESS
@@ -115,21 +115,23 @@ async def test_workers_give_way_and_ignore_ctrl_c(workers: HashlibWorkers) -> No
 
 
 async def test_workers_with_machine_code_find_nonces() -> None:
-    async with HashlibWorkers(2, Backend.COMPILED) as workers:
+    async with MiningWorkerPool(2, MiningBackend.COMPILED) as workers:
         for _ in range(2):
             await cancel(await searching(workers))
             nonce = await workers.mine(PREFIX, EASY)
             assert search(PREFIX, EASY, nonce, 1) == nonce
 
 
-@pytest.mark.parametrize("backend, level", [(Backend.COMPILED, "ERROR"), (Backend.AUTO, "WARNING")])
+@pytest.mark.parametrize(
+    "backend, level", [(MiningBackend.COMPILED, "ERROR"), (MiningBackend.AUTO, "WARNING")]
+)
 async def test_a_search_goes_on_where_compiling_fails(
     backend, level, tmp_path: Path, monkeypatch, caplog
 ) -> None:
     (tmp_path / "llvmlite").mkdir()
     (tmp_path / "llvmlite" / "__init__.py").write_text("raise RuntimeError('no code for this processor')")
-    monkeypatch.setattr("facechain.node.mining.workers.compiler_folder", lambda _: tmp_path)
-    async with HashlibWorkers(1, backend) as workers:
+    monkeypatch.setattr("facechain.node.mining.worker_pool.compiler_folder", lambda _: tmp_path)
+    async with MiningWorkerPool(1, backend) as workers:
         await cancel(await searching(workers))
         async with asyncio.timeout(60):
             while not caplog.records:
@@ -140,11 +142,11 @@ async def test_a_search_goes_on_where_compiling_fails(
     (record,) = caplog.records
     assert record.levelname == level
     assert "RuntimeError: no code for this processor" in record.getMessage()
-    assert workers.backend_failure == (None if backend is Backend.AUTO else record.getMessage())
+    assert workers.backend_failure == (None if backend is MiningBackend.AUTO else record.getMessage())
 
 
 async def test_closing_ends_the_processes() -> None:
-    async with HashlibWorkers(1) as workers:
+    async with MiningWorkerPool(1) as workers:
         (process_id,) = workers.process_ids
         assert is_running(process_id)
     assert not is_running(process_id)
@@ -152,8 +154,8 @@ async def test_closing_ends_the_processes() -> None:
 
 
 async def test_workers_that_never_come_up_fail_the_call(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("facechain.node.mining.workers.MODULE", "facechain.node.mining.absent")
-    async with HashlibWorkers(1) as workers:
+    monkeypatch.setattr("facechain.node.mining.worker_pool.MODULE", "facechain.node.mining.absent")
+    async with MiningWorkerPool(1) as workers:
         with pytest.raises(MinerBroken, match="workers keep crashing"):
             await workers.mine(PREFIX, EASY)
         with pytest.raises(MinerBroken, match="workers keep crashing"):
@@ -163,9 +165,9 @@ async def test_workers_that_never_come_up_fail_the_call(monkeypatch: pytest.Monk
 def test_workers_die_with_a_parent_that_is_killed() -> None:
     script = (
         "import asyncio\n"
-        "from facechain.node.mining.workers import HashlibWorkers\n"
+        "from facechain.node.mining.worker_pool import MiningWorkerPool\n"
         "async def main():\n"
-        "    async with HashlibWorkers(1) as workers:\n"
+        "    async with MiningWorkerPool(1) as workers:\n"
         "        print(*workers.process_ids, flush=True)\n"
         "        await workers.mine(bytes(152), 1)\n"
         "asyncio.run(main())\n"
@@ -200,4 +202,4 @@ def test_a_worker_imports_nothing_but_the_standard_library() -> None:
 @pytest.mark.parametrize("count", [0, 257])
 def test_a_count_outside_the_bounds_is_refused(count: int) -> None:
     with pytest.raises(ValueError, match="mining workers"):
-        HashlibWorkers(count)
+        MiningWorkerPool(count)

@@ -13,8 +13,8 @@ from typing import Any
 import aiohttp
 import pytest
 
-from facechain.cli.testnet.founding import PRODUCER, SUBMITTER, found_testnet
-from facechain.cli.testnet.record import NetworkRecord
+from facechain.cli.testnet.create import PRODUCER, SUBMITTER, create_testnet
+from facechain.cli.testnet.state_file import NetworkRecord
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.kinds import Kind
 from facechain.consensus.payloads import ImageBatch
@@ -32,7 +32,7 @@ IMAGES = 4_000
 
 @pytest.fixture
 def network(tmp_path: Path) -> NetworkRecord:
-    return found_testnet(tmp_path / "network", count=1, mines=True)
+    return create_testnet(tmp_path / "network", count=1, mines=True)
 
 
 class Client:

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from facechain.cli.testnet.founding import PRODUCER, found_testnet
-from facechain.cli.testnet.record import NetworkRecord
+from facechain.cli.testnet.create import PRODUCER, create_testnet
+from facechain.cli.testnet.state_file import NetworkRecord
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.schema import Table, height_key
 from support.deadline import wait_until
@@ -20,7 +20,7 @@ MINE = ("--mine", "--mining-key", PRODUCER)
 @pytest.fixture
 def network(tmp_path: Path) -> NetworkRecord:
     """Folders and genesis of two nodes, the first of which can mine; nothing runs."""
-    return found_testnet(tmp_path / "network", count=2, mines=True)
+    return create_testnet(tmp_path / "network", count=2, mines=True)
 
 
 def make_node(network: NetworkRecord, number: int, *options: str) -> NodeProcess:
@@ -120,7 +120,7 @@ def test_a_second_node_on_one_folder_names_the_first(network: NetworkRecord) -> 
 
 
 def test_a_peer_of_another_network_is_one_clear_line(network: NetworkRecord, tmp_path: Path) -> None:
-    other = found_testnet(tmp_path / "other", count=1, mines=False)
+    other = create_testnet(tmp_path / "other", count=1, mines=False)
     with make_node(other, 1) as stranger:
         node = make_node(network, 1, "--peers", stranger.peer)
         done = run_command(*node.arguments)
@@ -156,7 +156,7 @@ def test_a_corrupt_config_is_one_clear_line(
 def test_a_store_of_another_network_is_one_clear_line(network: NetworkRecord, tmp_path: Path) -> None:
     with make_node(network, 1) as node:
         assert node.end() == 0
-    other = found_testnet(tmp_path / "other", count=1, mines=False)
+    other = create_testnet(tmp_path / "other", count=1, mines=False)
     done = run_command(*NodeProcess(node.data_dir, other.genesis_file).arguments)
     assert done.returncode == 5
     line = error_line(done)

@@ -13,7 +13,7 @@ from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import Statement
 from facechain.node.peers.dialer import WrongNetworkPeers
-from facechain.node.peers.rules import duplicates
+from facechain.node.peers.rules import duplicate_connections
 from facechain.node.service import clock_ms
 from facechain.node.wire.messages import Address
 from support.chain import PRODUCER, SUBMITTER, ChainBuilder, keys, make_genesis
@@ -89,7 +89,7 @@ async def test_two_connections_to_one_node_become_one(
     tmp_path: Path, genesis: Genesis, monkeypatch: pytest.MonkeyPatch, names: str
 ) -> None:
     """The one that the smaller key opened stays, whether it came first or second."""
-    monkeypatch.setattr(duplicates, "CROSSING_SECONDS", math.inf)
+    monkeypatch.setattr(duplicate_connections, "CROSSING_SECONDS", math.inf)
     async with (
         live_node(tmp_path / "first", genesis, identity=names[0]) as first,
         live_node(tmp_path / "second", genesis, identity=names[1], peers=[first]) as second,

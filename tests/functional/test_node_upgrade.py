@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.errors import ExitCode
-from facechain.cli.testnet.founding import ADMINISTRATOR, found_testnet
-from facechain.cli.testnet.founding import PRODUCER as PRODUCER_NAME
-from facechain.cli.testnet.record import NetworkRecord
+from facechain.cli.testnet.create import ADMINISTRATOR, create_testnet
+from facechain.cli.testnet.create import PRODUCER as PRODUCER_NAME
+from facechain.cli.testnet.state_file import NetworkRecord
 from facechain.consensus.kinds import Role
 from facechain.consensus.payloads import ProtocolUpgrade
 from facechain.consensus.upgrade import UpgradeNeeded
@@ -25,7 +25,7 @@ MINE = ("--mine", "--mining-key", PRODUCER_NAME)
 
 
 def network_of_two(tmp_path: Path) -> NetworkRecord:
-    return found_testnet(tmp_path / "network", count=2, mines=True)
+    return create_testnet(tmp_path / "network", count=2, mines=True)
 
 
 def schedule(node: NodeProcess, network: NetworkRecord, height: int) -> None:

@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from facechain.cli.testnet.founding import found_testnet
+from facechain.cli.testnet.create import create_testnet
 from support.node_processes import NodeProcess, error_line, run_command
 
 
@@ -17,7 +17,7 @@ def findings(data_dir: Path) -> dict[str, Any]:
 
 
 def test_a_node_is_asked_examined_stopped_and_restored(tmp_path: Path) -> None:
-    network = found_testnet(tmp_path / "network", count=1, mines=False)
+    network = create_testnet(tmp_path / "network", count=1, mines=False)
     folder, copy = network.root / "node-1", tmp_path / "copy"
     with NodeProcess(folder, network.genesis_file) as node:
         status = run_command("node", "status", "--api", node.api)

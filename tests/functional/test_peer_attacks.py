@@ -18,8 +18,8 @@ from facechain.consensus.base.signing import NodeKey
 from facechain.consensus.params import Genesis
 from facechain.node.service import clock_ms
 from facechain.node.wire.codec import decode, encode
-from facechain.node.wire.connection import Connection
-from facechain.node.wire.faults import PeerTimeout, Reason, WireError
+from facechain.node.wire.connection import PeerConnection
+from facechain.node.wire.errors import DisconnectReason, PeerTimeout, WireError
 from facechain.node.wire.handshake import LocalNode
 from facechain.node.wire.limits import ConnectionLimits
 from facechain.node.wire.messages import (
@@ -52,7 +52,7 @@ async def node(tmp_path: Path, genesis: Genesis) -> AsyncIterator[LiveNode]:
         yield started
 
 
-async def join(node: LiveNode, genesis: Genesis, name: str, *, listen_port: int = 0) -> Connection:
+async def join(node: LiveNode, genesis: Genesis, name: str, *, listen_port: int = 0) -> PeerConnection:
     """Connect as a peer of that name and key."""
     local = LocalNode(
         key=NodeKey.from_seed(seed(name)),
@@ -64,7 +64,7 @@ async def join(node: LiveNode, genesis: Genesis, name: str, *, listen_port: int 
     return await connect(address.host, address.port, local=local)
 
 
-async def keep(connection: Connection) -> WireError:
+async def keep(connection: PeerConnection) -> WireError:
     """Read like an honest peer, which answers pings, until the connection ends."""
     while True:
         try:
@@ -87,7 +87,7 @@ async def test_taking_all_inbound_places_disconnects_no_useful_peer(node: LiveNo
     async with contextlib.AsyncExitStack() as stack:
         tasks = []
 
-        async def come(name: str) -> Connection:
+        async def come(name: str) -> PeerConnection:
             connection = await stack.enter_async_context(await join(node, genesis, name))
             tasks.append(asyncio.create_task(keep(connection)))
             return connection
@@ -111,7 +111,7 @@ async def test_taking_all_inbound_places_disconnects_no_useful_peer(node: LiveNo
         assert "useful" in names(node)
         ended = [task.result().reason for task in tasks if task.done()]
         assert len(ended) >= 2 * INBOUND
-        assert set(ended) == {Reason.TOO_MANY_CONNECTIONS}
+        assert set(ended) == {DisconnectReason.TOO_MANY_CONNECTIONS}
         assert node.node.peering.door.counts.evictions >= len(ended)
     for task in tasks:
         await task
@@ -126,7 +126,7 @@ async def test_when_everybody_is_protected_newcomers_are_told_so(tmp_path: Path,
         full.node.peering.door.note_key(("friend.example", 1), friend.node.status().node_key)
         full.node.peering.book.add_manual("friend.example", 1)
         stranger = await join(full, genesis, "stranger")
-        assert (await keep(stranger)).reason == Reason.TOO_MANY_CONNECTIONS
+        assert (await keep(stranger)).reason == DisconnectReason.TOO_MANY_CONNECTIONS
         await stranger.close()
         assert len(full.node.hub.links) == 1
 
@@ -144,7 +144,7 @@ async def test_an_address_flood_over_the_wire_fills_a_share_of_the_book(
     book.on_success("127.0.9.9", 1, clock_ms())
     asked = asyncio.Event()
 
-    async def lie(connection: Connection) -> None:
+    async def lie(connection: PeerConnection) -> None:
         while True:
             if isinstance(await connection.receive(), GetAddresses):
                 lies = tuple(
@@ -244,4 +244,4 @@ async def test_a_peer_that_talks_and_never_answers_pings_is_dropped(tmp_path: Pa
         async with asyncio.timeout(SECONDS):
             ended = await ending
         assert isinstance(ended, PeerTimeout)
-        assert ended.reason == Reason.PING_TIMEOUT
+        assert ended.reason == DisconnectReason.PING_TIMEOUT

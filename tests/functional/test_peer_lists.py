@@ -9,8 +9,8 @@ import pytest
 from facechain.consensus.base.signing import NodeKey
 from facechain.consensus.params import Genesis
 from facechain.node.service import clock_ms
-from facechain.node.settings.kinds import PeerPattern
-from facechain.node.wire.faults import ConnectFailed
+from facechain.node.settings.value_types import PeerPattern
+from facechain.node.wire.errors import ConnectFailed
 from facechain.node.wire.messages import Status
 from support.chain import make_genesis, seed
 from support.live import live_node

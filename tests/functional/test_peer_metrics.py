@@ -12,7 +12,7 @@ from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import Statement
 from facechain.node.service import clock_ms
-from facechain.node.settings.kinds import PeerPattern
+from facechain.node.settings.value_types import PeerPattern
 from facechain.node.wire.messages import Address
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
 from support.live import LiveNode, live_node

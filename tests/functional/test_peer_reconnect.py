@@ -10,8 +10,8 @@ import pytest
 
 from facechain.consensus.base.signing import NodeKey
 from facechain.consensus.params import Genesis
-from facechain.node.peers.rules import duplicates as peer_duplicates
-from facechain.node.peers.rules.entry import Endpoint
+from facechain.node.peers.rules import duplicate_connections as peer_duplicates
+from facechain.node.peers.rules.address_entry import Endpoint
 from facechain.node.service import clock_ms
 from support.chain import make_genesis, seed
 from support.live import LiveNode, live_node

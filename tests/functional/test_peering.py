@@ -15,11 +15,11 @@ from facechain.consensus.base.signing import NodeKey
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Cancel
 from facechain.node.peers.link import PeerLink
+from facechain.node.peers.persistence import StoredPeers, load_stored_peers
 from facechain.node.peers.rules.bans import Ban
 from facechain.node.peers.rules.outbound import DialKind
-from facechain.node.peers.store import PeerMemory, load_memory
 from facechain.node.service import clock_ms
-from facechain.node.settings.kinds import Endpoint, PeerPattern
+from facechain.node.settings.value_types import Endpoint, PeerPattern
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.schema import Table
 from facechain.node.wire.messages import Address, GetLeaves
@@ -52,9 +52,9 @@ def kinds_shown(node: LiveNode) -> list[str]:
     return [peer["kind"] for peer in json.loads(done.stdout)["peers"]]
 
 
-def stored(folder: Path) -> PeerMemory:
+def stored(folder: Path) -> StoredPeers:
     with LmdbStore.open(folder / "store") as store:
-        return load_memory(store, random=Random(1), new_secret=lambda: bytes(32))
+        return load_stored_peers(store, random=Random(1), new_secret=lambda: bytes(32))
 
 
 async def test_the_peers_of_a_stop_in_order_are_the_anchors_of_the_next_start(

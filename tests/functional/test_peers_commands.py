@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from facechain.cli.testnet.founding import found_testnet
-from facechain.cli.testnet.record import NetworkRecord
+from facechain.cli.testnet.create import create_testnet
+from facechain.cli.testnet.state_file import NetworkRecord
 from support.deadline import wait_until
 from support.node_processes import NodeProcess, error_line, run_command
 
@@ -20,7 +20,7 @@ SECONDS = 120
 
 @pytest.fixture
 def network(tmp_path: Path) -> NetworkRecord:
-    return found_testnet(tmp_path / "network", count=2, mines=False)
+    return create_testnet(tmp_path / "network", count=2, mines=False)
 
 
 def make_node(network: NetworkRecord, number: int, *options: str, listen: str) -> NodeProcess:

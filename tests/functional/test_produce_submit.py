@@ -8,8 +8,8 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.gan.faces.embedded import ASSETS
+from facechain.node.keys.encrypted_files import is_encrypted_image
 from facechain.node.keys.keystore import Keystore
-from facechain.node.keys.sealed_files import is_sealed
 from support.api_thread import ApiThread
 from support.chain import SUBMITTER, make_genesis
 
@@ -78,7 +78,7 @@ def test_what_is_produced_encrypted_leaves_encrypted(
     assert json.loads(capsys.readouterr().out)["receipt"]["objects"] == {"sent": 4}
     held = list((tmp_path / "held").glob("??/*"))
     assert len(held) == 4
-    assert all(is_sealed(path.read_bytes()) for path in held)
+    assert all(is_encrypted_image(path.read_bytes()) for path in held)
 
 
 def test_a_node_that_is_down_costs_no_batch(

@@ -15,7 +15,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from facechain.cli.testnet.founding import found_testnet
+from facechain.cli.testnet.create import create_testnet
 from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
 from support.deadline import wait_until
 from support.node_processes import NodeProcess
@@ -40,7 +40,7 @@ def is_listening(port: int) -> bool:
 def proxy(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, Path]]:
     """The proxy's address and its certificate."""
     folder = tmp_path_factory.mktemp("proxy")
-    network = found_testnet(folder / "network", count=1, mines=False)
+    network = create_testnet(folder / "network", count=1, mines=False)
     request = "req -x509 -newkey ed25519 -nodes -subj /CN=node -addext subjectAltName=IP:127.0.0.1"
     files = "-keyout key.pem -out fullchain.pem"
     subprocess.run(["openssl", *request.split(), *files.split()], cwd=folder, check=True, capture_output=True)

@@ -9,15 +9,15 @@ import aiohttp
 import pytest
 
 from facechain.gan.batch.imagestore import ImageStore
-from facechain.gan.errors import StoreError
-from facechain.node.api import storage_upkeep
+from facechain.gan.errors import ImageStoreError
+from facechain.node.api import bucket_maintenance
 from facechain.node.api.base.manifest_index import ManifestIndex, manifest_of
 from facechain.node.client import AsyncNodeClient
+from facechain.node.image_store.s3_bucket import StorageUnavailable
+from facechain.node.image_store.s3_files import BucketFiles
+from facechain.node.image_store.uploaded import UploadedFiles
 from facechain.node.maintenance.backups.backup import back_up
-from facechain.node.maintenance.examination import State, examine_uploads
-from facechain.node.pictures.bucket import StorageUnavailable
-from facechain.node.pictures.bucket_files import BucketFiles
-from facechain.node.pictures.uploaded import UploadedFiles
+from facechain.node.maintenance.doctor_checks import CheckSeverity, examine_uploads
 from facechain.node.service import clock_ms
 from facechain.node.settings.data_dir import DataDir
 from support.chain import PRODUCER, SUBMITTER, make_genesis
@@ -182,7 +182,7 @@ def test_a_producer_stores_its_images(url):
     store = ImageStore(url)
     store.check()
     assert store.get(store.put(ONE.data)) == ONE.data
-    with pytest.raises(StoreError, match="has no bucket"):
+    with pytest.raises(ImageStoreError, match="has no bucket"):
         ImageStore("s3://mistyped/faces").check()
 
 
@@ -195,7 +195,7 @@ async def fetch(node, path):
 
 
 async def test_a_node_serves_from_its_bucket_and_gets_over_an_outage(server, url, tmp_path, monkeypatch):
-    monkeypatch.setattr(storage_upkeep, "STEP_SECONDS", 0.05)
+    monkeypatch.setattr(bucket_maintenance, "STEP_SECONDS", 0.05)
     genesis, path = make_genesis(time_ms=clock_ms(), heartbeat_ms=0), f"/v1/objects/{ONE.file_hash.hex()}"
     async with (
         live_node(tmp_path / "a", genesis, mining=PRODUCER, image_store=url) as node,
@@ -216,7 +216,10 @@ async def test_a_node_serves_from_its_bucket_and_gets_over_an_outage(server, url
         assert [(await fetch(node, page))[0] for page in ("/", "/healthz")] == [200, 200]
         assert b"facechain_uploads_available 0.0" in (await fetch(node, "/metrics"))[1]
         uploads = (await client.api.status()).content["uploads"]
-        assert [item.state for item in examine_uploads(uploads)] == [State.GOOD, State.PROBLEM]
+        assert [item.state for item in examine_uploads(uploads)] == [
+            CheckSeverity.GOOD,
+            CheckSeverity.PROBLEM,
+        ]
         failed = (await client.submit([THREE.data], key=SUBMITTER)).objects
         assert (failed["failed"], "storage-unavailable" in failed["skipped"]) == (1, True)
 

@@ -8,10 +8,10 @@ import pytest
 
 from facechain.consensus.payloads import Retract
 from facechain.node.service import clock_ms
-from facechain.node.wire.faults import Reason
+from facechain.node.wire.errors import DisconnectReason
+from facechain.node.wire.length_prefixed_files import join_objects
 from facechain.node.wire.limits import MAX_FILE_CHUNK_BYTES
 from facechain.node.wire.messages import Files, GetFiles, GetHeaders, GetHeldFiles, Headers, HeldFiles
-from facechain.node.wire.object_frames import join_objects
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
 from support.live import TOKEN, live_node
 from support.peer import gone, peer_of, receive
@@ -116,7 +116,7 @@ async def test_older_peers_are_asked_nothing_and_wrong_bytes_end_a_connection(tm
         await liar.send(HeldFiles(block_hash=block.hash, start=0, held=b"\x80"))
         assert await receive(liar, GetFiles) == GetFiles(files=(picture.file_hash,), start=0)
         await liar.send(Files(files=(picture.file_hash,), size=0, data=join_objects([b"something else"])))
-        assert (await gone(liar)).reason == Reason.MISBEHAVIOUR
+        assert (await gone(liar)).reason == DisconnectReason.MISBEHAVIOUR
         assert not holds(node, picture)
         await old.send(GetHeaders(locator=(genesis.network_id,), stop_hash=bytes(32)))
         assert await receive(old, Headers)

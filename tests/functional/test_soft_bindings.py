@@ -13,14 +13,14 @@ import pytest
 from PIL import ExifTags, Image
 
 from facechain.media.marks.iscc import fingerprint, soft_binding
-from facechain.media.marks.manifest_store import find_store, newest_alone, read_manifest
-from facechain.media.marks.reading import read_watermarks
-from facechain.media.marks.source_field import add_source
-from facechain.media.marks.trustmark_code import TRUSTMARK, binding_of
-from facechain.media.marks.trustmark_reader import TrustMarkReader
-from facechain.media.pixels.image import decode_image
+from facechain.media.marks.manifest_store import find_store, read_manifest, store_with_newest_manifest
+from facechain.media.marks.mark_summary import read_watermarks
+from facechain.media.marks.source_type_writer import add_source
+from facechain.media.pixels.pixel_hashing import decode_image
 from facechain.media.watermark.embedding import embed
-from facechain.media.watermark_code import watermark_code
+from facechain.media.watermark.registration_code import watermark_code
+from facechain.media.watermark.trustmark_payload import TRUSTMARK, binding_of
+from facechain.media.watermark.trustmark_reader import TrustMarkReader
 from facechain.node.api.base import manifest_index
 from facechain.node.api.base.manifest_index import ManifestIndex
 from support.api import Served, serve, write_objects
@@ -96,7 +96,11 @@ async def test_the_manifest_of_a_stripped_copy_is_recovered(tmp_path: Path) -> N
         store = find_store(pictures[0].data) or b""
         path = f"/v1/manifests/{names[0]}"
         assert await served.get_bytes(path) == store
-        assert await served.get_bytes(f"{path}?returnActiveManifest=true") == newest_alone(store) != store
+        assert (
+            await served.get_bytes(f"{path}?returnActiveManifest=true")
+            == store_with_newest_manifest(store)
+            != store
+        )
         with c2pa.Reader("application/c2pa", io.BytesIO(await served.get_bytes(path))) as reader:
             assert json.loads(reader.json())["active_manifest"] == names[0]
 

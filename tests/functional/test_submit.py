@@ -9,7 +9,7 @@ import pytest
 from PIL import Image
 
 from facechain.cli.main import run
-from facechain.media.files import writing
+from facechain.media.files import atomic_write
 from facechain.node.client import NodeClient, UnreachableError
 from facechain.node.client.base.api import NodeApi
 from facechain.node.client.batch.folder import read_batch
@@ -216,7 +216,7 @@ class Fuse:
         self.left, self.is_set = 0, False
         self._wrap(monkeypatch, outbox, "write_durably")
         self._wrap(monkeypatch, outbox, "sync_folder")
-        self._wrap(monkeypatch, writing, "sync_folder")
+        self._wrap(monkeypatch, atomic_write, "sync_folder")
         request = NodeApi._request
 
         async def fused(client: NodeApi, *arguments: Any, **options: Any) -> Any:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from facechain.node import http_server
-from facechain.node.client.submitting import objects
+from facechain.node.client.submitting import file_upload
 from support.commands import Capture, output
 from support.submitting import images, serve, submit
 
@@ -17,7 +17,7 @@ MANY = {"/v1/objects", "/v1/objects/missing"}
 def test_images_go_up_and_an_upload_goes_on(
     data_dir: Path, tmp_path: Path, capsys: Capture, monkeypatch: pytest.MonkeyPatch, *, is_old: bool
 ) -> None:
-    monkeypatch.setattr(objects, "GROUP_IMAGES", 2)
+    monkeypatch.setattr(file_upload, "GROUP_IMAGES", 2)
     if is_old:
         routes = tuple(route for route in http_server.ROUTES if route.path not in MANY)
         monkeypatch.setattr(http_server, "ROUTES", routes)

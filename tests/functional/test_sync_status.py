@@ -9,7 +9,7 @@ import pytest
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Cancel
 from facechain.node.api.handlers.metrics import Metrics
-from facechain.node.api.views.network import live_status, peer_view
+from facechain.node.api.views.node_status import live_status, peer_view
 from facechain.node.service import clock_ms
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
 from support.live import live_node

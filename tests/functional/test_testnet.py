@@ -16,7 +16,7 @@ import pytest
 
 from facechain.cli.errors import RefusedError
 from facechain.cli.testnet.network import TrialNetwork, have_one_tip
-from facechain.cli.testnet.process import clean_environment, own_command
+from facechain.cli.testnet.process import clean_environment, facechain_command
 from support.deadline import wait_until
 from support.node_processes import error_line, run_command
 from support.submitting import images
@@ -102,7 +102,7 @@ def test_up_status_down(root: Path) -> None:
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM], ids=["ctrl-c", "sigterm"])
 def test_the_foreground_ends_with_everything_it_made(root: Path, number: signal.Signals) -> None:
     with subprocess.Popen(
-        own_command("testnet", "up", "--nodes", "2", "--dir", str(root)),
+        facechain_command("testnet", "up", "--nodes", "2", "--dir", str(root)),
         env=clean_environment(),
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
@@ -127,7 +127,7 @@ def test_the_foreground_ends_with_everything_it_made(root: Path, number: signal.
 def start_up(root: Path, *arguments: str) -> subprocess.Popen[str]:
     """Start `testnet up` in the foreground and wait until it says how to end it."""
     process = subprocess.Popen(
-        own_command("testnet", "up", *arguments, "--dir", str(root)),
+        facechain_command("testnet", "up", *arguments, "--dir", str(root)),
         env=clean_environment(),
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
@@ -189,7 +189,7 @@ def test_the_foreground_ends_when_another_command_takes_the_network_down(root: P
 
 def test_interrupted_while_it_starts_it_leaves_nothing(root: Path) -> None:
     with subprocess.Popen(
-        own_command("testnet", "up", "--nodes", "3", "--keep", "--dir", str(root)),
+        facechain_command("testnet", "up", "--nodes", "3", "--keep", "--dir", str(root)),
         env=clean_environment(),
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
@@ -208,7 +208,7 @@ def test_on_a_terminal_the_table_is_redrawn(root: Path) -> None:
     controller, terminal = pty.openpty()
     try:
         with subprocess.Popen(
-            own_command("testnet", "up", "--nodes", "1", "--mine", "--dir", str(root)),
+            facechain_command("testnet", "up", "--nodes", "1", "--mine", "--dir", str(root)),
             env={**clean_environment(), "TERM": "xterm", "COLUMNS": "80"},
             stdin=terminal,
             stdout=terminal,

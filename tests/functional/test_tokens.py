@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
-from facechain.node.api.auth.tokens import Tokens
+from facechain.node.api.auth.named_tokens import Tokens
 from support.api import bearer, serve
 from support.commands import Capture, failure, output
 

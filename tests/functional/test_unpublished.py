@@ -9,10 +9,10 @@ from PIL.PngImagePlugin import PngInfo
 
 from facechain.cli.main import run
 from facechain.consensus.publication import Erasure
-from facechain.media.matching.reference import make_reference
-from facechain.media.pixels.image import decode_image
+from facechain.media.matching.reference_thumbnail import make_reference
+from facechain.media.pixels.pixel_hashing import decode_image
 from facechain.node.client import AsyncNodeClient
-from facechain.node.wire.reference_frames import sign_references
+from facechain.node.wire.reference_upload import sign_references
 from support.chain import STRANGER, SUBMITTER
 from support.commands import output
 from support.file_requests import Authors, ask, offer, on_disk, shows

@@ -9,10 +9,10 @@ import numpy as np
 import pytest
 
 from facechain.cli.main import run
-from facechain.node.api.base import objects
+from facechain.node.api.base import image_files
 from facechain.node.api.base.limits import OBJECT_FREE_DISK_BYTES
 from facechain.node.api.base.problems import ApiProblem
-from facechain.node.maintenance.examination import State, examine_uploads
+from facechain.node.maintenance.doctor_checks import CheckSeverity, examine_uploads
 from facechain.node.wire.limits import MAX_FILE_BYTES, MAX_HTTP_BODY_BYTES
 from support.api_thread import ApiThread
 from support.chain import make_genesis
@@ -94,19 +94,22 @@ def test_an_encrypted_file_beyond_the_limit_of_the_node_is_not_signed(start, tmp
 def test_the_operator_is_warned_before_the_quota_is_full(start, tmp_path, capsys, caplog):
     size = sum(len(make_picture(number).data) for number in range(6))
     with start(object_quota_bytes=size + 100) as node:
-        for count, first, state, gauge in ((3, 0, State.GOOD, b"0.0"), (3, 3, State.WARNING, b"1.0")):
+        for count, first, state, gauge in (
+            (3, 0, CheckSeverity.GOOD, b"0.0"),
+            (3, 3, CheckSeverity.WARNING, b"1.0"),
+        ):
             assert output(capsys, *submit(images(tmp_path / str(first), count, start=first)))["objects"] == {
                 "sent": 3
             }
             (finding,) = examine_uploads(json.loads(get(node, "/v1/status"))["uploads"])
             assert finding.state is state
             assert b"facechain_uploads_nearly_full " + gauge in get(node, "/metrics")
-            assert caplog.text.count("space for uploads is running out") == (state is State.WARNING)
+            assert caplog.text.count("space for uploads is running out") == (state is CheckSeverity.WARNING)
     assert "uploaded_images_mib" in finding.cure
 
 
 def test_uploads_leave_disk_space_for_the_chain(tmp_path, monkeypatch):
-    folder, picture = objects.ObjectFolder.open(tmp_path), make_picture(1)
+    folder, picture = image_files.ObjectFolder.open(tmp_path), make_picture(1)
     nearly_full = shutil.disk_usage(tmp_path)._replace(free=OBJECT_FREE_DISK_BYTES + len(picture.data) - 1)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: nearly_full)
     with pytest.raises(ApiProblem, match=r"object-folder.*free disk space"):

@@ -10,8 +10,8 @@ from PIL import Image
 
 from facechain.cli.main import run
 from facechain.consensus.payloads import Retract
-from facechain.media.marks.source_field import add_source
-from facechain.media.pixels.image import MAX_SIDE_PIXELS, decode_image
+from facechain.media.marks.source_type_writer import add_source
+from facechain.media.pixels.pixel_hashing import MAX_SIDE_PIXELS, decode_image
 from facechain.media.watermark import read
 from facechain.media.watermark.embedding import embed
 from facechain.node.api.views import images
@@ -155,7 +155,7 @@ def test_a_search_that_the_node_did_not_complete_settles_nothing(keeper, tmp_pat
     path.write_bytes(make_picture(900, side=64).data)
     assert (run(["audit", str(path)]), run(["detect", str(path)])) == (1, 1)
     # Only nodes of earlier releases answer so.
-    monkeypatch.setattr(images, "near_looks", lambda *_, **__: ([], 2_000_000, False))
+    monkeypatch.setattr(images, "search_perceptual_hashes", lambda *_, **__: ([], 2_000_000, False))
     for command in ("audit", "detect"):
         capsys.readouterr()
         assert run([command, str(path), "--json"]) == 8

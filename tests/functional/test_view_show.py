@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
-from facechain.media.pixels.image import decode_image, pixel_hash
-from facechain.node.api.base.objects import ObjectFolder
+from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
+from facechain.node.api.base.image_files import ObjectFolder
 from facechain.node.client import NodeClient
+from facechain.node.keys.encrypted_files import is_encrypted_image
 from facechain.node.keys.keystore import Keystore
-from facechain.node.keys.sealed_files import is_sealed
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from support.api_thread import ApiThread
 from support.chain import ADMIN, SUBMITTER, keys
@@ -164,4 +164,4 @@ def test_programs_submit_encrypted_images(keeper: ApiThread, data_dir: Path, tmp
         receipt = client.submit([make_picture(7).data], key=SUBMITTER, encrypt=True)
     assert receipt.objects == {"sent": 1}
     (held,) = (tmp_path / "objects").glob("??/*")
-    assert is_sealed(held.read_bytes())
+    assert is_encrypted_image(held.read_bytes())

@@ -12,14 +12,14 @@ import pytest
 from PIL import Image
 
 from facechain.cli.main import run
-from facechain.media.files.chunks import png_chunks
-from facechain.media.watermark_code import NUMBERING_FILE, Numbering, watermark_code
-from facechain.node.api.auth.tokens import Scope, Tokens
+from facechain.media.formats.chunks import png_chunks
+from facechain.media.watermark.registration_code import NUMBERING_FILE, Numbering, watermark_code
+from facechain.node.api.auth.named_tokens import Scope, Tokens
 from facechain.node.client.base.api import NodeApi
-from facechain.node.client.batch.beside import ProcessBeside
 from facechain.node.client.batch.folder import read_batch, read_images
-from facechain.node.client.batch.opened import open_source
-from facechain.node.registrar import register
+from facechain.node.client.batch.open_source import open_source
+from facechain.node.client.batch.worker_process import HashingWorker
+from facechain.node.upload_registration import register
 from support.api import serve
 from support.chain import SUBMITTER, make_genesis
 from support.commands import output
@@ -154,6 +154,6 @@ def test_beside_a_sidecar_the_pixels_count_more_than_a_name(tmp_path):
 
 def test_a_helper_process_loses_no_seed(tmp_path):
     folder = folder_of(tmp_path / "in", a=marked(ONE, 5))
-    with open_source(folder) as source, closing(ProcessBeside()) as process:
+    with open_source(folder) as source, closing(HashingWorker()) as process:
         (facts,) = process.examine(source, source.names)
     assert facts.watermark.seeds == (ONE,)

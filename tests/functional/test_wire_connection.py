@@ -13,13 +13,13 @@ import pytest
 from aiohttp import WSMsgType
 
 from facechain.node.wire.codec import decode, encode
-from facechain.node.wire.connection import Connection
-from facechain.node.wire.faults import (
+from facechain.node.wire.connection import PeerConnection
+from facechain.node.wire.errors import (
     AlreadyConnected,
     ConnectionClosed,
+    DisconnectReason,
     PeerFault,
     PeerTimeout,
-    Reason,
     WireError,
 )
 from facechain.node.wire.limits import MAX_FRAME_BYTES, MAX_STATEMENT_BYTES, ConnectionLimits
@@ -56,7 +56,7 @@ async def next_of(queue: asyncio.Queue[Item]) -> Item:
 async def test_messages_pass_both_ways_over_tls_1_3(tmp_path: Path) -> None:
     versions: list[str] = []
 
-    async def answer(connection: Connection) -> None:
+    async def answer(connection: PeerConnection) -> None:
         versions.append(connection._websocket.get_extra_info("ssl_object").version())
         while True:
             message = await connection.receive()
@@ -90,7 +90,7 @@ async def test_large_messages_pass_in_order_under_back_pressure(tmp_path: Path) 
     got: list[Message] = []
     done = asyncio.Event()
 
-    async def read(connection: Connection) -> None:
+    async def read(connection: PeerConnection) -> None:
         for _ in statements:
             await connection.send(GetStatements(leaves=(LEAF,)))
         got.extend([await connection.receive() for _ in statements])
@@ -154,11 +154,15 @@ async def test_a_close_tells_the_peer_its_reason(tmp_path: Path) -> None:
     async with listening(tmp_path, failures.serve) as listener:
         connection = await connect("127.0.0.1", listener.port, local=local_node(2), timeouts=QUICK)
         await connection.send(Inventory(leaves=(LEAF,)))
-        await connection.close(Reason.BANNED, "until tomorrow")
+        await connection.close(DisconnectReason.BANNED, "until tomorrow")
         await connection.close()
         ended = await next_of(failures.seen)
         assert isinstance(ended, ConnectionClosed)
-        assert (ended.reason, ended.message, ended.by_peer) == (Reason.BANNED, "until tomorrow", True)
+        assert (ended.reason, ended.message, ended.by_peer) == (
+            DisconnectReason.BANNED,
+            "until tomorrow",
+            True,
+        )
         assert failures.messages.get_nowait() == Inventory(leaves=(LEAF,))
         with pytest.raises(ConnectionClosed, match="banned"):
             await connection.send(Inventory(leaves=()))
@@ -174,23 +178,23 @@ async def test_a_listener_that_closes_says_so(tmp_path: Path) -> None:
         await eventually(lambda: listener.connections, seconds=SECONDS, what="an inbound connection")
     with pytest.raises(ConnectionClosed) as ended:
         await reading
-    assert (ended.value.reason, ended.value.by_peer) == (Reason.SHUTDOWN, True)
+    assert (ended.value.reason, ended.value.by_peer) == (DisconnectReason.SHUTDOWN, True)
     await connection.close()
 
 
 @pytest.mark.parametrize(
     "frame, reason",
     [
-        (b"\xff", Reason.UNKNOWN_MESSAGE),
-        (b"\x10\x91\xc1", Reason.MALFORMED_MESSAGE),
-        (b"\x10" + bytes(BY_TYPE[Ping].max_bytes), Reason.OVERSIZED_MESSAGE),
-        (encode(Headers(sealed_headers=())), Reason.UNSOLICITED_REPLY),
-        (b"\x01" + bytes(100), Reason.UNEXPECTED_MESSAGE),
+        (b"\xff", DisconnectReason.UNKNOWN_MESSAGE),
+        (b"\x10\x91\xc1", DisconnectReason.MALFORMED_MESSAGE),
+        (b"\x10" + bytes(BY_TYPE[Ping].max_bytes), DisconnectReason.OVERSIZED_MESSAGE),
+        (encode(Headers(sealed_headers=())), DisconnectReason.UNSOLICITED_REPLY),
+        (b"\x01" + bytes(100), DisconnectReason.UNEXPECTED_MESSAGE),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
 async def test_a_fault_closes_the_connection_with_its_reason(
-    tmp_path: Path, frame: bytes, reason: Reason
+    tmp_path: Path, frame: bytes, reason: DisconnectReason
 ) -> None:
     failures = Failures()
     async with (
@@ -213,7 +217,7 @@ async def test_other_websocket_messages_are_faults(tmp_path: Path, kind: WSMsgTy
     async with listening(tmp_path, failures.serve) as listener, raw_peer(listener.port) as websocket:
         await websocket.send_frame(b"hello", kind)
         fault = await next_of(failures.seen)
-        assert (fault.reason, kind.name in fault.message) == (Reason.UNEXPECTED_MESSAGE, True)
+        assert (fault.reason, kind.name in fault.message) == (DisconnectReason.UNEXPECTED_MESSAGE, True)
 
 
 async def test_a_frame_above_the_limit_of_all_types_is_closed(tmp_path: Path) -> None:
@@ -222,7 +226,7 @@ async def test_a_frame_above_the_limit_of_all_types_is_closed(tmp_path: Path) ->
         await websocket.send_bytes(b"\x32" + bytes(MAX_FRAME_BYTES))
         fault = await next_of(failures.seen)
         assert isinstance(fault, PeerFault)
-        assert fault.reason == Reason.OVERSIZED_MESSAGE
+        assert fault.reason == DisconnectReason.OVERSIZED_MESSAGE
         closed = await websocket.receive(timeout=SECONDS)
         assert (closed.type, closed.data) == (WSMsgType.CLOSE, 1009)
 
@@ -231,7 +235,7 @@ async def test_a_frame_of_the_limit_of_all_types_is_read(tmp_path: Path) -> None
     failures = Failures()
     async with listening(tmp_path, failures.serve) as listener, raw_peer(listener.port) as websocket:
         await websocket.send_bytes(b"\x32" + bytes(MAX_FRAME_BYTES - 1))
-        assert (await next_of(failures.seen)).reason == Reason.UNSOLICITED_REPLY
+        assert (await next_of(failures.seen)).reason == DisconnectReason.UNSOLICITED_REPLY
 
 
 async def test_a_flood_is_refused_by_its_rate(tmp_path: Path) -> None:
@@ -242,7 +246,7 @@ async def test_a_flood_is_refused_by_its_rate(tmp_path: Path) -> None:
             await websocket.send_bytes(encode(SendAnnouncements(high_bandwidth=True)))
         fault = await next_of(failures.seen)
         assert (fault.reason, fault.message) == (
-            Reason.RATE_LIMIT,
+            DisconnectReason.RATE_LIMIT,
             "SendAnnouncements: expected at most 60 per minute, got more",
         )
 
@@ -256,7 +260,7 @@ async def test_a_silent_peer_is_dropped_after_the_idle_timeout(tmp_path: Path) -
     ):
         ended = await next_of(failures.seen)
         assert isinstance(ended, PeerTimeout)
-        assert ended.reason == Reason.IDLE_TIMEOUT
+        assert ended.reason == DisconnectReason.IDLE_TIMEOUT
         assert not ended.misbehaviour
 
 
@@ -279,7 +283,7 @@ async def test_a_slow_reader_is_cut_off(tmp_path: Path) -> None:
     impatient = dataclasses.replace(QUICK, send_seconds=0.5)
     limits = ConnectionLimits(send_queue_bytes=4 * MAX_STATEMENT_BYTES)
 
-    async def flood(connection: Connection) -> None:
+    async def flood(connection: PeerConnection) -> None:
         try:
             while True:
                 await connection.send(Statements(statements=(b"\x01" * MAX_STATEMENT_BYTES,)))
@@ -294,7 +298,7 @@ async def test_a_slow_reader_is_cut_off(tmp_path: Path) -> None:
     ):
         error = await next_of(ended)
         assert isinstance(error, PeerTimeout)
-        assert error.reason == Reason.SLOW_READER
+        assert error.reason == DisconnectReason.SLOW_READER
         await eventually(lambda: not listener.connections, seconds=SECONDS, what="the end of the connection")
 
 
@@ -319,7 +323,7 @@ async def test_what_waited_for_a_peer_that_does_not_read_is_free_when_it_is_gone
         made += 1
         return Frame(outgoing(session, message, now))
 
-    async def flood(connection: Connection) -> None:
+    async def flood(connection: PeerConnection) -> None:
         while True:
             await connection.send(Statements(statements=(bytes(1 << 20),)))
 
@@ -342,7 +346,7 @@ async def test_a_receiver_learns_that_the_peer_does_not_read(tmp_path: Path) -> 
     impatient = dataclasses.replace(QUICK, send_seconds=0.5)
     roomy = ConnectionLimits(send_queue_bytes=64 * MAX_STATEMENT_BYTES)  # more than the kernel buffers
 
-    async def queue_and_read(connection: Connection) -> None:
+    async def queue_and_read(connection: PeerConnection) -> None:
         for _ in range(40):
             await connection.send(Statements(statements=(b"\x01" * MAX_STATEMENT_BYTES,)))
         await failures.serve(connection)
@@ -351,7 +355,7 @@ async def test_a_receiver_learns_that_the_peer_does_not_read(tmp_path: Path) -> 
         listening(tmp_path, queue_and_read, timeouts=impatient, limits=roomy) as listener,
         raw_peer(listener.port),
     ):
-        assert (await next_of(failures.seen)).reason == Reason.SLOW_READER
+        assert (await next_of(failures.seen)).reason == DisconnectReason.SLOW_READER
 
 
 async def test_a_lost_connection_is_told_from_a_closed_one(tmp_path: Path) -> None:
@@ -361,7 +365,7 @@ async def test_a_lost_connection_is_told_from_a_closed_one(tmp_path: Path) -> No
         connection._cut()
         ended = await next_of(failures.seen)
         assert isinstance(ended, ConnectionClosed)
-        assert (ended.reason, ended.by_peer) == (Reason.CONNECTION_LOST, False)
+        assert (ended.reason, ended.by_peer) == (DisconnectReason.CONNECTION_LOST, False)
         with pytest.raises(ConnectionClosed, match="connection-lost"):
             await connection.receive()
         await connection.close()
@@ -381,7 +385,7 @@ async def test_cancellation_ends_the_task_and_the_connection(tmp_path: Path) -> 
         task.cancel()
         with pytest.raises(asyncio.CancelledError):
             await task
-        assert (await next_of(failures.seen)).reason == Reason.SHUTDOWN
+        assert (await next_of(failures.seen)).reason == DisconnectReason.SHUTDOWN
     left = [each.get_name() for each in asyncio.all_tasks() if each.get_name().startswith("wire")]
     assert left == []
 
@@ -409,7 +413,7 @@ async def test_a_peer_that_floods_leaves_a_turn_for_everybody_else_between_two_f
             await asyncio.sleep(0)
             turns += 1
 
-    async def serve(connection: Connection) -> None:
+    async def serve(connection: PeerConnection) -> None:
         await sent.wait()
         while len(seen) < FLOOD_FRAMES:
             await connection.receive()
@@ -431,7 +435,7 @@ async def test_a_peer_that_floods_leaves_a_turn_for_everybody_else_between_two_f
 async def test_a_probe_ends_a_connection_whose_peer_says_nothing(tmp_path: Path, *, lives: bool) -> None:
     silent = asyncio.Event()
 
-    async def serve(connection: Connection) -> None:
+    async def serve(connection: PeerConnection) -> None:
         if lives:
             with contextlib.suppress(WireError):
                 await connection.receive()  # a ping is answered inside
@@ -451,7 +455,7 @@ async def test_a_probe_ends_a_connection_whose_peer_says_nothing(tmp_path: Path,
             reading.cancel()
         else:
             assert isinstance(failure, PeerTimeout)
-            assert failure.reason == Reason.PING_TIMEOUT
+            assert failure.reason == DisconnectReason.PING_TIMEOUT
             with pytest.raises(WireError):
                 await reading
 
@@ -460,7 +464,7 @@ async def test_no_connection_is_proven_to_a_node_that_is_avoided(tmp_path: Path)
     failures = Failures()
     served = asyncio.Event()
 
-    async def serve(_connection: Connection) -> None:
+    async def serve(_connection: PeerConnection) -> None:
         served.set()
 
     async with listening(tmp_path, serve, on_refused=failures.on_refused) as listener:
@@ -468,5 +472,5 @@ async def test_no_connection_is_proven_to_a_node_that_is_avoided(tmp_path: Path)
         with pytest.raises(AlreadyConnected, match="duplicate-connection"):
             await connect("127.0.0.1", listener.port, local=avoiding, timeouts=QUICK)
         refused = await next_of(failures.refused)
-        assert (refused.reason, refused.misbehaviour) == (Reason.DUPLICATE_CONNECTION, False)
+        assert (refused.reason, refused.misbehaviour) == (DisconnectReason.DUPLICATE_CONNECTION, False)
         assert not served.is_set()

@@ -14,16 +14,16 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from facechain.node.wire.connection import Connection
-from facechain.node.wire.faults import (
+from facechain.node.wire.connection import PeerConnection
+from facechain.node.wire.errors import (
     CertificateMismatch,
     ConnectFailed,
     ConnectionClosed,
+    DisconnectReason,
     HandshakeError,
     HandshakeRefused,
     HandshakeTimeout,
     ListenFailed,
-    Reason,
     SelfConnection,
     VersionMismatch,
     WrongNetwork,
@@ -211,7 +211,7 @@ async def test_a_port_where_nothing_listens_is_unreachable() -> None:
     (port,) = free_ports(1)
     with pytest.raises(ConnectFailed, match=f"127.0.0.1:{port}") as failed:
         await connect("127.0.0.1", port, local=local_node(2), timeouts=QUICK)
-    assert failed.value.reason == Reason.UNREACHABLE
+    assert failed.value.reason == DisconnectReason.UNREACHABLE
 
 
 async def test_a_taken_port_cannot_be_listened_on(tmp_path: Path) -> None:
@@ -338,13 +338,13 @@ async def test_a_peer_that_leaves_in_the_handshake_is_named(tmp_path: Path) -> N
             pass
         error = await refused_by(failures)
     assert isinstance(error, HandshakeRefused)
-    assert error.reason == Reason.CONNECTION_LOST
+    assert error.reason == DisconnectReason.CONNECTION_LOST
 
 
 async def test_a_bug_in_the_server_of_connections_is_logged_and_ends_only_that_one(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    async def broken(connection: Connection) -> None:
+    async def broken(connection: PeerConnection) -> None:
         raise ZeroDivisionError(connection.peer.user_agent)
 
     async with listening(tmp_path, broken) as listener:

@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from facechain.cli.testnet.process import clean_environment, own_command
+from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.consensus.kinds import Role
 from facechain.consensus.params import Genesis, Grant
 from facechain.node.client.base.api import NodeApi
@@ -78,7 +78,7 @@ class WitnessProcess:
     def running(self) -> Iterator[subprocess.Popen[bytes]]:
         """Run it; in the end it is told to stop, and does."""
         arguments = ("--key", self.name, "--data-dir", str(self.folder), "--api", self.node.api, "--json")
-        command = own_command(
+        command = facechain_command(
             "checkpoint", "witness", *arguments, "--every", str(EVERY), "--depth", str(DEPTH)
         )
         environment = clean_environment({"FACECHAIN_API_TOKEN": TOKEN})

@@ -7,37 +7,42 @@ from contextlib import suppress
 from functools import cache
 from typing import Any, Final
 
-from facechain.consensus.audit.checkpoint_chain import Link, SeenLink
+from facechain.consensus.audit.checkpoint_chain import CheckpointLink, SeenLink
 from facechain.consensus.audit.evidence import Evidence
-from facechain.consensus.audit.light import ProvenHeader
-from facechain.consensus.audit.proof_files import (
+from facechain.consensus.audit.evidence_verification import read_checkpoint, verify_evidence
+from facechain.consensus.audit.light_client import ProvenHeader
+from facechain.consensus.audit.provenance import read_provenance
+from facechain.consensus.audit.role_and_header_files import (
     RoleFile,
     decode_headers_file,
     encode_headers_file,
     verify_role_file,
 )
-from facechain.consensus.audit.proofs import read_checkpoint, verify_evidence
-from facechain.consensus.audit.provenance import tell_story
 from facechain.consensus.audit.state_proof import HeaderProof, RoleProof
-from facechain.consensus.base import merkle, sparse
+from facechain.consensus.base import merkle, sparse_merkle
 from facechain.consensus.base.encoding import pack, unpack
 from facechain.consensus.base.errors import DecodeError, ProofError
 from facechain.consensus.base.kv import Delta
-from facechain.consensus.base.sparse import SparseProof
+from facechain.consensus.base.sparse_merkle import SparseProof
 from facechain.consensus.block import Body, Header, SealedHeader
 from facechain.consensus.kinds import Kind
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import ImageBatch, decode_payload
+from facechain.consensus.proof_of_work import bits_to_target, target_to_bits
 from facechain.consensus.records import Record, Records
 from facechain.consensus.state import ProposalEntry, RoleEntry, StageEntry
 from facechain.consensus.statement import Statement, StatementHeader
 from facechain.consensus.upgrade import Schedule
-from facechain.consensus.work import bits_to_target, target_to_bits
-from facechain.media.files.formats import PNG_SIGNATURE
-from facechain.media.marks.facts.unchecked import read_unchecked
-from facechain.media.marks.manifest_store import find_store, newest_alone, read_manifest, split_store
-from facechain.media.pixels.image import ImageRejected, decode_for_look, decode_image, pixel_hash
-from facechain.media.pixels.perceptual import perceptual_hash
+from facechain.media.formats.identification import PNG_SIGNATURE
+from facechain.media.marks.facts.unverified_manifest import read_unchecked
+from facechain.media.marks.manifest_store import (
+    find_store,
+    read_manifest,
+    split_store,
+    store_with_newest_manifest,
+)
+from facechain.media.pixels.perceptual_hashing import perceptual_hash
+from facechain.media.pixels.pixel_hashing import ImageRejected, decode_as_displayed, decode_image, pixel_hash
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder, make_batch, make_genesis
 from support.manifests import UNIT, binding, store
 from support.statements import sample_payloads
@@ -115,7 +120,7 @@ def _read_verdict(data: bytes) -> None:
     evidence = Evidence.decode(data)
     verdict = verify_evidence(evidence)
     try:
-        tell_story(evidence)
+        read_provenance(evidence)
     except DecodeError:
         if verdict.is_verified:
             raise Disagreement("verified evidence without a story") from None
@@ -169,10 +174,10 @@ def _read_sparse_proof(data: bytes) -> SparseProof:
     proof = SparseProof.decode(data)
     root = bytes([1]) * HASH
     with suppress(ProofError):
-        sparse.check_absence(root, bytes(HASH), proof)
+        sparse_merkle.check_absence(root, bytes(HASH), proof)
         raise Disagreement("a proof under a root that no tree has")
     with suppress(ProofError):
-        sparse.check_membership(root, bytes(HASH), b"", proof)
+        sparse_merkle.check_membership(root, bytes(HASH), b"", proof)
         raise Disagreement("a proof under a root that no tree has")
     return proof
 
@@ -216,7 +221,7 @@ def _read_image(data: bytes) -> None:
 
 
 def _read_look(data: bytes) -> None:
-    pixels = decode_for_look(data)
+    pixels = decode_as_displayed(data)
     if pixels is not None:
         perceptual_hash(pixels)
 
@@ -232,7 +237,7 @@ def _read_store(data: bytes) -> None:
     read_manifest(data)
     for manifest in split_store(data).values():
         read_unchecked(manifest)
-    newest_alone(data)
+    store_with_newest_manifest(data)
 
 
 def _image_seeds() -> tuple[bytes, ...]:
@@ -320,7 +325,9 @@ TARGETS: Final = (
     Target(
         name="verdict", read=_read_verdict, refusals=(DecodeError,), seeds=_evidence_seeds, max_bytes=16_384
     ),
-    _structure("link", Link, lambda: tuple(bytes.fromhex(row["link"]) for row in load("links")["links"])),
+    _structure(
+        "link", CheckpointLink, lambda: tuple(bytes.fromhex(row["link"]) for row in load("links")["links"])
+    ),
     _structure("seen-link", SeenLink, lambda: (bytes.fromhex(load("links")["seen"]),)),
     _structure("proven-header", ProvenHeader, lambda: _light_seeds("headers", "proven")),
     _structure(

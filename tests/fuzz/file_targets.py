@@ -17,13 +17,14 @@ from typing import Any, Final
 from facechain.cli.errors import CheckFailedError, CommandError, NotFoundError, UsageError
 from facechain.cli.testnet.network import _run_file
 from facechain.cli.testnet.process import ProcessId
-from facechain.cli.testnet.record import NetworkRecord, NodeRecord
+from facechain.cli.testnet.state_file import NetworkRecord, NodeRecord
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.kinds import StageType
-from facechain.node.api.auth.token import TokenFileError, load_or_create_token
+from facechain.node.api.auth.token_file import TokenFileError, load_or_create_token
 from facechain.node.client.auditing.audited_image import open_image
-from facechain.node.client.base.answers import (
+from facechain.node.client.base.http import read_answer
+from facechain.node.client.base.responses import (
     Account,
     BlockName,
     NodeStatus,
@@ -31,17 +32,16 @@ from facechain.node.client.base.answers import (
     Roles,
     StatementStatus,
 )
-from facechain.node.client.base.http import read_answer
 from facechain.node.client.batch.folder import read_batch
 from facechain.node.client.batch.source import BatchRejected
 from facechain.node.client.batch.stages import StageDraft, read_stage_list
-from facechain.node.client.submitting.outbox import Draft, Group
+from facechain.node.client.submitting.outbox import Draft, OutboxBatch
 from facechain.node.keys.keystore import KeystoreError, read_key_file, write_key_file
 from facechain.node.keys.private_files import FILE_MODE
-from facechain.node.maintenance.damage import MaintenanceRefused, StoreDamage
+from facechain.node.maintenance.errors import MaintenanceRefused, StoreDamage
 from facechain.node.maintenance.snapshot import export_snapshot, import_snapshot
-from facechain.node.maintenance.snapshot_file import Frame, SnapshotWriter, read_frames
-from facechain.node.settings.config import ConfigError, load_config, render_config
+from facechain.node.maintenance.snapshot_file import SnapshotFrame, SnapshotWriter, read_frames
+from facechain.node.settings.config import SettingsError, load_config, render_config
 from facechain.node.settings.genesis_file import GenesisDocument, read_document
 from support.chain import make_genesis, seed
 from support.pictures import make_picture
@@ -131,8 +131,8 @@ def _read_frames(data: bytes) -> bytes:
 def _frames_seeds() -> tuple[bytes, ...]:
     output = io.BytesIO()
     writer = SnapshotWriter(output)
-    for kind in Frame:
-        if kind is not Frame.END:
+    for kind in SnapshotFrame:
+        if kind is not SnapshotFrame.END:
             writer.put(kind, bytes([kind]) * 40)
     writer.end()
     return (output.getvalue(),)
@@ -184,7 +184,7 @@ def _batch_files() -> dict[str, bytes]:
     """The files of a produced batch, as the node's own reader accepts them."""
     from facechain.consensus.records import Record, Records
     from facechain.node.client.batch.folder import FORMAT
-    from facechain.node.client.batch.images import ImageFacts, manifest_bytes
+    from facechain.node.client.batch.parallel_hashing import ImageFacts, manifest_bytes
 
     picture = make_picture(1, side=8)
     manifest = manifest_bytes(
@@ -277,7 +277,7 @@ def _draft() -> Draft:
 
 def _read_draft(data: bytes) -> None:
     path = _file("outbox/batch.json", data)
-    draft = Group(path.parent).draft()
+    draft = OutboxBatch(path.parent).draft()
     _check_types(draft)
     check_again(lambda: Draft.from_json(json.loads(json.dumps(draft.to_json())), "again"), draft)
 
@@ -375,7 +375,7 @@ TARGETS: Final = (
     Target(
         name="config-file",
         read=_read_config,
-        refusals=(ConfigError,),
+        refusals=(SettingsError,),
         seeds=_config_seeds,
         form=Form.TEXT,
         constant_bytes=FILE_BYTES,
@@ -447,7 +447,7 @@ TARGETS: Final = (
     ),
     Target(
         name="outbox-receipt",
-        read=lambda data: Group(_file("outbox/receipt.json", data).parent).receipt(),
+        read=lambda data: OutboxBatch(_file("outbox/receipt.json", data).parent).receipt(),
         refusals=(CheckFailedError,),
         seeds=lambda: (b'{"batch": "00", "parts": []}',),
         form=Form.JSON,

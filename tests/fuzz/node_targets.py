@@ -12,24 +12,25 @@ from facechain.consensus.base.hashing import sha256
 from facechain.consensus.block import Body, SealedHeader
 from facechain.consensus.kinds import Kind
 from facechain.consensus.statement import Statement
-from facechain.node.api.auth.token import carries_token
+from facechain.node.api.auth.token_file import carries_token
 from facechain.node.api.base.parameters import read_hash, read_uint
 from facechain.node.api.base.problems import ApiProblem
 from facechain.node.api.handlers.read_handlers import read_block_name
-from facechain.node.blocks.index import Place, RecordPlace
-from facechain.node.blocks.pruned_body import PrunedBody, RowSum
-from facechain.node.mining.worker import JOB, REPORT, Job, Report
+from facechain.node.index.chain_index import Place, RecordPlace
+from facechain.node.index.pruned_body import PrunedBody, RowSum
+from facechain.node.mining.worker import JOB, REPORT, MiningJob, WorkerReport
+from facechain.node.peers.rules.address_entry import AddressEntry
 from facechain.node.peers.rules.bans import Ban
-from facechain.node.peers.rules.entry import AddressEntry
-from facechain.node.protocol.actions import Punish
-from facechain.node.protocol.assembly import BodyAssembly
-from facechain.node.protocol.file_fetch import FileFetch, WantedFiles
 from facechain.node.settings.genesis_file import parse_param
-from facechain.node.settings.kinds import Endpoint, PeerPattern, PinnedBlock
-from facechain.node.store.record_runs.directory import Run, RunsDamaged
+from facechain.node.settings.value_types import Endpoint, PeerPattern, PinnedBlock
+from facechain.node.store.record_runs.directory import DirectoryRun, RunsDamaged
+from facechain.node.sync.actions import Punish
+from facechain.node.sync.body_assembly import BodyAssembly
+from facechain.node.sync.image_fetch import FileFetch, WantedFiles
 from facechain.node.wire.codec import decode, encode
-from facechain.node.wire.faults import HandshakeError, PeerFault
+from facechain.node.wire.errors import HandshakeError, PeerFault
 from facechain.node.wire.handshake import Handshake
+from facechain.node.wire.length_prefixed_files import join_objects
 from facechain.node.wire.messages import (
     Address,
     Addresses,
@@ -57,7 +58,6 @@ from facechain.node.wire.messages import (
     Statements,
     Status,
 )
-from facechain.node.wire.object_frames import join_objects
 from facechain.node.wire.session import Session
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder
 from support.statements import sample_payloads
@@ -257,7 +257,7 @@ def _read_pruned(data: bytes) -> PrunedBody:
 
 
 def _read_report(data: bytes) -> None:
-    Report.decode(data.ljust(REPORT.size, b"\0")[: REPORT.size])
+    WorkerReport.decode(data.ljust(REPORT.size, b"\0")[: REPORT.size])
 
 
 def _read_parameters(data: bytes) -> None:
@@ -337,7 +337,7 @@ TARGETS: Final = (
     ),
     Target(
         name="run",
-        read=lambda data: Run.decode(data[:-RUN_BYTES], data[-RUN_BYTES:]),
+        read=lambda data: DirectoryRun.decode(data[:-RUN_BYTES], data[-RUN_BYTES:]),
         refusals=(RunsDamaged,),
         seeds=lambda: (bytes(9 + RUN_BYTES),),
         form=Form.BYTES,
@@ -358,7 +358,7 @@ TARGETS: Final = (
     ),
     Target(
         name="mining-job",
-        read=lambda data: Job.decode(data.ljust(JOB.size, b"\0")[: JOB.size]),
+        read=lambda data: MiningJob.decode(data.ljust(JOB.size, b"\0")[: JOB.size]),
         refusals=(),
         seeds=lambda: (bytes(JOB.size),),
         form=Form.BYTES,

@@ -2,7 +2,7 @@ import hashlib
 
 import pytest
 
-from facechain.node.mining.backends import Backend, has_graphics_card, open_search
+from facechain.node.mining.backends import MiningBackend, has_graphics_card, open_search
 from facechain.node.mining.search import PREFIX_BYTES, search
 
 pytestmark = pytest.mark.gpu
@@ -12,7 +12,7 @@ PREFIX = bytes(PREFIX_BYTES)
 
 def test_a_graphics_card_finds_what_the_plain_search_finds() -> None:
     assert has_graphics_card()
-    find = open_search(Backend.CUDA)
+    find = open_search(MiningBackend.CUDA)
     for start, count in ((0, 5_000), (2**32 - 700, 1_500), (2**64 - 900, 900)):
         for target in (2**244, 2**250):
             assert find(PREFIX, target, start, count) == search(PREFIX, target, start, count)

@@ -20,13 +20,13 @@ from typing import Any, Final, Self
 
 import aiohttp
 
-from facechain.consensus.apply import genesis_block
 from facechain.consensus.base.signing import LedgerKey, NodeKey
 from facechain.consensus.block import Block, Body, SealedHeader, seal_header
 from facechain.consensus.chain import BlockTree, HeaderNode
 from facechain.consensus.kinds import Role
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import AnyPayload, Cancel, Stage
+from facechain.consensus.state_transition import genesis_block
 from facechain.consensus.statement import NEVER_EXPIRES, BatchHeader, Statement, sign_statement
 from facechain.node.chain.state import ChainState
 from facechain.node.client.base.api import NodeApi

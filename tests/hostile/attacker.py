@@ -23,7 +23,7 @@ from facechain.consensus.base.hashing import sha256
 from facechain.consensus.base.signing import NodeKey, Purpose
 from facechain.node.wire import messages as wire
 from facechain.node.wire.codec import decode, encode
-from facechain.node.wire.faults import PeerFault
+from facechain.node.wire.errors import PeerFault
 from facechain.node.wire.tls import client_context
 
 MessageT = TypeVar("MessageT")

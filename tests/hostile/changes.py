@@ -109,7 +109,7 @@ def sync_limits(**values: float) -> Change:
     """Give fields of the synchroniser's limits other values."""
 
     def change() -> None:
-        known = part("node.protocol.sync_peer").DEFAULT_LIMITS
+        known = part("node.sync.sync_state").DEFAULT_LIMITS
         changed = replace(known, **values)
         for module in [item for key, item in sys.modules.items() if key.startswith("facechain.")]:
             if vars(module).get("DEFAULT_LIMITS") is known:
@@ -122,7 +122,7 @@ def relay_limits(**values: float) -> Change:
     """Give fields of the relay's limits other values."""
 
     def change() -> None:
-        relay = part("node.protocol.relay")
+        relay = part("node.sync.statement_relay")
         start = relay.Relay.__init__
         start.__defaults__ = tuple(
             replace(item, **values) if isinstance(item, relay.RelayLimits) else item

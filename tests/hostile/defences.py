@@ -109,8 +109,8 @@ DEFENCES: Final[dict[str, Change]] = {
     "send-total": limits(SEND_TOTAL_BYTES=HUGE),
     # who is let in
     "bans": patched("node.peer_door:PeerDoor", refusal=nothing),
-    "scores": patched("node.protocol.peer_bans:BanList", on_offence=nothing),
-    "ban-count": default("node.protocol.peer_bans:BanList", bans_max=1 << 20),
+    "scores": patched("node.sync.peer_bans:BanList", on_offence=nothing),
+    "ban-count": default("node.sync.peer_bans:BanList", bans_max=1 << 20),
     "useful-peers-stay": patched("node.peer_door", choose_to_evict=removals.oldest_goes),
     "room-for-others": removals.no_room_made,
     "places-given-back": removals.places_are_kept,
@@ -125,7 +125,7 @@ DEFENCES: Final[dict[str, Change]] = {
     # headers
     "work": together(
         patched("consensus.validation", meets_target=yes),
-        patched("node.protocol.presync", meets_target=yes),
+        patched("node.sync.presync", meets_target=yes),
     ),
     "target": removals.any_target_counts,
     "continuity": removals.gaps_pass,
@@ -139,7 +139,7 @@ DEFENCES: Final[dict[str, Change]] = {
     "header-memory": patched("node.chainstate", HEADERS_WAITING_MAX=HUGE),
     "headers-ahead": sync_limits(headers_ahead=HUGE),
     "presync-bits": removals.bits_are_kept,
-    "second-look": patched("node.protocol.presync:Commitments", agrees=yes),
+    "second-look": patched("node.sync.presync:Commitments", agrees=yes),
     # blocks
     "body-root": removals.bodies_unchecked,
     "blame": patched("node.hub_work:HubWork", _on_refused=nothing),
@@ -160,7 +160,7 @@ DEFENCES: Final[dict[str, Change]] = {
     "orphan-count": limits(MAX_ORPHANS=HUGE),
     "orphan-bytes": limits(MAX_ORPHAN_BYTES=HUGE),
     # equivocation
-    "equivocation-watch": patched("node.protocol.equivocation:Equivocations", _note=nothing),
+    "equivocation-watch": patched("node.sync.equivocation:Equivocations", _note=nothing),
     "equivocation-count": limits(MAX_EQUIVOCATIONS_PER_KEY=HUGE),
     "equivocator-count": limits(MAX_EQUIVOCATORS=HUGE),
     "statements-seen": removals.all_statements_are_remembered,

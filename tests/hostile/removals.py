@@ -59,7 +59,7 @@ def faults_pass(*reasons: str) -> Change:
     """Pass over messages with these faults."""
 
     def incoming(known: Any, self: Any, frame: bytes, now: float) -> Any:
-        from facechain.node.wire.faults import PeerFault
+        from facechain.node.wire.errors import PeerFault
         from facechain.node.wire.messages import Pong
 
         try:
@@ -89,10 +89,10 @@ def strange_frames_pass() -> None:
 
 def ends_go_unnoticed() -> None:
     """Keep the place of a connection that was lost."""
-    from facechain.node.wire.faults import Reason
+    from facechain.node.wire.errors import DisconnectReason
 
     async def end(known: Any, self: Any, failure: Any) -> Any:
-        if failure.reason == Reason.CONNECTION_LOST:
+        if failure.reason == DisconnectReason.CONNECTION_LOST:
             await asyncio.Event().wait()
         return await known(self, failure)
 
@@ -124,7 +124,7 @@ def context_follows(*fields: str) -> Change:
         known(header, replace(context, **{name: own[name] for name in fields}), *rest)
 
     def change() -> None:
-        for module in ("consensus.chain", "node.protocol.presync"):
+        for module in ("consensus.chain", "node.sync.presync"):
             wrapped(module, "check_header", check_header)()
 
     return change
@@ -134,12 +134,12 @@ def any_target_counts() -> None:
     """Take whatever target a header names."""
     context_follows("bits")()
     work = part("consensus.work").block_work
-    patched("node.protocol.header_sync", check_own_work=lambda sealed, _params: work(sealed.header.bits))()
+    patched("node.sync.header_sync", check_own_work=lambda sealed, _params: work(sealed.header.bits))()
 
 
 def gaps_pass() -> None:
     """Store headers whether they follow each other or not."""
-    module = part("node.protocol.header_sync")
+    module = part("node.sync.header_sync")
 
     def sift(known: Any, self: Any, peer: int, headers: Any, **clocks: Any) -> Any:
         sifted = known(self, peer, headers, **clocks)
@@ -147,7 +147,7 @@ def gaps_pass() -> None:
             return module.Sifted(headers=tuple(headers))
         return sifted
 
-    wrapped("node.protocol.header_sync:HeaderSync", "sift", sift)()
+    wrapped("node.sync.header_sync:HeaderSync", "sift", sift)()
 
 
 def orphans_are_adopted() -> None:
@@ -182,8 +182,8 @@ def orphans_are_adopted() -> None:
 
 def bits_are_kept() -> None:
     """Keep any number of bits of a chain of little work."""
-    module = part("node.protocol.presync")
-    set_default("node.protocol.presync:HeaderRules", "limits", module.PresyncLimits(bits=HUGE))
+    module = part("node.sync.presync")
+    set_default("node.sync.presync:HeaderRules", "limits", module.PresyncLimits(bits=HUGE))
 
 
 def rules_pass(path: str, name: str, *codes: str) -> Change:
@@ -219,7 +219,7 @@ def sequences_are_shared() -> None:
 
 def all_statements_are_remembered() -> None:
     """Compare a statement with all that ever came."""
-    module = part("node.protocol.equivocation")
+    module = part("node.sync.equivocation")
     start = module.Equivocations.__init__
     start.__defaults__ = (replace(module.DEFAULT_LIMITS, seen=HUGE),)
 
@@ -237,7 +237,7 @@ def garbage_is_no_statement() -> None:
                 good.append(item)
         return known(self, peer, good, now)
 
-    wrapped("node.protocol.relay:Relay", "on_statements", on_statements)()
+    wrapped("node.sync.statement_relay:Relay", "on_statements", on_statements)()
 
 
 def all_statements_were_asked_for() -> None:
@@ -248,7 +248,7 @@ def all_statements_were_asked_for() -> None:
         self._asked.update((Statement.decode(item).leaf, peer) for item in encoded)
         return known(self, peer, encoded, now)
 
-    wrapped("node.protocol.relay:Relay", "on_statements", on_statements)()
+    wrapped("node.sync.statement_relay:Relay", "on_statements", on_statements)()
 
 
 def nothing_returns() -> None:
@@ -264,7 +264,7 @@ def nothing_returns() -> None:
 def places_are_kept() -> None:
     """Give no pending place back, and make no room for newcomers."""
     no_room_made()
-    patched("node.protocol.peer_pending:PendingSockets", release=nothing)()
+    patched("node.sync.peer_pending:PendingSockets", release=nothing)()
 
 
 def numbers_are_trusted() -> None:
@@ -319,7 +319,7 @@ def no_room_made() -> None:
         self._groups[self._next] = host
         return self._next, None
 
-    part("node.protocol.peer_pending:PendingSockets").admit = admit
+    part("node.sync.peer_pending:PendingSockets").admit = admit
 
 
 def answers_again() -> None:
@@ -343,7 +343,7 @@ def bodies_unchecked() -> None:
             for index, leaf in enumerate(leaves):
                 self._missing.setdefault(leaf, index)
 
-    part("node.protocol.assembly:BodyAssembly").set_leaves = set_leaves
+    part("node.sync.body_assembly:BodyAssembly").set_leaves = set_leaves
     patched("node.chainstate", check_body=nothing)()
 
 

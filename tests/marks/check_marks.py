@@ -25,8 +25,8 @@ import c2pa
 from PIL import Image
 
 from facechain.media.marks.manifest_store import REGISTRATION
-from facechain.media.marks.reading import read_marks
-from facechain.media.pixels.image import file_hash
+from facechain.media.marks.mark_summary import read_marks
+from facechain.media.pixels.pixel_hashing import file_hash
 from facechain.node.client.base.api import NodeApi
 from marks.copies import COPIES, plain, saved
 from marks.marked_faces import Faces, make_faces

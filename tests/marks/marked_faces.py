@@ -13,9 +13,9 @@ from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch
 from facechain.gan.device import open_device
 from facechain.gan.faces.embedded import open_generator
 from facechain.gan.faces.generation import Renderer
-from facechain.media.pixels.image import Pixels
+from facechain.media.pixels.pixel_hashing import Pixels
 from facechain.media.watermark.embedding import embed
-from facechain.media.watermark_code import watermark_code
+from facechain.media.watermark.registration_code import watermark_code
 from support.marking import marker
 from support.submitting import SEED
 

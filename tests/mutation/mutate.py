@@ -1,6 +1,6 @@
 """Change one module of consensus/ in every way that mutmut knows, and see whether its tests notice.
 
-    .venv/bin/python tests/mutation/mutate.py consensus/work.py
+    .venv/bin/python tests/mutation/mutate.py consensus/proof_of_work.py
 
 Works on a copy of the last commit in a temporary folder (`--working-tree`: of the files as they are), so nothing
 that is being edited is touched. Each mutant meets only the tests that reach its function, the first failure ends
@@ -36,8 +36,8 @@ DETECTED: Final = frozenset({"killed", "timeout"})
 
 UNIT: Final = "tests/unit/consensus"
 EXTRA_TESTS: Final[dict[str, tuple[str, ...]]] = {
-    "consensus/work.py": (f"{UNIT}/test_retarget.py",),
-    "consensus/apply.py": (f"{UNIT}/test_validation.py",),
+    "consensus/proof_of_work.py": (f"{UNIT}/test_retarget.py",),
+    "consensus/state_transition.py": (f"{UNIT}/test_validation.py",),
     "consensus/state.py": (f"{UNIT}/test_apply.py",),
 }
 """Tests of a module beside `tests/unit/consensus/test_MODULE*.py`."""
@@ -183,7 +183,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("modules", nargs="+", metavar="MODULE", help="as in consensus/work.py")
+    parser.add_argument("modules", nargs="+", metavar="MODULE", help="as in consensus/proof_of_work.py")
     parser.add_argument("--workers", type=int, default=2, help="mutants at a time (default: 2)")
     parser.add_argument(
         "--working-tree", action="store_true", help="mutate the files as they are; keeps no results"
@@ -192,7 +192,7 @@ def main() -> None:
     summary: dict[str, Any] = {}
     for module in options.modules:
         if not (ROOT / module).is_file() or not suite_of(module):
-            parser.error(f"module: expected one with tests, as consensus/work.py, got {module}")
+            parser.error(f"module: expected one with tests, as consensus/proof_of_work.py, got {module}")
         entry = examine(module, workers=options.workers, working_tree=options.working_tree)
         left = [mutant for mutant in entry["survivors"] if not mutant["why"]]
         for mutant in left:

@@ -20,10 +20,10 @@ from pathlib import Path
 from typing import Final
 
 from facechain.cli.errors import CheckFailedError, CommandError
-from facechain.cli.testnet.process import clean_environment, own_command
+from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.consensus.base.signing import NodeKey
-from facechain.node.client.base.answers import NodeStatus
 from facechain.node.client.base.api import NodeApi
+from facechain.node.client.base.responses import NodeStatus
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.wire.handshake import LocalNode
 from facechain.node.wire.transport import connect
@@ -105,7 +105,7 @@ class HostNode:
             "--api",
             api,
         ]
-        command = own_command(*arguments, *self._options)
+        command = facechain_command(*arguments, *self._options)
         if life.clock is not None:
             launcher = [sys.executable, "-P", str(CLOCK_LAUNCHER), str(life.clock)]
             command = [*launcher, *arguments, *self._options]

@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Final, NoReturn
 
 from facechain.cli.errors import RefusedError
-from facechain.cli.testnet import hosts as testnet_hosts
-from facechain.cli.testnet.hosts import NAMED, run
+from facechain.cli.testnet import simulated_hosts as testnet_hosts
+from facechain.cli.testnet.simulated_hosts import NETNS_FOLDER, run
 
 PROGRAMS: Final = {**testnet_hosts.PROGRAMS, "mount": "mount", "setpriv": "util-linux"}
 HOSTS_MAX: Final = testnet_hosts.HOSTS_MAX
@@ -95,8 +95,8 @@ def opened(root: Path, *, outside: str, disk_mib: int) -> Iterator[Lan]:
     """
     if own_network() == outside:
         raise RefusedError("hosts", expected="a network namespace of their own", got="that of the machine")
-    NAMED.mkdir(exist_ok=True)
-    run("mount", "-t", "tmpfs", "facechain", str(NAMED))
+    NETNS_FOLDER.mkdir(exist_ok=True)
+    run("mount", "-t", "tmpfs", "facechain", str(NETNS_FOLDER))
     run("ip", "link", "set", "lo", "up")
     lan = Lan(root, disk_mib)
     try:

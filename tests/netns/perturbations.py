@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from facechain.cli.errors import CheckFailedError
-from facechain.node.peers.rules.duplicates import CROSSING_SECONDS
+from facechain.node.peers.rules.duplicate_connections import CROSSING_SECONDS
 from facechain.node.wire.handshake import PROTOCOL_VERSIONS
 from netns import watch
 from netns.founding import Network

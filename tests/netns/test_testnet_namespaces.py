@@ -13,12 +13,12 @@ import pytest
 
 from facechain.cli.errors import RefusedError
 from facechain.cli.testnet.branches import branches_of
-from facechain.cli.testnet.hosts import Lan, numbers_in_use, only_one_at_work, require
-from facechain.cli.testnet.namespaces import made_hosts
+from facechain.cli.testnet.namespaces import create_hosts
 from facechain.cli.testnet.network import TrialNetwork, have_one_tip
-from facechain.cli.testnet.node_view import NodeView
-from facechain.cli.testnet.process import clean_environment, own_command
-from facechain.cli.testnet.record import NetworkRecord
+from facechain.cli.testnet.node_snapshot import NodeSnapshot
+from facechain.cli.testnet.process import clean_environment, facechain_command
+from facechain.cli.testnet.simulated_hosts import Lan, lan_lock, numbers_in_use, require
+from facechain.cli.testnet.state_file import NetworkRecord
 from support.deadline import wait_until
 from support.node_processes import error_line, run_command
 
@@ -44,7 +44,7 @@ def number_of(root: Path) -> int:
     return number
 
 
-def are_apart(views: tuple[NodeView, ...]) -> bool:
+def are_apart(views: tuple[NodeSnapshot, ...]) -> bool:
     """Tell whether the first node has a tip of its own, and the others share one."""
     tips = [view.tip for view in views]
     return None not in tips and tips[1] == tips[2] != tips[0]
@@ -104,7 +104,7 @@ def test_hosts_are_divided_by_packets_and_come_together_again(root: Path, tmp_pa
 @pytest.mark.netns
 def test_killed_it_leaves_no_host(root: Path) -> None:
     with subprocess.Popen(
-        own_command("testnet", "up", "--nodes", "2", "--namespaces", "--dir", str(root)),
+        facechain_command("testnet", "up", "--nodes", "2", "--namespaces", "--dir", str(root)),
         env=clean_environment(),
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
@@ -124,13 +124,13 @@ def test_killed_it_leaves_no_host(root: Path) -> None:
 
 @pytest.mark.netns
 def test_the_next_network_clears_what_is_nobodys(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    with only_one_at_work():
+    with lan_lock():
         left, busy = Lan.claim(str(tmp_path / "gone")), Lan.claim(str(tmp_path / "gone, too"))
         host = busy.add("node-1", 0)
     try:
         assert (left.owner, busy.owner) == (str(tmp_path / "gone"), str(tmp_path / "gone, too"))
         with subprocess.Popen(host.inside("sleep", "600")) as process:
-            with made_hosts(NetworkRecord(root=tmp_path, network_id=bytes(32), nodes={})) as record:
+            with create_hosts(NetworkRecord(root=tmp_path, network_id=bytes(32), nodes={})) as record:
                 assert record.lan not in {None, busy.number}
             assert len(busy.namespaces()) == 2
             said = capsys.readouterr().err
@@ -138,7 +138,7 @@ def test_the_next_network_clears_what_is_nobodys(tmp_path: Path, capsys: pytest.
             assert f"not removed: namespaces facechain-{busy.number}-*" in said
             assert f"still use them: {process.pid}" in said
             process.kill()
-        with only_one_at_work():
+        with lan_lock():
             Lan(number=record.lan or 0).remove()
     finally:
         left.remove()
@@ -147,7 +147,7 @@ def test_the_next_network_clears_what_is_nobodys(tmp_path: Path, capsys: pytest.
 
 @pytest.mark.netns
 def test_a_host_reaches_those_that_are_not_shut_out() -> None:
-    with only_one_at_work():
+    with lan_lock():
         lan = Lan.claim()
     try:
         near, far = lan.add("a", 0), lan.add("b", 1)
@@ -191,7 +191,7 @@ def test_who_is_not_root_is_told_so(root: Path, monkeypatch: pytest.MonkeyPatch)
 
 def test_without_the_programs_it_says_which(root: Path, tmp_path: Path) -> None:
     done = subprocess.run(
-        own_command("testnet", "up", "--namespaces", "--dir", str(root)),
+        facechain_command("testnet", "up", "--namespaces", "--dir", str(root)),
         env={**clean_environment(), "PATH": str(tmp_path)},
         capture_output=True,
         text=True,

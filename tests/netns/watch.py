@@ -8,8 +8,8 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from facechain.cli.errors import CheckFailedError, CommandError
-from facechain.node.client.base.answers import NodeStatus
 from facechain.node.client.base.api import NodeApi
+from facechain.node.client.base.responses import NodeStatus
 from netns.authors import Author
 from netns.hosts import HostNode
 

@@ -9,10 +9,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from facechain.consensus.base import history, merkle, sparse
+from facechain.consensus.base import history_tree, merkle, sparse_merkle
 from facechain.consensus.base.errors import DecodeError, ProofError
 from facechain.consensus.base.kv import Bucket, Delta, Overlay
-from facechain.consensus.work import MAX_TARGET, bits_to_target, target_to_bits
+from facechain.consensus.proof_of_work import MAX_TARGET, bits_to_target, target_to_bits
 from support.nodes import DictNodes
 
 HASHES = st.binary(min_size=32, max_size=32)
@@ -44,21 +44,21 @@ def _model_root(entries: dict[bytes, bytes], depth: int = 0) -> bytes:
 def test_sparse_tree_depends_on_contents_only(batches: list[dict[bytes, bytes | None]], probe: bytes) -> None:
     nodes, model = DictNodes(), dict[bytes, bytes]()
     for batch in batches:
-        root = sparse.update(nodes, batch)
+        root = sparse_merkle.update(nodes, batch)
         for key, value in batch.items():
             if value is None:
                 model.pop(key, None)
             else:
                 model[key] = value
-        assert root == _model_root(model) == sparse.root(nodes)
+        assert root == _model_root(model) == sparse_merkle.root(nodes)
     at_once = DictNodes()
-    sparse.update(at_once, model)
+    sparse_merkle.update(at_once, model)
     assert at_once.stored == nodes.stored
-    proof = sparse.SparseProof.decode(sparse.prove(nodes, probe).encode())
+    proof = sparse_merkle.SparseProof.decode(sparse_merkle.prove(nodes, probe).encode())
     if probe in model:
-        sparse.check_membership(sparse.root(nodes), probe, model[probe], proof)
+        sparse_merkle.check_membership(sparse_merkle.root(nodes), probe, model[probe], proof)
     else:
-        sparse.check_absence(sparse.root(nodes), probe, proof)
+        sparse_merkle.check_absence(sparse_merkle.root(nodes), probe, proof)
 
 
 @given(leaves=st.lists(HASHES, max_size=70), data=st.data())
@@ -66,12 +66,12 @@ def test_sparse_tree_depends_on_contents_only(batches: list[dict[bytes, bytes | 
 def test_history_equals_merkle_tree(leaves: list[bytes], data: st.DataObject) -> None:
     nodes = DictNodes()
     for size, leaf in enumerate(leaves):
-        history.append(nodes, size, leaf)
+        history_tree.append(nodes, size, leaf)
     size = data.draw(st.integers(0, len(leaves)))
-    assert history.root(nodes, size) == merkle.root(leaves[:size])
+    assert history_tree.root(nodes, size) == merkle.root(leaves[:size])
     if size:
         index = data.draw(st.integers(0, size - 1))
-        assert history.prove(nodes, size, index) == merkle.inclusion_proof(leaves[:size], index)
+        assert history_tree.prove(nodes, size, index) == merkle.inclusion_proof(leaves[:size], index)
 
 
 @given(leaves=st.lists(HASHES, min_size=1, max_size=40, unique=True), data=st.data())
@@ -164,6 +164,6 @@ def test_every_u32_is_a_canonical_target_or_refused(bits: int) -> None:
 
 @given(st.binary(max_size=200))
 def test_decoders_raise_decode_error_only(data: bytes) -> None:
-    for decode in (sparse.SparseProof.decode, Delta.decode):
+    for decode in (sparse_merkle.SparseProof.decode, Delta.decode):
         with suppress(DecodeError):
             assert decode(data).encode() == data

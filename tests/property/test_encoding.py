@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from facechain.consensus.base.encoding import MAX_DEPTH, MAX_ITEMS_DEFAULT, pack, unpack
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.kv import Delta
-from facechain.consensus.base.sparse import SparseProof
+from facechain.consensus.base.sparse_merkle import SparseProof
 from facechain.consensus.block import Body, Header, SealedHeader
 from facechain.consensus.kinds import Kind
 from facechain.consensus.params import Genesis

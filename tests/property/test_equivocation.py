@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.statement import Statement
-from facechain.node.protocol.equivocation import EquivocationKind, EquivocationLimits, Equivocations
+from facechain.node.sync.equivocation import EquivocationKind, EquivocationLimits, Equivocations
 from support.chain import PRODUCER, ChainBuilder, make_genesis, make_stage, seed
 
 AUTHORS = [LedgerKey.from_seed(seed(f"author {number}")) for number in range(3)]

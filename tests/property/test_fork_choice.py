@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from facechain.consensus.chain import HeaderNode
-from facechain.consensus.work import block_work
+from facechain.consensus.proof_of_work import block_work
 from support.trees import TreeBuilder
 
 

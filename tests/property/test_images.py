@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from PIL import Image
 
-from facechain.media.pixels.image import ImageRejected, decode_image
+from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image
 
 
 def _files() -> list[bytes]:

@@ -12,9 +12,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from facechain.node.peers.rules.book import AddressBook
-from facechain.node.peers.rules.buckets import PlaceHash
-from facechain.node.peers.rules.entry import AddressEntry, PeerPolicy
+from facechain.node.peers.rules.address_book import AddressBook
+from facechain.node.peers.rules.address_buckets import SlotHash
+from facechain.node.peers.rules.address_entry import AddressEntry, PeerPolicy
 from facechain.node.wire.messages import Address
 from support.peer_books import DAY_MS, NOW_MS, SECRET, make_book, public_host, tell
 
@@ -34,7 +34,7 @@ times = st.integers(0, 40 * DAY_MS)
 
 def check_whole(book: AddressBook) -> None:
     """Every table holds what the entries say, each in its place, within the limits."""
-    policy, places = book.policy, PlaceHash(SECRET, book.policy)
+    policy, places = book.policy, SlotHash(SECRET, book.policy)
     new, tried = book.counts
     assert new <= policy.new_buckets * policy.slots
     assert tried <= policy.tried_buckets * policy.slots

@@ -22,8 +22,8 @@ from facechain.consensus.payloads import (
     Retract,
     RoleApproval,
 )
+from facechain.consensus.proof_of_work import meets_target
 from facechain.consensus.statement import Statement
-from facechain.consensus.work import meets_target
 from support import reference_rules as page
 from support.agreement import (
     A0,

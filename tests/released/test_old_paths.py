@@ -162,7 +162,7 @@ def test_a_wrong_path_is_not_found_without_an_import() -> None:
 
 
 def test_a_class_that_was_pickled_by_its_old_path_is_read() -> None:
-    from facechain.node.peers.rules.book import AddressBook
+    from facechain.node.peers.rules.address_book import AddressBook
 
     written = b"cfacechain.node.protocol.peer_book\nAddressBook\n."
     assert pickle.loads(written) is AddressBook

@@ -17,18 +17,18 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final, cast
 from unittest.mock import patch
 
-from facechain.consensus import apply
+from facechain.consensus import state_transition
 from facechain.node import service
 from facechain.node.chain.runner import ChainRunner
 from facechain.node.mempool import MempoolLimits
+from facechain.node.peers import chain_bridge as hub_work
 from facechain.node.peers import dialer, hub, peering
-from facechain.node.peers import work as hub_work
-from facechain.node.peers.door import PeerDoor
+from facechain.node.peers.admission import PeerAdmission
 from facechain.node.peers.link import PeerLink
-from facechain.node.protocol import header_sync
-from facechain.node.protocol.presync import HeaderRules, PresyncLimits
-from facechain.node.protocol.relay import Relay, RelayLimits
-from facechain.node.protocol.sync import SyncLimits
+from facechain.node.sync import header_sync
+from facechain.node.sync.presync import HeaderRules, PresyncLimits
+from facechain.node.sync.statement_relay import Relay, RelayLimits
+from facechain.node.sync.synchronizer import SyncLimits
 from support import reference
 from support.chain import GENESIS_TIME_MS
 
@@ -74,7 +74,7 @@ def installed(events: Scheduler, pool_limits: MempoolLimits) -> Iterator[None]:
         (hub, "DEFAULT_LIMITS", SYNC_LIMITS),
         (hub, "HeaderRules", partial(HeaderRules, limits=PRESYNC_LIMITS)),
         (hub, "Relay", partial(Relay, limits=RELAY_LIMITS)),
-        (apply, "UPGRADE_NOTICE_DAYS", 0),  # a run is minutes long, and sees several versions
+        (state_transition, "UPGRADE_NOTICE_DAYS", 0),  # a run is minutes long, and sees several versions
         (reference, "NOTICE_DAYS", 0),
         (service, "ApiServer", NoApi),
         (service, "ChainRunner", SimpleNamespace(open=partial(ChainRunner.open, limits=pool_limits))),
@@ -91,7 +91,7 @@ def _time_ns(events: Scheduler) -> int:
     return (START_MS + int(events.now * MS) + skew_ms) * 1_000_000
 
 
-class WatchedDoor(PeerDoor):
+class WatchedDoor(PeerAdmission):
     """A node's door; whom it punishes is told to the world."""
 
     def __init__(self, node: SimNode, **options: Any) -> None:
@@ -99,7 +99,7 @@ class WatchedDoor(PeerDoor):
         self._node = node
 
     def on_offence(self, link: PeerLink, reason: str, detail: str) -> None:
-        """See `PeerDoor.on_offence`."""
+        """See `PeerAdmission.on_offence`."""
         before = self._node.is_banned(link.node_key)
         super().on_offence(link, reason, detail)
         is_ban = not before and self._node.is_banned(link.node_key)

@@ -10,8 +10,8 @@ from functools import partial
 from typing import Final
 
 from facechain.consensus.block import Block, SealedHeader
-from facechain.consensus.work import block_work
-from facechain.node.protocol.serving import ServedBody
+from facechain.consensus.proof_of_work import block_work
+from facechain.node.sync.body_serving import ServedBody
 from facechain.node.wire import messages as wire
 
 from .ambient import HEADERS_MAX

@@ -7,10 +7,10 @@ from dataclasses import replace
 from functools import partial
 
 from facechain.consensus.block import Block, Body, SealedHeader, seal_header
+from facechain.consensus.proof_of_work import meets_target
 from facechain.consensus.statement import Statement
 from facechain.consensus.validation import HeaderContext
-from facechain.consensus.work import meets_target
-from facechain.node.protocol.serving import ServedBody
+from facechain.node.sync.body_serving import ServedBody
 from facechain.node.wire import messages as wire
 from support.chain import STRANGER, seed, solve
 

@@ -6,7 +6,7 @@ from functools import partial
 
 from facechain.consensus.base.signing import Purpose, signed_message
 from facechain.consensus.statement import Statement
-from facechain.node.protocol.equivocation import EquivocationKind
+from facechain.node.sync.equivocation import EquivocationKind
 from facechain.node.wire import messages as wire
 from facechain.node.wire.codec import encode
 from facechain.node.wire.limits import MAX_EQUIVOCATIONS_PER_KEY

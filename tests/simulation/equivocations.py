@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from facechain.consensus.kinds import Kind
 from facechain.consensus.statement import Statement
-from facechain.node.protocol.equivocation import Equivocation, EquivocationKind
+from facechain.node.sync.equivocation import Equivocation, EquivocationKind
 from facechain.node.wire.limits import MAX_EQUIVOCATIONS_PER_KEY, MAX_EQUIVOCATORS
 
 from .events import Violation

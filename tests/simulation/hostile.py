@@ -22,7 +22,7 @@ from facechain.node.chain.state import ChainState
 from facechain.node.store.memory import MemoryStore
 from facechain.node.wire import messages as wire
 from facechain.node.wire.codec import decode, encode
-from facechain.node.wire.faults import PeerFault
+from facechain.node.wire.errors import PeerFault
 from support.chain import make_batch, solve
 
 from .ambient import START_MS

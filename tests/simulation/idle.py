@@ -15,9 +15,9 @@ import sys
 
 from facechain.consensus.chain import HeaderNode
 from facechain.consensus.params import Params
+from facechain.consensus.proof_of_work import block_work
 from facechain.consensus.validation import next_bits
-from facechain.consensus.work import block_work
-from facechain.node.mining.turn import producers_at_work, turn_ms
+from facechain.node.mining.producer_order import recent_producer_keys, turn_ms
 
 HASHES_PER_MS = 2_700
 HOUR_MS = 3_600_000
@@ -52,7 +52,7 @@ class Network:
         self.searches[who] += 1
         start = tip.time_ms + params.heartbeat_ms
         if self.in_order:
-            at_work = producers_at_work(tip, self.keys)
+            at_work = recent_producer_keys(tip, self.keys)
             start += turn_ms(tip.hash, self.keys[who], at_work, spacing_ms=params.spacing_ms)
         bits = next_bits(
             params,

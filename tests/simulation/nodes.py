@@ -22,21 +22,21 @@ from facechain.consensus.chain import UNLIMITED_REORG
 from facechain.consensus.statement import Statement
 from facechain.consensus.upgrade import UpgradeNeeded
 from facechain.consensus.validation import earliest_time
-from facechain.node.chain.intake import Intake
+from facechain.node.chain.relayed_statements import StatementIntake
 from facechain.node.chain.state import ChainPolicy, ChainState
 from facechain.node.chain.update import ChainUpdate
 from facechain.node.mempool import Drop, DurableMempool, Submission
 from facechain.node.peers.link import PeerLink
+from facechain.node.peers.rules.address_book import AddressBook
 from facechain.node.peers.rules.bans import BanList
-from facechain.node.peers.rules.book import AddressBook
-from facechain.node.protocol.actions import PeerId
-from facechain.node.protocol.relay import Relay
-from facechain.node.protocol.sync import Synchronizer
 from facechain.node.service import Node, NodeKeys
 from facechain.node.settings.config import NodeConfig
-from facechain.node.settings.kinds import Endpoint as Address
+from facechain.node.settings.value_types import Endpoint as Address
 from facechain.node.store.errors import StoreError, StoreFull
 from facechain.node.store.memory import MemoryStore, Operation
+from facechain.node.sync.actions import PeerId
+from facechain.node.sync.statement_relay import Relay
+from facechain.node.sync.synchronizer import Synchronizer
 from support.chain import seed, solve
 
 from .ambient import START_MS
@@ -135,7 +135,7 @@ class SimNode(Host):
         return self.node.runner.mempool
 
     @property
-    def intake(self) -> Intake:
+    def intake(self) -> StatementIntake:
         return self.node.runner.intake
 
     @property

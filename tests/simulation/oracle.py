@@ -15,8 +15,8 @@ from facechain.consensus.chain import HeaderNode
 from facechain.consensus.params import Genesis
 from facechain.consensus.statement import Statement
 from facechain.node.chain.state import ChainState
+from facechain.node.store.interface import Store
 from facechain.node.store.memory import MemoryStore
-from facechain.node.store.port import Store
 from facechain.node.store.schema import BUCKETS, Table
 from support.reference import Reference, Rejected
 

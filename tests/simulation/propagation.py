@@ -27,15 +27,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from facechain.consensus.apply import genesis_block
 from facechain.consensus.base.errors import Temporary
 from facechain.consensus.block import Block, Body, Header, SealedHeader
 from facechain.consensus.chain import BlockTree, HeaderNode
 from facechain.consensus.kinds import Kind
 from facechain.consensus.payloads import Cancel
+from facechain.consensus.state_transition import genesis_block
 from facechain.consensus.statement import Statement, sign_statement
-from facechain.node.protocol.actions import Action, BlockReady, Send
-from facechain.node.protocol.sync import Synchronizer, SyncLimits
+from facechain.node.sync.actions import Action, BlockReady, Send
+from facechain.node.sync.synchronizer import Synchronizer, SyncLimits
 from facechain.node.wire import messages as wire
 from facechain.node.wire.chunks import cut_statements
 from facechain.node.wire.codec import encode

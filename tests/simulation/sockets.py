@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Final, Self, cast
 
 from aiohttp import WSMessage, WSMsgType
 
-from facechain.node.wire.connection import Connection, WebSocket
-from facechain.node.wire.faults import ConnectFailed, Reason, SelfConnection
+from facechain.node.wire.connection import PeerConnection, WebSocket
+from facechain.node.wire.errors import ConnectFailed, DisconnectReason, SelfConnection
 from facechain.node.wire.handshake import HandshakeResult, LocalNode
 from facechain.node.wire.limits import ConnectionLimits, Timeouts
 from facechain.node.wire.messages import HandshakeRole, Service
@@ -58,7 +58,7 @@ class SimSocket:
             if not future.done():
                 future.set_result(None)
 
-    # What a `Connection` does.
+    # What a `PeerConnection` does.
 
     @property
     def closed(self) -> bool:
@@ -106,10 +106,10 @@ class SimSocket:
 
 def connection_of(
     side: Side, socket: SimSocket, *, local: LocalNode, limits: ConnectionLimits, timeouts: Timeouts
-) -> Connection:
+) -> PeerConnection:
     """Return a proven connection; needs the running loop of the side's host."""
     other = side.other.host
-    return Connection(
+    return PeerConnection(
         websocket=cast("WebSocket", socket),
         peer=HandshakeResult(
             node_key=side.other.key,
@@ -132,7 +132,7 @@ async def connect(
     local: LocalNode,
     limits: ConnectionLimits,
     timeouts: Timeouts = DEFAULT_TIMEOUTS,
-) -> Connection:
+) -> PeerConnection:
     """Connect as `wire.transport.connect` does; raises ConnectFailed, SelfConnection."""
     loop = cast("ProcessLoop", asyncio.get_running_loop())
     node = cast("SimNode", loop.host)
@@ -142,7 +142,7 @@ async def connect(
     node.world.network.dial(node, (host, port), partial(_on_dialed, opened))
     side = await opened
     if side is None:
-        raise ConnectFailed(Reason.UNREACHABLE, f"{host}:{port}: expected an answer, got none")
+        raise ConnectFailed(DisconnectReason.UNREACHABLE, f"{host}:{port}: expected an answer, got none")
     return connection_of(side, node.socket_of(side), local=local, limits=limits, timeouts=timeouts)
 
 

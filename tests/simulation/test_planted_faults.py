@@ -15,12 +15,12 @@ from facechain.consensus.upgrade import Schedule
 from facechain.node.chain.runner import ChainRunner
 from facechain.node.chain.state import ChainState
 from facechain.node.mempool import DurableMempool
-from facechain.node.peers.gossip import AddressGossip
+from facechain.node.peers.address_gossip import AddressGossip
+from facechain.node.peers.chain_bridge import ChainBridge
 from facechain.node.peers.hub import PeerHub
-from facechain.node.peers.work import HubWork
-from facechain.node.protocol import presync
-from facechain.node.protocol.equivocation import Equivocations
-from facechain.node.protocol.sync import Synchronizer
+from facechain.node.sync import presync
+from facechain.node.sync.equivocation import Equivocations
+from facechain.node.sync.synchronizer import Synchronizer
 from simulation import ambient, attacks, people
 from simulation.attack import Attack
 from simulation.attacks_blocks import Announced, Equivocate, ForgedStatement, LowWork, WrongBits
@@ -206,7 +206,7 @@ PLANTED: Final = (
     ),
     Planted(
         name="a-full-disk-is-the-end",
-        where=HubWork,
+        where=ChainBridge,
         what="_recover",
         by=never,
         told="still takes nothing",

@@ -10,13 +10,13 @@ from typing import cast
 
 import pytest
 
-from facechain.consensus.audit.light import LightClient
+from facechain.consensus.audit.light_client import LightClient
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import Cancel
 from facechain.node.chain.state import ChainState
-from facechain.node.proofs.light import HeaderProver
-from facechain.node.protocol.sync import Synchronizer
+from facechain.node.proofs.light_client import HeaderProver
+from facechain.node.sync.synchronizer import Synchronizer
 from facechain.node.wire import messages as wire
 from support.chain import STRANGER, SUBMITTER, ChainBuilder, make_genesis
 from support.gossip import Gossip, SimulatedNode

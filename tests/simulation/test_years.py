@@ -3,9 +3,9 @@
 import random
 from dataclasses import replace
 
+from facechain.consensus.proof_of_work import block_work
 from facechain.consensus.validation import HeaderContext, earliest_time, next_bits
-from facechain.consensus.work import block_work
-from facechain.node.settings.network_presets import found_params
+from facechain.node.settings.network_presets import new_network_params
 
 from .idle import HASHES_PER_MS, HOUR_MS, Network
 
@@ -50,7 +50,7 @@ def visit(params):
 
 
 def test_a_rented_gpu_seals_no_more_than_its_share_and_leaves_no_gap():
-    params = found_params("standard", administrators=3, producers=len(PRODUCERS), version=2)
+    params = new_network_params("standard", administrators=3, producers=len(PRODUCERS), version=2)
     part, gap_hours = visit(params)
     assert part < 0.45
     assert gap_hours < 0.25

@@ -29,9 +29,9 @@ from typing import Any, Final
 from PIL import Image
 
 from facechain.cli.errors import CommandError
-from facechain.cli.testnet.founding import ADMINISTRATOR
+from facechain.cli.testnet.create import ADMINISTRATOR
 from facechain.cli.testnet.network import TrialNetwork, have_one_tip
-from facechain.cli.testnet.process import clean_environment, own_command
+from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.node.client.base.api import NodeApi
 
 NODES: Final = 5
@@ -121,7 +121,7 @@ class Soak:
         """Start a command of facechain."""
         own = {"FACECHAIN_DATA_DIR": str(wallet), "FACECHAIN_API_TOKEN": self.token}
         return subprocess.Popen(
-            own_command(*arguments),
+            facechain_command(*arguments),
             env=clean_environment(own),
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,

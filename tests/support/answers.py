@@ -6,8 +6,8 @@ from typing import Any
 
 from jsonschema import Draft202012Validator
 
-from facechain.node.api.answers import ANSWERS
 from facechain.node.api.openapi import openapi_document
+from facechain.node.api.response_schemas import ANSWERS
 from facechain.node.api.routes import JSON, ROUTES
 
 

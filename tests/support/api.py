@@ -14,7 +14,7 @@ import aiohttp
 
 from facechain.consensus.kinds import StageType
 from facechain.consensus.statement import Statement
-from facechain.node.api.auth.access import AdminAccess
+from facechain.node.api.auth.admin_access import AdminAccess
 from facechain.node.api.handlers.context import ApiConfig
 from facechain.node.http_server import ApiServer
 from support.answers import check_answer

@@ -14,11 +14,11 @@ from facechain.consensus.block import Block
 from facechain.consensus.params import Genesis
 from facechain.consensus.statement import Statement
 from facechain.node.chain.state import ChainState
-from facechain.node.protocol.actions import Action, BlockReady, DropPeer, PeerId, Punish, Send
-from facechain.node.protocol.relay import DEFAULT_LIMITS as DEFAULT_RELAY_LIMITS
-from facechain.node.protocol.relay import Relay, RelayLimits
-from facechain.node.protocol.sync import DEFAULT_LIMITS, Synchronizer, SyncLimits
 from facechain.node.store.memory import MemoryStore
+from facechain.node.sync.actions import Action, BlockReady, DropPeer, PeerId, Punish, Send
+from facechain.node.sync.statement_relay import DEFAULT_LIMITS as DEFAULT_RELAY_LIMITS
+from facechain.node.sync.statement_relay import Relay, RelayLimits
+from facechain.node.sync.synchronizer import DEFAULT_LIMITS, Synchronizer, SyncLimits
 from facechain.node.wire import messages as wire
 from facechain.node.wire.handshake import PROTOCOL_VERSIONS
 

@@ -9,8 +9,7 @@ from dataclasses import replace
 from itertools import chain
 from typing import Any, Final
 
-from facechain.consensus import apply, record_runs, validation
-from facechain.consensus.apply import Checked, Transition
+from facechain.consensus import record_runs, state_transition, validation
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.base.kv import Bucket, Delta
 from facechain.consensus.base.signing import LedgerKey
@@ -19,9 +18,11 @@ from facechain.consensus.chain import BlockTree, HeaderNode
 from facechain.consensus.kinds import Kind, Role, StageType
 from facechain.consensus.params import Genesis, Grant, Params
 from facechain.consensus.payloads import PAYLOADS, AnyPayload, Cancel, ImageBatch, Stage
+from facechain.consensus.proof_of_work import meets_target
 from facechain.consensus.record_runs import Run, run_root, sorted_hashes
 from facechain.consensus.records import Record, Records
 from facechain.consensus.state import StateView
+from facechain.consensus.state_transition import CheckedStatement, Transition
 from facechain.consensus.statement import (
     ABSENT,
     NEVER_EXPIRES,
@@ -32,7 +33,6 @@ from facechain.consensus.statement import (
     sign_statement,
 )
 from facechain.consensus.upgrade import FIRST_VERSION, SUPPORTED_VERSIONS
-from facechain.consensus.work import meets_target
 
 EASY_BITS: Final = 0x207FFFFF
 """Every second hash is good enough."""
@@ -188,8 +188,8 @@ def merged(leaves: Iterable[Run]) -> list[Run]:
     live: list[Run] = []
     for leaf in leaves:
         live.append(leaf)
-        while record_runs.is_due(live[-record_runs.FAN :]):
-            live[-record_runs.FAN :] = [Run.over(live[-record_runs.FAN :])]
+        while record_runs.is_merge_due(live[-record_runs.MERGE_FAN_IN :]):
+            live[-record_runs.MERGE_FAN_IN :] = [Run.over(live[-record_runs.MERGE_FAN_IN :])]
     return live
 
 
@@ -228,7 +228,7 @@ class ChainBuilder:
         self.versions = versions
         self.params = self.genesis.params
         self.network_id = self.genesis.network_id
-        block, delta = apply.genesis_block(self.genesis)
+        block, delta = state_transition.genesis_block(self.genesis)
         state = DictState()
         state.apply(delta)
         self.genesis_block = block
@@ -269,7 +269,7 @@ class ChainBuilder:
             records=BranchRecords(self, parent),
         )
 
-    def checked(self, statement: Statement) -> Checked:
+    def checked(self, statement: Statement) -> CheckedStatement:
         """Return a statement that passed every rule that needs no state."""
         return validation.check_statement(statement, self.params, self.network_id)
 

@@ -15,10 +15,10 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, utils
 from cryptography.x509.oid import NameOID
 
-from facechain.media.files.formats import format_of
+from facechain.media.formats.identification import format_of
 from facechain.media.marks.certificates import E_MAIL
-from facechain.media.marks.source_type import SOURCES
-from facechain.media.marks.trial_chain import USAGES
+from facechain.media.marks.source_type_reader import SOURCES
+from facechain.media.marks.trial_certificates import USAGES
 from support.marking import picture
 
 GENERATED = "trainedAlgorithmicMedia"

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from facechain.consensus.block import SealedHeader
-from facechain.node.protocol.actions import Action, PeerId
-from facechain.node.protocol.relay import Relay
-from facechain.node.protocol.sync import Synchronizer
+from facechain.node.sync.actions import Action, PeerId
+from facechain.node.sync.statement_relay import Relay
+from facechain.node.sync.synchronizer import Synchronizer
 from facechain.node.wire import messages as wire
 
 

@@ -8,7 +8,7 @@ from facechain.consensus.kinds import StageType
 from facechain.consensus.payloads import Stage
 from facechain.consensus.publication import UNPUBLISHED_DETAIL, Erasure
 from facechain.node.service import clock_ms
-from facechain.node.wire.object_frames import join_objects
+from facechain.node.wire.length_prefixed_files import join_objects
 
 from .chain import STRANGER, SUBMITTER, ChainBuilder, make_genesis
 from .live import TOKEN

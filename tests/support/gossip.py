@@ -16,24 +16,17 @@ from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.block import Block
 from facechain.consensus.params import Genesis
 from facechain.consensus.statement import Statement
-from facechain.node.chain.intake import Intake
+from facechain.node.chain.checkpoint_votes import votes_among
+from facechain.node.chain.relayed_statements import StatementIntake
 from facechain.node.chain.runner import open_tip
 from facechain.node.chain.state import ChainState
 from facechain.node.chain.update import ChainUpdate
-from facechain.node.chain.votes import votes_among
 from facechain.node.mempool import DurableMempool
-from facechain.node.protocol.actions import (
-    Action,
-    BlockReady,
-    DropPeer,
-    Punish,
-    Send,
-    StatementReceived,
-)
-from facechain.node.protocol.presync import HeaderRules, PresyncLimits
-from facechain.node.protocol.relay import Relay
-from facechain.node.protocol.sync import DEFAULT_LIMITS, Synchronizer, SyncLimits
 from facechain.node.store.memory import MemoryStore
+from facechain.node.sync.actions import Action, BlockReady, DropPeer, Punish, Send, StatementReceived
+from facechain.node.sync.presync import HeaderRules, PresyncLimits
+from facechain.node.sync.statement_relay import Relay
+from facechain.node.sync.synchronizer import DEFAULT_LIMITS, Synchronizer, SyncLimits
 from facechain.node.wire import messages as wire
 from facechain.node.wire.codec import decode, encode
 from facechain.node.wire.handshake import PROTOCOL_VERSIONS
@@ -54,7 +47,7 @@ class SimulatedNode:
     sync: Synchronizer
     relay: Relay
     pool: dict[bytes, Statement] = field(default_factory=dict)
-    intake: Intake | None = None
+    intake: StatementIntake | None = None
     """The real mempool's, in place of `pool`."""
     mempool: DurableMempool | None = None
     peers: dict[int, int] = field(default_factory=dict)
@@ -107,7 +100,7 @@ class Gossip:
     def _real_node(self, number: int, genesis: Genesis, limits: SyncLimits) -> SimulatedNode:
         chain = ChainState.open(MemoryStore.open(), genesis)
         mempool = DurableMempool.open(chain.store, chain.params, chain.network_id, partial(open_tip, chain))
-        intake = Intake(chain, mempool)
+        intake = StatementIntake(chain, mempool)
 
         def find(leaf: bytes) -> Statement | None:
             return intake.find(leaf) or chain.votes.get(leaf)

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from facechain.media.files.chunks import png_chunk
-from facechain.media.files.formats import PNG_SIGNATURE
+from facechain.media.formats.chunks import png_chunk
+from facechain.media.formats.identification import PNG_SIGNATURE
 
 COLOUR_TYPES = {1: 0, 2: 4, 3: 2, 4: 6}
 

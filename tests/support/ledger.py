@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from facechain.consensus.apply import Checked, Transition, genesis_block
 from facechain.consensus.base.kv import Delta
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block, Body, Header, seal_header
@@ -13,11 +12,12 @@ from facechain.consensus.chain import BlockTree
 from facechain.consensus.kinds import Kind, Role, RoleAction, StageType
 from facechain.consensus.params import Genesis, Grant, Params
 from facechain.consensus.payloads import AnyPayload, Cancel, RoleApproval, RoleProposal, Stage
+from facechain.consensus.proof_of_work import meets_target
 from facechain.consensus.state import StateView
+from facechain.consensus.state_transition import CheckedStatement, Transition, genesis_block
 from facechain.consensus.statement import NEVER_EXPIRES, Statement, sign_statement
 from facechain.consensus.validation import check_body, check_seal, check_statement, connect_block
-from facechain.consensus.work import meets_target
-from facechain.node.mempool import Tip
+from facechain.node.mempool import TipState
 from support.chain import DictState
 
 EASY_BITS = 0x207FFFFF
@@ -74,8 +74,8 @@ class Ledger:
     def height(self) -> int:
         return self.blocks[-1].header.height
 
-    def tip(self) -> Tip:
-        return Tip(height=self.height, hash=self.blocks[-1].hash, state=StateView(self.state))
+    def tip(self) -> TipState:
+        return TipState(height=self.height, hash=self.blocks[-1].hash, state=StateView(self.state))
 
     def transition(self) -> Transition:
         return Transition(
@@ -85,7 +85,7 @@ class Ledger:
             parent_hash=self.blocks[-1].hash,
         )
 
-    def check(self, statement: Statement) -> Checked:
+    def check(self, statement: Statement) -> CheckedStatement:
         """The rules that need no state."""
         return check_statement(statement, self.params, self.network_id)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from facechain.consensus.audit.light import ProvenHeader, TrustedStart
+from facechain.consensus.audit.light_client import ProvenHeader, TrustedStart
 from facechain.consensus.audit.state_proof import prove_role_entry
 from facechain.consensus.base.kv import StateReader
 from facechain.consensus.block import Block, Header

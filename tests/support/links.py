@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from facechain.consensus.audit.checkpoint_chain import Link
+from facechain.consensus.audit.checkpoint_chain import CheckpointLink
 from facechain.consensus.audit.state_proof import EntryProof
 from facechain.consensus.base.kv import Bucket
 from facechain.consensus.base.signing import LedgerKey
@@ -22,10 +22,10 @@ GOVERNORS = keys(8, start=700)
 """The first five are the administrators of :func:`governed_story`'s genesis, three of them a quorum."""
 
 
-def make_link(builder: ChainBuilder, block: Block, votes: Iterable[Statement]) -> Link:
+def make_link(builder: ChainBuilder, block: Block, votes: Iterable[Statement]) -> CheckpointLink:
     """Return the link of a block with the statements that vouch for it."""
     state = builder.state(block)
-    return Link(
+    return CheckpointLink(
         sealed=block.sealed,
         sub_roots=sub_roots(state),
         administrators=EntryProof(
@@ -54,7 +54,7 @@ class Governed:
     """A chain whose administrators change, and what vouches for some of its blocks."""
 
     builder: ChainBuilder
-    links: list[Link] = field(default_factory=list)
+    links: list[CheckpointLink] = field(default_factory=list)
 
     def seal(self, block: Block, signers: Iterable[LedgerKey]) -> None:
         """Have administrators vouch for a block on the chain, and keep the link."""

@@ -12,9 +12,9 @@ from typing import Any
 from facechain.consensus.base.signing import LedgerKey, NodeKey
 from facechain.consensus.params import Genesis
 from facechain.consensus.upgrade import SUPPORTED_VERSIONS
-from facechain.node.service import Addresses, Node, NodeKeys
+from facechain.node.service import ListenAddresses, Node, NodeKeys
 from facechain.node.settings.config import NodeConfig
-from facechain.node.settings.kinds import Endpoint
+from facechain.node.settings.value_types import Endpoint
 
 from .chain import seed
 from .deadline import eventually
@@ -28,7 +28,7 @@ class LiveNode:
     """A running node and where it listens."""
 
     node: Node
-    addresses: Addresses
+    addresses: ListenAddresses
     running: asyncio.Task[None]
     """Ends when the node stops, by itself or because it was told to."""
 
@@ -74,7 +74,7 @@ async def live_node(
     )
     with Node.open(config, genesis, keys, versions=versions) as node:
         stop = asyncio.Event()
-        started: asyncio.Future[Addresses] = asyncio.get_running_loop().create_future()
+        started: asyncio.Future[ListenAddresses] = asyncio.get_running_loop().create_future()
         running = asyncio.create_task(node.run(stop, started))
         await asyncio.wait((running, started), return_when=asyncio.FIRST_COMPLETED)
         if running.done():

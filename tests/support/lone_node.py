@@ -14,7 +14,7 @@ from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import AnyPayload
 from facechain.consensus.statement import NEVER_EXPIRES, BatchHeader, Statement, sign_statement
 from facechain.node.api.base.events import EventHub, ReceiptChanged, TipChanged
-from facechain.node.api.base.port import NodeStatus, PeerInfo, StoreTrouble
+from facechain.node.api.base.interface import PeerInfo, RuntimeStatus, StoreTrouble
 from facechain.node.chain.reorg_watch import ReorgWatch
 from facechain.node.chain.runner import ChainRunner
 from facechain.node.chain.state import ChainState
@@ -23,11 +23,11 @@ from facechain.node.chain.update import ChainUpdate
 from facechain.node.clock_health import ClockTrouble
 from facechain.node.mempool import Drop, Mempool, MempoolLimits, Submission
 from facechain.node.peers.admin import PeerAdmin
-from facechain.node.peers.door import PeerDoor
+from facechain.node.peers.admission import PeerAdmission
 from facechain.node.peers.equivocation_watch import EquivocationWatch
 from facechain.node.peers.rules.bans import BanList
-from facechain.node.protocol.equivocation import Equivocations
 from facechain.node.store.memory import MemoryStore
+from facechain.node.sync.equivocation import Equivocations
 from support.chain import KIND_OF, PRODUCER, make_genesis, seed, solve
 from support.peer_books import make_book
 
@@ -64,7 +64,7 @@ class LoneNode:
         self.connected: list[PeerInfo] = [FRIEND]
         self.held_by: dict[bytes, int] = {}
         self.saves = 0
-        door = PeerDoor(book=make_book(), bans=BanList(), clock_ms=self.now_ms, max_inbound=0)
+        door = PeerAdmission(book=make_book(), bans=BanList(), clock_ms=self.now_ms, max_inbound=0)
         self.peer_control = PeerAdmin(
             door=door, links={}, end=self._end, clock_ms=self.now_ms, save=self._save_peers
         )
@@ -103,8 +103,8 @@ class LoneNode:
     def now_ms(self) -> int:
         return self.clock.now_ms
 
-    def status(self) -> NodeStatus:
-        return NodeStatus(
+    def status(self) -> RuntimeStatus:
+        return RuntimeStatus(
             version="0.0.1",
             node_key=seed("node"),
             uptime_seconds=1.5,

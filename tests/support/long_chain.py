@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from facechain.consensus import apply, validation
-from facechain.consensus.apply import Transition
+from facechain.consensus import state_transition, validation
 from facechain.consensus.block import HEADER_VERSION, Block, Body, Header, seal_header
 from facechain.consensus.params import Genesis
 from facechain.consensus.state import StateView
+from facechain.consensus.state_transition import Transition
 from facechain.consensus.statement import Statement
 from facechain.node.chain.state import GROUP_BLOCKS_MAX, ChainState
 from support.chain import PRODUCER, DictState, solve
@@ -19,7 +19,7 @@ class LongChain:
 
     def __init__(self, genesis: Genesis) -> None:
         self.genesis = genesis
-        self.tip, delta = apply.genesis_block(genesis)
+        self.tip, delta = state_transition.genesis_block(genesis)
         self.state = DictState()
         self.state.apply(delta)
         self._anchor_ms: int | None = None

@@ -18,7 +18,7 @@ from facechain.media.marks.certificates import read_certificates, read_key
 from facechain.media.marks.manifest import Origin
 from facechain.media.marks.marker import Marker, MarkOptions
 from facechain.media.marks.signing import open_signer
-from facechain.media.marks.trial_chain import TrialChain, make_trial_chain
+from facechain.media.marks.trial_certificates import TrialChain, make_trial_chain
 from support.pictures import make_picture
 
 ORIGIN = Origin(network=b"\x01" * 32, author=b"\x02" * 32, generator=b"\x03" * 32)

@@ -10,8 +10,8 @@ from typing import Any
 
 from PIL import Image
 
-from facechain.media.files.chunks import APP1, jpeg_segment, png_chunk
-from facechain.media.marks.source_type import SOURCES
+from facechain.media.formats.chunks import APP1, jpeg_segment, png_chunk
+from facechain.media.marks.source_type_reader import SOURCES
 from support.portrait import make_portrait, picture_of
 
 RIGHTS = "<dc:rights><rdf:Alt><rdf:li>Example Lab</rdf:li></rdf:Alt></dc:rights>"

@@ -11,9 +11,9 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Final, Self
 
-from facechain.cli.testnet.process import clean_environment, own_command
-from facechain.node.client.base.answers import NodeStatus
+from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.node.client.base.api import NodeApi
+from facechain.node.client.base.responses import NodeStatus
 from support.deadline import wait_until
 
 START_SECONDS: Final = 120.0
@@ -24,7 +24,7 @@ ANY_PORT: Final = "127.0.0.1:0"
 def run_command(*arguments: str, seconds: float = START_SECONDS) -> subprocess.CompletedProcess[str]:
     """Run a command of facechain to its end."""
     return subprocess.run(
-        own_command(*arguments),
+        facechain_command(*arguments),
         env=clean_environment(),
         capture_output=True,
         text=True,
@@ -57,7 +57,7 @@ class NodeProcess:
 
     def command(self) -> list[str]:
         """Return the command line; a test that changes the node overrides it."""
-        return own_command(*self.arguments)
+        return facechain_command(*self.arguments)
 
     def __enter__(self) -> Self:
         self.data_dir.mkdir(parents=True, exist_ok=True)

@@ -12,8 +12,8 @@ from facechain.consensus.block import Block
 from facechain.consensus.params import Genesis
 from facechain.consensus.statement import Statement
 from facechain.node.service import clock_ms
-from facechain.node.wire.connection import Connection
-from facechain.node.wire.faults import WireError
+from facechain.node.wire.connection import PeerConnection
+from facechain.node.wire.errors import WireError
 from facechain.node.wire.handshake import LocalNode
 from facechain.node.wire.messages import (
     Address,
@@ -36,7 +36,7 @@ Kind = TypeVar("Kind", bound=Message)
 @contextlib.asynccontextmanager
 async def peer_of(
     node: LiveNode, genesis: Genesis, name: str = "peer", **local: Any
-) -> AsyncIterator[Connection]:
+) -> AsyncIterator[PeerConnection]:
     """Connect to a node as another one; `local` are further fields of `LocalNode`."""
     own = LocalNode(
         key=NodeKey.from_seed(seed(name)), network_id=genesis.network_id, user_agent="test", **local
@@ -47,7 +47,7 @@ async def peer_of(
         yield connection
 
 
-async def receive(connection: Connection, kind: type[Kind]) -> Kind:
+async def receive(connection: PeerConnection, kind: type[Kind]) -> Kind:
     """Return the next message of a type; the others are passed over."""
     async with asyncio.timeout(SECONDS):
         while not isinstance(message := await connection.receive(), kind):
@@ -55,7 +55,7 @@ async def receive(connection: Connection, kind: type[Kind]) -> Kind:
         return message
 
 
-async def gone(connection: Connection) -> WireError:
+async def gone(connection: PeerConnection) -> WireError:
     """Read until the node ends the connection."""
     async with asyncio.timeout(SECONDS):
         while True:
@@ -82,13 +82,13 @@ def announcement(block: Block, *, leaves: bool = True) -> AnnounceBlock:
     )
 
 
-async def hand_over(connection: Connection, *statements: Statement) -> None:
+async def hand_over(connection: PeerConnection, *statements: Statement) -> None:
     """Answer the node's next request for statements with these."""
     await receive(connection, GetStatements)
     await connection.send(Statements(statements=tuple(item.encode() for item in statements)))
 
 
-async def offer(connection: Connection, statement: Statement) -> None:
+async def offer(connection: PeerConnection, statement: Statement) -> None:
     """Tell of a statement, and hand it over when it is asked for."""
     await connection.send(Inventory(leaves=(statement.leaf,)))
     await hand_over(connection, statement)

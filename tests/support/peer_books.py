@@ -6,8 +6,8 @@ import random
 from collections.abc import Iterable
 from typing import Any
 
-from facechain.node.peers.rules.book import AddressBook
-from facechain.node.peers.rules.entry import PeerPolicy
+from facechain.node.peers.rules.address_book import AddressBook
+from facechain.node.peers.rules.address_entry import PeerPolicy
 from facechain.node.wire.messages import Address
 
 NOW_MS = 1_790_000_000_000

@@ -14,8 +14,8 @@ from PIL import Image
 from facechain.consensus.payloads import ImageBatch
 from facechain.consensus.records import Record, Records
 from facechain.consensus.statement import BatchHeader
-from facechain.media.pixels.image import decode_image, file_hash, pixel_hash
-from facechain.media.pixels.perceptual import perceptual_hash
+from facechain.media.pixels.perceptual_hashing import perceptual_hash
+from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash
 from support.chain import make_batch
 
 

@@ -5,7 +5,7 @@ import io
 import numpy as np
 from PIL import Image
 
-from facechain.media.pixels.image import Pixels, decode_image
+from facechain.media.pixels.pixel_hashing import Pixels, decode_image
 
 
 def make_portrait(width, height=None, *, seed=1):

@@ -16,11 +16,11 @@ from facechain.gan.batch.provenance import ProduceOptions
 from facechain.gan.clusters.clustering import ClusteringOptions
 from facechain.gan.data.datasets import open_dataset
 from facechain.gan.device import Device
-from facechain.gan.expression.records import make_table, write_table
-from facechain.gan.expression.sources import batch_file_hashes
+from facechain.gan.expression.predictions_file import make_table, write_table
+from facechain.gan.expression.unlabelled_images import batch_file_hashes
 from facechain.gan.faces.embedded import open_generator
 from facechain.gan.metrics.evaluate import EvaluationOptions, evaluate, evaluation_record, write_evaluation
-from facechain.gan.metrics.measure import Measure
+from facechain.gan.metrics.measure import MetricResult
 from facechain.gan.stages import StageRecord, extend, write_stages
 from support.faces import made_faces, write_zip
 
@@ -29,7 +29,7 @@ OPTIONS = ("evaluation", "batch", "receipt", "ablation", "faces")
 STATEMENTS = {"training": "ab" * 32, "part": "cd" * 32}
 HOSTILE_NAME = "no <guarantee>"
 CLASSES = 7
-DISTANCE = Measure(
+DISTANCE = MetricResult(
     name="fd_a_network_with_a_long_name",
     value=310.5,
     low=300.25,

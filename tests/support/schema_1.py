@@ -5,9 +5,9 @@ from __future__ import annotations
 import lzma
 from pathlib import Path
 
+from facechain.node.store.interface import Store, Writer
 from facechain.node.store.lmdb_file import DATA_NAME
-from facechain.node.store.port import Store, Writer
-from facechain.node.store.record_runs.placed import ROW_BYTES
+from facechain.node.store.record_runs.row_layout import ROW_BYTES
 from facechain.node.store.record_runs.table import LOGICAL_NAMES
 from facechain.node.store.schema import SCHEMA_KEY, Table
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from facechain.consensus.params import Retarget
-from facechain.node.api.auth.token import load_or_create_token
+from facechain.node.api.auth.token_file import load_or_create_token
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import GenesisDocument, write_document

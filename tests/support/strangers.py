@@ -10,7 +10,7 @@ from facechain.consensus.chain import BlockTree, HeaderNode
 from facechain.consensus.kinds import Role
 from facechain.consensus.params import Genesis
 from facechain.consensus.state import State, state_root, sub_roots
-from facechain.node.chain.votes import Votes
+from facechain.node.chain.checkpoint_votes import CheckpointVotes
 
 from .chain import STRANGER, ChainBuilder, DictState, solve
 
@@ -73,7 +73,7 @@ class ShownChain:
         """Show `blocks`, from block 1 on, as the active chain."""
         self.tree = BlockTree(root, genesis.params)
         self.pruned_below = self.lowest_fork = 0
-        self.votes = Votes(genesis.params.quorum, genesis.network_id)
+        self.votes = CheckpointVotes(genesis.params.quorum, genesis.network_id)
         self.call = None
         self._sealed = {block.hash: block.sealed for block in blocks}
         self._blocks = {block.hash: block for block in blocks}

@@ -16,7 +16,7 @@ from statistics import median
 from typing import Any
 
 from facechain.cli.testnet.network import TrialNetwork
-from facechain.cli.testnet.process import clean_environment, own_command
+from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.node.client.base.api import NodeApi
 from facechain.node.client.base.errors import NotFoundError
 
@@ -35,7 +35,7 @@ class Trial:
     def run(self, *arguments: str) -> dict[str, Any]:
         """Run a command against the first node and return its JSON; RuntimeError when it fails."""
         done = subprocess.run(
-            own_command(*arguments, "--api", self._urls[0], "--data-dir", self._wallet, "--json"),
+            facechain_command(*arguments, "--api", self._urls[0], "--data-dir", self._wallet, "--json"),
             env=clean_environment(),
             capture_output=True,
             text=True,

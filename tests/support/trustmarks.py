@@ -13,7 +13,7 @@ import trustmark.trustmark as package
 from torch import nn
 from torch.nn.functional import adaptive_avg_pool2d, interpolate, relu
 
-from facechain.media.marks.trustmark import MODELS
+from facechain.media.watermark.trustmark import MODELS
 
 MARGIN = 0.12
 """Of the stripes of a field, black being -1 and white 1."""

@@ -16,17 +16,17 @@ import aiohttp
 from hypothesis import strategies as st
 
 from facechain.consensus.base.signing import NodeKey
-from facechain.node.wire.connection import Connection
-from facechain.node.wire.faults import HandshakeError, WireError
+from facechain.node.wire.connection import PeerConnection
+from facechain.node.wire.errors import HandshakeError, WireError
 from facechain.node.wire.fields import (
     Blobs,
     Choice,
-    Field,
+    FieldType,
     Fixed,
     Flag,
     Octets,
     Packed,
-    Rows,
+    RowsField,
     Text,
     Uint,
     fields_of,
@@ -58,7 +58,7 @@ def local_node(seed: int, **changes: Any) -> LocalNode:
     return dataclasses.replace(node, **changes)
 
 
-def values(field: Field) -> st.SearchStrategy[Any]:  # noqa: PLR0911 - one case per shape
+def values(field: FieldType) -> st.SearchStrategy[Any]:  # noqa: PLR0911 - one case per shape
     """Return a strategy for the values of a field's shape, kept small in number, not in kind."""
     match field:
         case Uint(bits):
@@ -79,7 +79,7 @@ def values(field: Field) -> st.SearchStrategy[Any]:  # noqa: PLR0911 - one case 
             return st.booleans()
         case Choice(choices):
             return st.sampled_from(list(choices))
-        case Rows(row, items):
+        case RowsField(row, items):
             return st.lists(dataclass_values(row), max_size=min(items, 4)).map(tuple)
         case _:
             raise TypeError(f"no strategy for {field}")
@@ -94,7 +94,7 @@ def dataclass_values(cls: type[Any]) -> st.SearchStrategy[Any]:
     return st.builds(cls, **{name: values(field) for name, field in fields_of(cls)})
 
 
-def largest(field: Field) -> Any:
+def largest(field: FieldType) -> Any:
     """Return the value of a field's shape that takes most bytes."""
     match field:
         case Uint(bits):
@@ -111,7 +111,7 @@ def largest(field: Field) -> Any:
             return True
         case Choice(choices):
             return largest_choice(choices)
-        case Rows(row, items):
+        case RowsField(row, items):
             return (row(**{name: largest(inner) for name, inner in fields_of(row)}),) * items
         case _:
             raise TypeError(f"no largest value for {field}")
@@ -210,7 +210,7 @@ class Failures:
         self.refused: asyncio.Queue[HandshakeError] = asyncio.Queue()
         self.messages: asyncio.Queue[Message] = asyncio.Queue()
 
-    async def serve(self, connection: Connection) -> None:
+    async def serve(self, connection: PeerConnection) -> None:
         try:
             while True:
                 self.messages.put_nowait(await connection.receive())

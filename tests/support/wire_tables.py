@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from facechain.node.wire.faults import Reason
+from facechain.node.wire.errors import DisconnectReason
 from facechain.node.wire.fields import (
     Blobs,
     Choice,
-    Field,
+    FieldType,
     Fixed,
     Flag,
     Octets,
     Packed,
-    Rows,
+    RowsField,
     Text,
     Uint,
     fields_of,
@@ -20,7 +20,7 @@ from facechain.node.wire.limits import LIMITS
 from facechain.node.wire.messages import MESSAGES
 
 
-def shape(field: Field) -> str:  # noqa: PLR0911 - one case per shape
+def shape(field: FieldType) -> str:  # noqa: PLR0911 - one case per shape
     """How docs/wire.md writes a field's shape."""
     match field:
         case Uint(bits):
@@ -39,7 +39,7 @@ def shape(field: Field) -> str:  # noqa: PLR0911 - one case per shape
             return "bool"
         case Choice(choices):
             return "\\|".join(str(int(choice)) for choice in choices)
-        case Rows(row, items):
+        case RowsField(row, items):
             inner = ", ".join(f"{name} {shape(each)}" for name, each in fields_of(row))
             return f"[[{inner}]] ≤{items}"
         case _:
@@ -59,7 +59,7 @@ def message_table() -> str:
 
 
 def reason_table() -> str:
-    return ", ".join(f"`{reason.value}`" for reason in Reason) + "."
+    return ", ".join(f"`{reason.value}`" for reason in DisconnectReason) + "."
 
 
 def limit_table() -> str:

@@ -8,11 +8,11 @@ from typing import Any
 import msgpack
 
 from facechain.consensus.audit.absence_file import AbsenceFile
-from facechain.consensus.audit.judged_absence import judge_absence
-from facechain.consensus.audit.judgement import Own, Result
+from facechain.consensus.audit.judgement import Result, TrustAnchors
+from facechain.consensus.audit.verify_absence import judge_absence
 from facechain.consensus.base.errors import DecodeError
 from facechain.node.proofs.absence import AbsenceProver
-from facechain.node.proofs.links import LinkProver
+from facechain.node.proofs.checkpoint_chain import LinkProver
 from support.chain import make_genesis, seed
 from support.registry import make_png, register
 from tampering.fields import PREFIX_BYTES, Tampering
@@ -38,7 +38,7 @@ def judged(proof: bytes) -> tuple[str, str | None]:
     """Return the product's result and the layer that fails; `form` for bytes that are no such file."""
     try:
         found = judge_absence(
-            AbsenceFile.decode(proof), Own(network_id=GENESIS.network_id), pixel_hash=PIXELS
+            AbsenceFile.decode(proof), TrustAnchors(network_id=GENESIS.network_id), pixel_hash=PIXELS
         )
     except DecodeError:
         return Result.FAILED.value, "form"

@@ -21,12 +21,12 @@ from pathlib import Path
 from types import ModuleType
 
 from facechain.consensus.audit.evidence import Evidence
-from facechain.consensus.audit.judgement import Own, Result, judge
-from facechain.consensus.audit.proofs import Subject
+from facechain.consensus.audit.evidence_verification import Subject
+from facechain.consensus.audit.judgement import Result, TrustAnchors, judge
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.payloads import Checkpoint
 from facechain.node.client.auditing.audit import audit_hash
-from facechain.node.client.auditing.trust_store import Keeper
+from facechain.node.client.auditing.trust_store import TrustStore
 from facechain.node.client.base.api import NodeApi
 from facechain.node.client.base.errors import ClientError
 from support.api_thread import ApiThread
@@ -77,7 +77,7 @@ class Score:
         self.problems.append(f"{count}: {what}")
 
 
-def judged(proof: bytes, subject: Subject, own: Own) -> tuple[str, str | None]:
+def judged(proof: bytes, subject: Subject, own: TrustAnchors) -> tuple[str, str | None]:
     """Return the product's result and the layer that fails; `form` for bytes that are no proof file."""
     try:
         found = judge([Evidence.decode(proof)], subject, own)
@@ -95,10 +95,10 @@ class Check:
         self.other = stand_alone()
         self.other_of_absence = stand_alone(ABSENCE_EXAMPLE)
 
-    def both(self, what: str, proof: bytes, subject: Subject, own: Own) -> tuple[str, str | None]:
+    def both(self, what: str, proof: bytes, subject: Subject, own: TrustAnchors) -> tuple[str, str | None]:
         """Judge a file; the stand-alone verifier knows the network's id and nothing else."""
         found = judged(proof, subject, own)
-        if own == Own(network_id=own.network_id) and own.network_id is not None:
+        if own == TrustAnchors(network_id=own.network_id) and own.network_id is not None:
             hashes = {"file_hash": subject.file_hash, "pixel_hash": subject.pixel_hash}
             other = self.other.judge(proof, own.network_id, **hashes)
             # What is malformed inside is refused by the layer that comes to it.
@@ -110,13 +110,13 @@ class Check:
     def tamper(self, files: Iterable[honest.Honest], every: int = 1) -> None:
         """Judge true files, and each `every`-th tampering with them."""
         for file in files:
-            own = Own(network_id=file.network)
+            own = TrustAnchors(network_id=file.network)
             truth = self.both(file.name, file.proof, honest.SUBJECT, own)
             assert truth == (file.result.value, None), f"{file.name}: {truth}"
             for item in list(tamperings(file.proof))[::every]:
                 self._tamper(f"{file.name}, {item.what}", item, own)
 
-    def _tamper(self, what: str, item: Tampering, own: Own) -> None:
+    def _tamper(self, what: str, item: Tampering, own: TrustAnchors) -> None:
         result, layer = self.both(what, item.proof, honest.SUBJECT, own)
         if layer == "form":
             return  # no longer a proof file, so there is nothing to be fooled by
@@ -172,7 +172,7 @@ class Check:
             node.seal()
             node._call(node.node.put(ADMIN, Checkpoint(height=1, block_hash=node.block_hash(1))))
             node.seal()
-            keeper = Keeper(Path(folder), node.genesis.network_id)
+            keeper = TrustStore(Path(folder), node.genesis.network_id)
             truth = asyncio.run(_audit(node, picture.pixel_hash, keeper, None))
             assert truth == Result.VERIFIED, truth
             for item in list(tamperings(asyncio.run(_evidence(node, picture.pixel_hash))))[::every]:
@@ -195,7 +195,7 @@ async def _evidence(node: ApiThread, digest: bytes) -> bytes:
         return await client.linked_evidence(digest, 0)
 
 
-async def _audit(node: ApiThread, digest: bytes, keeper: Keeper, lie: bytes | None) -> str:
+async def _audit(node: ApiThread, digest: bytes, keeper: TrustStore, lie: bytes | None) -> str:
     async with Liar(node.url, token=node.token) as client:
         client.lie = lie
         try:

@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
-from facechain.consensus.audit.checkpoint_chain import Link, SeenLink
+from facechain.consensus.audit.checkpoint_chain import CheckpointLink, SeenLink
 from facechain.consensus.audit.evidence import Evidence
-from facechain.consensus.audit.judgement import Own
-from facechain.consensus.audit.proofs import Subject
+from facechain.consensus.audit.evidence_verification import Subject
+from facechain.consensus.audit.judgement import TrustAnchors
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.kinds import Role
 from facechain.consensus.params import Genesis
 from facechain.consensus.state import State
-from facechain.media.pixels.image import decode_image, file_hash, pixel_hash
-from facechain.node.blocks.block_store import apply_delta
+from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash
 from facechain.node.chain.state import ChainState
+from facechain.node.index.block_store import apply_delta
 from facechain.node.proofs.evidence import build_evidence
 from support.chain import STRANGER, ChainBuilder, make_genesis
 from support.links import GOVERNORS, make_link, vouch
@@ -35,7 +35,7 @@ class Forgery:
 
     what: str
     evidence: Evidence
-    own: Own
+    own: TrustAnchors
     """What the auditor has who is to be deceived."""
 
 
@@ -71,18 +71,18 @@ def proof_of(registered: Registered) -> Evidence:
 
 def forgeries(true: Evidence) -> Iterator[Forgery]:
     """Yield forged proofs for the network of `honest`, of which `true` is honest evidence with links."""
-    own, a = Own(network_id=GENESIS.network_id), GOVERNORS
+    own, a = TrustAnchors(network_id=GENESIS.network_id), GOVERNORS
     forged = strangers_chain(GENESIS, STRANGER, Role.ADMIN)
     evidence, tip = proof_of(forged), forged.builder.tip
 
-    def linked(*signers: LedgerKey) -> tuple[Link, ...]:
+    def linked(*signers: LedgerKey) -> tuple[CheckpointLink, ...]:
         return (make_link(forged.builder, tip, vouch(forged.builder, tip, signers)),)
 
-    def forgery(what: str, links: tuple[Link, ...] = (), own: Own = own) -> Forgery:
+    def forgery(what: str, links: tuple[CheckpointLink, ...] = (), own: TrustAnchors = own) -> Forgery:
         return Forgery(what=what, evidence=replace(evidence, links=links), own=own)
 
     yield forgery("a stranger's chain")
-    yield forgery("a stranger's chain on a network that nobody named", linked(*a[:3]), Own())
+    yield forgery("a stranger's chain on a network that nobody named", linked(*a[:3]), TrustAnchors())
     yield forgery("a link that the stranger signed", linked(STRANGER))
     yield forgery("a link that nobody signed", linked())
     yield forgery("two administrators of three that it takes", linked(*a[:2]))

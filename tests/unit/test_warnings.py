@@ -39,7 +39,7 @@ def test_what_a_package_says_of_itself_or_announces_fails_no_test(
     [
         (RuntimeWarning, CLUSTERS),  # NumPy, at our line: "invalid value encountered in divide"
         (UserWarning, "facechain.node.api.server"),
-        (SyntaxWarning, "facechain.consensus.work"),
+        (SyntaxWarning, "facechain.consensus.proof_of_work"),
         (UserWarning, "support.ports"),
         (UserWarning, "tests.unit.test_warnings"),
         (ResourceWarning, "asyncio.selector_events"),

@@ -23,7 +23,7 @@ from facechain.consensus.base.hashing import sha256
 from facechain.consensus.base.kv import Bucket
 from facechain.consensus.block import Body, Header, seal_header
 from facechain.consensus.kinds import Kind, Role, StageType
-from facechain.consensus.latent import latent_integers
+from facechain.consensus.latent_vectors import latent_integers
 from facechain.consensus.payloads import AnyPayload, Checkpoint, ProtocolUpgrade, Retract, RoleApproval
 from facechain.consensus.record_runs import sorted_hashes
 from facechain.consensus.state import (
@@ -36,10 +36,10 @@ from facechain.consensus.state import (
     tree_key,
 )
 from facechain.consensus.statement import Statement, group_id, seed_commitment
-from facechain.media.pixels.image import decode_image, file_hash, pixel_hash
-from facechain.media.pixels.perceptual import perceptual_hash
-from facechain.node.blocks.index import RecordPlace
-from facechain.node.proofs.links import LinkProver
+from facechain.media.pixels.perceptual_hashing import perceptual_hash
+from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash
+from facechain.node.index.chain_index import RecordPlace
+from facechain.node.proofs.checkpoint_chain import LinkProver
 from support.chain import (
     ADMIN,
     PRODUCER,

@@ -3,15 +3,24 @@
 `reader.read_facts` is the entry point. `media.verdict` weighs the result against the other signals.
 """
 
-from .values import (
+from .fact_types import (
     Certificate,
+    CreationMethod,
     FileFacts,
     Label,
     ManifestFacts,
-    Origin,
     Presence,
     Step,
     TimeStamp,
 )
 
-__all__ = ["Certificate", "FileFacts", "Label", "ManifestFacts", "Origin", "Presence", "Step", "TimeStamp"]
+__all__ = [
+    "Certificate",
+    "CreationMethod",
+    "FileFacts",
+    "Label",
+    "ManifestFacts",
+    "Presence",
+    "Step",
+    "TimeStamp",
+]

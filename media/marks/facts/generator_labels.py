@@ -16,11 +16,11 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
-from ...files.formats import JPEG, format_of
-from ...metadata.blocks import Kind, find_blocks
+from ...formats.identification import JPEG, format_of
+from ...metadata.blocks import MetadataKind, find_blocks
 from ...metadata.exif import exif_texts
 from ...metadata.xmp import read_property
-from .values import Label
+from .fact_types import Label
 
 AUTOMATIC1111: Final = "AUTOMATIC1111 or a fork"
 COMFYUI: Final = "ComfyUI"
@@ -132,8 +132,8 @@ def _fields(data: bytes) -> Iterator[tuple[str, str, str]]:
     """Yield (location, key, text) for each text or XMP field that may identify a generator."""
     text_place = "JPEG comment" if format_of(data) is JPEG else "PNG text"
     for block in find_blocks(data):
-        if block.kind is Kind.TEXT:
+        if block.kind is MetadataKind.TEXT:
             yield text_place, block.key, block.content.decode(errors="replace")
-        elif block.kind is Kind.XMP:
+        elif block.kind is MetadataKind.XMP:
             for name in ("AIGC", "UserComment"):
                 yield from (("XMP", name, text) for text in read_property(block.content, name))

@@ -15,13 +15,13 @@ from ...errors import MarkError
 from ...metadata.blocks import find_packets
 from ...metadata.xmp import read_property
 from ..manifest_store import embedded_stores, split_store
-from ..source_type import read_source, term_of
-from .chain import find_origin, follow_chain, shorten
+from ..source_type_reader import read_source, term_of
+from .fact_types import FileFacts, ManifestFacts, Presence
 from .generator_labels import read_labels
-from .trust import NO_TRUST, TrustLists
-from .unchecked import read_unchecked
+from .manifest_chain import find_origin, follow_chain, shorten_name
+from .trust_lists import NO_TRUST, TrustLists
+from .unverified_manifest import read_unchecked
 from .validation import validate
-from .values import FileFacts, ManifestFacts, Presence
 
 ADDRESS_CHARACTERS_MAX: Final = 2000
 
@@ -31,7 +31,7 @@ def read_facts(data: bytes, *, trust: TrustLists = NO_TRUST) -> FileFacts:
     source = read_source(data)
     return FileFacts(
         manifest=read_manifest_facts(data, trust=trust),
-        source_field=None if source is None else shorten(term_of(source)),
+        source_field=None if source is None else shorten_name(term_of(source)),
         labels=read_labels(data),
     )
 

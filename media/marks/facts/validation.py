@@ -15,13 +15,13 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from ...errors import MarkError
+from ..c2pa_reader import C2paStore, open_context, read_bare_store, read_store
 from ..certificates import is_for_claims, is_issued_under
 from ..manifest_store import maps_in, read_assertions, store_of
-from ..stores import Store, open_context, read_bare_store, read_store
-from .chain import find_origin, follow_chain, shorten
-from .trust import TrustLists
-from .unchecked import read_signer_chain
-from .values import Certificate, ManifestFacts, Presence, Step, TimeStamp
+from .fact_types import Certificate, ManifestFacts, Presence, Step, TimeStamp
+from .manifest_chain import find_origin, follow_chain, shorten_name
+from .trust_lists import TrustLists
+from .unverified_manifest import read_signer_chain
 
 _HARD_BINDING: Final = re.compile(r"assertion\.(?:data|boxes|bmff|collection)Hash\.(\w+)")
 _CHANGED: Final = frozenset(
@@ -85,7 +85,7 @@ def validate(data: bytes, store: bytes, manifests: Mapping[str, bytes], trust: T
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _ManifestVerifier:
-    whole: Store
+    whole: C2paStore
     store: bytes
     manifests: Mapping[str, bytes]
     trust: TrustLists
@@ -105,12 +105,12 @@ class _ManifestVerifier:
         try:
             alone = read_bare_store(store_of(self.store, self.manifests[label]), self.context)
         except MarkError:
-            return described[label], Step(id=shorten(label))
+            return described[label], Step(id=shorten_name(label))
         redacted = {url for item in described.values() for url in item.get("redactions") or ()}
         failures = {item["code"] for item in _statuses(alone, "failure") if item.get("url") not in redacted}
         return alone.active, self._step(label, alone, failures)
 
-    def _step(self, label: str, checked: Store, failures: set[str]) -> Step:
+    def _step(self, label: str, checked: C2paStore, failures: set[str]) -> Step:
         codes = _codes(checked)
         signature = checked.active.get("signature_info") or {}
         chain = read_signer_chain(self.manifests.get(label, b""))
@@ -124,9 +124,9 @@ class _ManifestVerifier:
         if stamp is TimeStamp.TRUSTED and checked.active.get("claim_version") == 1:
             stamp = TimeStamp.UNCHECKED  # the library trusts any time stamp authority in a version 1 claim
         return Step(
-            id=shorten(label),
-            signer=shorten(signature.get("common_name")),
-            organisation=shorten(signature.get("issuer")),
+            id=shorten_name(label),
+            signer=shorten_name(signature.get("common_name")),
+            organisation=shorten_name(signature.get("issuer")),
             signature_valid=is_valid,
             certificate=certificate,
             signer_trusted="signingCredential.trusted" in codes
@@ -134,22 +134,22 @@ class _ManifestVerifier:
             and is_issued_under(chain, self.trust.signers)
             and str(chain[0].serial_number) == signature.get("cert_serial_number"),
             time_stamp=stamp,
-            time=shorten(signature.get("time")),
+            time=shorten_name(signature.get("time")),
         )
 
 
-def _statuses(checked: Store, kind: str) -> list[dict[str, Any]]:
+def _statuses(checked: C2paStore, kind: str) -> list[dict[str, Any]]:
     return maps_in(checked.content.get("validation_results", {}).get("activeManifest", {}), kind)
 
 
-def _codes(checked: Store) -> set[str]:
+def _codes(checked: C2paStore) -> set[str]:
     """Return all C2PA status codes reported for the active manifest, excluding its ingredients."""
     return {
         item["code"] for kind in ("success", "informational", "failure") for item in _statuses(checked, kind)
     }
 
 
-def _is_unchanged(data: bytes, whole: Store, manifests: Mapping[str, bytes]) -> bool | None:
+def _is_unchanged(data: bytes, whole: C2paStore, manifests: Mapping[str, bytes]) -> bool | None:
     outcomes = {
         found[1] for code in (*_codes(whole), *whole.problems) if (found := _HARD_BINDING.fullmatch(code))
     }

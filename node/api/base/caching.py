@@ -14,22 +14,22 @@ from ....consensus.base.hashing import sha256
 IMMUTABLE: Final = "public, max-age=31536000, immutable"
 """Cache-Control value for a resource that never changes under its URL."""
 
-ASK_AGAIN: Final = "private, no-cache"
+REVALIDATE: Final = "private, no-cache"
 """Cache-Control value that lets only the client cache a response, and makes it revalidate the ETag each time."""
 
 _TAG_BYTES: Final = 16
 
 
-def tagged(response: web.Response) -> web.Response:
+def with_etag(response: web.Response) -> web.Response:
     """Add an ETag derived from the body to a response, and require clients to revalidate it."""
     body = response.body
     if isinstance(body, bytes):
         response.headers["ETag"] = f'"{sha256(body)[:_TAG_BYTES].hex()}"'
-        response.headers["Cache-Control"] = ASK_AGAIN
+        response.headers["Cache-Control"] = REVALIDATE
     return response
 
 
-def unless_known(request: web.Request, response: web.StreamResponse) -> web.StreamResponse:
+def not_modified_or(request: web.Request, response: web.StreamResponse) -> web.StreamResponse:
     """Return 304 Not Modified if the request's If-None-Match has the response's ETag, and otherwise the response."""
     if_none_match, tag = request.headers.get("If-None-Match"), response.headers.get("ETag")
     if if_none_match is None or tag is None or response.status != web.HTTPOk.status_code:

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from ...chain.reorg_watch import ReorgAlarm
-from ...protocol.equivocation import Equivocation
+from ...sync.equivocation import Equivocation
 
 __all__ = [
     "LISTENERS_MAX",

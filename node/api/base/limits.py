@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from ....media.pixels.perceptual import MATCH_DISTANCE, MATCH_FALSE_RATE_BOUND, MATCH_PAIRS_MEASURED
+from ....media.pixels.perceptual_hashing import MATCH_DISTANCE, MATCH_FALSE_RATE_BOUND, MATCH_PAIRS_MEASURED
 from ...settings.config import UPLOADED_IMAGES_MIB
 from ...wire.limits import MAX_HTTP_BODY_BYTES
 
@@ -154,4 +154,4 @@ IMAGE_PREVIEW_BYTES_MAX: Final = 512 << 10
 LOOK_MATCH_DISTANCE: Final = MATCH_DISTANCE
 LOOK_PAIRS_MEASURED: Final = MATCH_PAIRS_MEASURED
 LOOK_FALSE_MATCH_BOUND: Final = MATCH_FALSE_RATE_BOUND
-"""Upper bound on the rate of false perceptual hash matches; see `media/pixels/perceptual.py`."""
+"""Upper bound on the rate of false perceptual hash matches; see `media/pixels/perceptual_hashing.py`."""

@@ -18,11 +18,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.base.errors import DecodeError
 from ....consensus.base.hashing import HASH_BYTES, sha256
-from ....media.files.writing import Durability, write_file
+from ....media.files.atomic_write import Durability, write_file
 from ....media.marks.iscc_units import BODY_BYTES, IMAGE_CODE, UNIT_HEAD_BYTES, is_searchable, read_units
 from ....media.marks.manifest_store import FINGERPRINT, Manifest, find_store, read_manifest
-from ...pictures.bucket_files import FILES_PER_STEP, BucketFiles
-from ...pictures.hashed_files import FILE_MODE
+from ...image_store.hashed_files import FILE_MODE
+from ...image_store.s3_files import FILES_PER_STEP, BucketFiles
 from .limits import MANIFESTS_PER_STEP
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ from typing import Any, Final
 from aiohttp import web
 
 from ....consensus.base.errors import ConsensusError, DecodeError, RuleViolation
-from ....media.pixels.image import ImageRejected
+from ....media.pixels.pixel_hashing import ImageRejected
 from ...mempool import MempoolFull, MempoolRefusal, SequenceGap, SequenceTaken
 
 RULE_STATUS: Final[Mapping[str, int]] = MappingProxyType(

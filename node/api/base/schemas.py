@@ -30,5 +30,5 @@ def maybe(schema: Schema) -> Schema:
 
 
 def named(name: str) -> Schema:
-    """Return a `$ref` to one of the shared schemas in `answers.COMPONENTS`."""
+    """Return a `$ref` to one of the shared schemas in `response_schemas.COMPONENTS`."""
     return {"$ref": f"#/components/schemas/{name}"}

@@ -13,16 +13,19 @@ from typing import Final, TypeVar
 from aiohttp import web
 
 from ....consensus.payloads import ImageBatch
-from ....media.marks.facts.trust import NO_TRUST, TrustLists
-from ...mempool import Tip
-from ...pictures.folders import ImageFolders
-from ...pictures.references import References
+from ....media.marks.facts.trust_lists import NO_TRUST, TrustLists
+from ...image_store.folders import ImageFolders
+from ...image_store.reference_copies import References
+from ...mempool import TipState
 from ...proofs.absence import AbsenceProver
-from ...proofs.light import HeaderProver
+from ...proofs.light_client import HeaderProver
 from ...proofs.proof_files import ProofFiles
-from ..auth.access import AdminAccess
-from ..auth.tokens import Tokens
+from ..auth.admin_access import AdminAccess
+from ..auth.named_tokens import Tokens
+from ..base.chain_snapshot import ChainSnapshot, SnapshotReader
 from ..base.events import Subscription
+from ..base.image_files import ObjectFolder
+from ..base.interface import NodePort, Registrar
 from ..base.limits import (
     CONNECTIONS_MAX,
     IDLE_SECONDS,
@@ -32,13 +35,10 @@ from ..base.limits import (
     REQUESTS_MAX,
 )
 from ..base.manifest_index import ManifestIndex
-from ..base.marking import MarkingPort
-from ..base.objects import ObjectFolder
-from ..base.port import NodePort, Registrar
+from ..base.marking_interface import MarkingPort
 from ..base.problems import STATEMENT_NOT_FOUND, ApiProblem
-from ..base.snapshot import Snapshot, SnapshotReader
-from ..base.uploads import Uploads
-from ..views.statements import Pooled
+from ..base.upload_decoding import UploadDecoder
+from ..views.statements import MempoolStatus
 from .metrics import Metrics
 
 T = TypeVar("T")
@@ -140,7 +140,7 @@ class ApiContext:
     load: Load = field(default_factory=Load)
     searching: asyncio.Lock = field(default_factory=asyncio.Lock)
     """Unused and kept for compatibility. `uploads` now limits concurrent searches."""
-    uploads: Uploads = field(default_factory=Uploads)
+    uploads: UploadDecoder = field(default_factory=UploadDecoder)
     keeping: asyncio.Lock = field(default_factory=asyncio.Lock)
     """Lock that serialises bulk uploads, because two threads storing at once are slower than one after another."""
     headers: HeaderProver = field(default_factory=HeaderProver)
@@ -154,17 +154,19 @@ class ApiContext:
         """The store of small copies of unpublished images, used to confirm visual matches, or None if there is none."""
         return None if self.config.images is None else self.config.images.references
 
-    def pooled(self, statement_id: bytes) -> Pooled:
+    def pooled(self, statement_id: bytes) -> MempoolStatus:
         """Return what the mempool knows about a statement id. Call this on the event loop's thread."""
         pool = self.node.pool
         statement = pool.get_by_id(statement_id)
-        return Pooled(
+        return MempoolStatus(
             statement=statement,
             holders=0 if statement is None else self.node.holders(statement.leaf),
             drop=pool.dropped(statement_id),
         )
 
-    async def statement_view(self, statement_id: bytes, compute: Callable[[Snapshot, Pooled], T]) -> T:
+    async def statement_view(
+        self, statement_id: bytes, compute: Callable[[ChainSnapshot, MempoolStatus], T]
+    ) -> T:
         """Compute a view of a statement from the chain and the mempool, retrying once if it is not found.
 
         The retry waits for any reorganisation to finish. The mempool is read before the snapshot, because a
@@ -180,9 +182,9 @@ class ApiContext:
         pooled = self.pooled(statement_id)
         return await self.reader.view(lambda snapshot: compute(snapshot, pooled))
 
-    def next_sequence(self, author: bytes, snapshot: Snapshot) -> int:
+    def next_sequence(self, author: bytes, snapshot: ChainSnapshot) -> int:
         """Return the sequence number that the author's next statement needs to enter the mempool."""
-        tip = Tip(height=snapshot.height, hash=snapshot.tip.hash, state=snapshot.state)
+        tip = TipState(height=snapshot.height, hash=snapshot.tip.hash, state=snapshot.state)
         return self.node.pool.next_sequence(author, tip)
 
     def pooled_batches(self, *, public: bool = True) -> list[bytes]:

@@ -9,22 +9,22 @@ from typing import Final, Self
 
 from aiohttp import web
 
+from ....consensus.audit.evidence_verification import Subject
 from ....consensus.audit.judgement import Judgement
-from ....consensus.audit.proofs import Subject
-from ....consensus.audit.search import Search
+from ....consensus.audit.search_coverage import Search
 from ....media.matching.comparison import Comparison
-from ....media.pixels.image import ImageRejected, Pixels, file_hash
-from ....media.pixels.query_transforms import Reading
+from ....media.pixels.pixel_hashing import ImageRejected, Pixels, file_hash
+from ....media.pixels.query_transforms import QueryHash
 from ....media.verdict.audited_image import AuditedImage
 from ....media.verdict.detect import detect_image
 from ....media.verdict.lookup import Candidate, VisualSearch, Watermark, look_up
 from ....media.verdict.results import Detection
-from ...proofs.judgement import judge_places
+from ...proofs.local_audit import judge_places
+from ..base.chain_snapshot import ChainSnapshot
 from ..base.limits import CLAIMS_MAX
+from ..base.not_registered import judge_missing, search_in, search_of
 from ..base.parameters import read_body
 from ..base.problems import bad_request
-from ..base.searching import judge_missing, search_in, search_of
-from ..base.snapshot import Snapshot
 from ..views.watermarks import watermark_view
 from .context import ApiContext, context_of
 from .near_duplicates import compare_registered, search_near_duplicates
@@ -41,7 +41,7 @@ class Upload:
     """The hash of the image's pixels, or None if the file cannot be registered as it is."""
     look: bytes | None
     """The image's perceptual hash; None if the file was not decoded."""
-    readings: tuple[Reading, ...] = ()
+    readings: tuple[QueryHash, ...] = ()
     """Perceptual hashes of the mirrored, rotated and trimmed image."""
     width: int = 0
     height: int = 0
@@ -71,7 +71,7 @@ class Upload:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Checked:
+class CheckedUpload:
     """An uploaded file together with the detection verdict on it."""
 
     upload: Upload
@@ -87,7 +87,7 @@ async def post_detect(request: web.Request) -> web.Response:
 
 async def check_upload(
     context: ApiContext, data: bytes, *, preview: Callable[[Pixels], str] | None = None
-) -> Checked:
+) -> CheckedUpload:
     """Check an image against this node's chain. `preview` renders the thumbnail for `Upload.preview`.
 
     Raises:
@@ -108,10 +108,10 @@ async def check_upload(
             upload = await work(partial(Upload.undecoded, data, image.diagnostics()))
         else:
             upload = await work(partial(Upload.of, image, preview))
-    return Checked(upload=upload, detection=detection)
+    return CheckedUpload(upload=upload, detection=detection)
 
 
-def judge_hashes(snapshot: Snapshot, subject: Subject, asked: Search | None) -> Judgement:
+def judge_hashes(snapshot: ChainSnapshot, subject: Subject, asked: Search | None) -> Judgement:
     """Return the audit verdict for an image, from the registrations of its pixel hash.
 
     If the pixel hash is not registered, those of its file hash are used.

@@ -14,15 +14,15 @@ from typing import Any
 from aiohttp import web
 
 from ...chain.reorg_watch import ReorgAlarm
-from ...protocol.equivocation import Equivocation
+from ...sync.equivocation import Equivocation
 from ..base.events import Event, StoreChanged, Subscription, TipChanged, TooManyListeners
 from ..base.limits import EVENT_KEEPALIVE_SECONDS, RETRY_AFTER_SECONDS
 from ..base.parameters import read_hash
 from ..base.problems import ApiProblem
 from ..views.equivocations import equivocation_view
-from ..views.network import alarm_view
+from ..views.node_status import alarm_view
 from .context import SECURITY_HEADERS, ApiContext, context_of
-from .sharing import share
+from .cors import set_sharing_headers
 
 
 def event_view(event: Event) -> tuple[str, dict[str, Any]]:
@@ -82,7 +82,7 @@ async def _stream(
         headers={"Content-Type": "text/event-stream", "Cache-Control": "no-store", "X-Accel-Buffering": "no"}
     )
     response.headers.update(SECURITY_HEADERS)
-    share(request, response, context.config)
+    set_sharing_headers(request, response, context.config)
     await response.prepare(request)
     if request.method == "HEAD":
         return response

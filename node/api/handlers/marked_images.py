@@ -14,15 +14,15 @@ from aiohttp import web
 
 from ....consensus.kinds import PERMISSIONS, Kind
 from ....media.errors import MarkError
-from ....media.marks.model import Model
-from ....media.pixels.image import MEDIA_TYPES
+from ....media.marks.generator_model import Model
+from ....media.pixels.pixel_hashing import MEDIA_TYPES
 from ..base.limits import CONFIRMATIONS_AWAITED_MAX
-from ..base.marking import MarkChoices, MarkingPort, Sender
+from ..base.marking_interface import MarkChoices, MarkingPort, Sender
 from ..base.parameters import check_media_type, path_hash, query_flag, query_uint, read_body, read_hash
 from ..base.problems import ApiProblem, bad_request
 from ..base.route import Query
 from .context import ApiContext, context_of
-from .image_handlers import sender_of
+from .register_images import sender_of
 
 PATH: Final = "/v1/marked-images"
 TAKEN: Final = (*MEDIA_TYPES, "application/octet-stream")
@@ -89,7 +89,7 @@ def _marking(context: ApiContext) -> MarkingPort:
 
 def _choices(request: web.Request) -> MarkChoices:
     from ....media.marks.marker import MarkOptions  # noqa: PLC0415
-    from ....media.marks.source_field import SourceType  # noqa: PLC0415
+    from ....media.marks.source_type_writer import SourceType  # noqa: PLC0415
 
     source = request.query.get("source_type")
     if source is not None and source not in tuple(SourceType):

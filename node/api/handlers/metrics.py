@@ -10,11 +10,11 @@ from collections.abc import Iterator
 from prometheus_client import CollectorRegistry, Counter, Histogram, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from ...protocol.relay_counts import COUNTS
-from ..base.objects import ObjectFolder
-from ..base.port import NodePort
+from ...sync.relay_counts import COUNTS
+from ..base.image_files import ObjectFolder
+from ..base.interface import NodePort
 from ..views.blocks import JsonObject
-from ..views.network import live_status, uploads_view
+from ..views.node_status import live_status, uploads_view
 from .peer_metrics import equivocation_families, peer_families
 
 PREFIX = "facechain"

@@ -8,19 +8,19 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from ....media.matching.candidates import NOMINATED_MAX, choose
+from ....media.matching.candidates import NOMINATED_MAX, choose_best_match
 from ....media.matching.comparison import Comparison, compare_file
-from ....media.pixels.image import Pixels
-from ....media.pixels.query_transforms import Reading
+from ....media.pixels.pixel_hashing import Pixels
+from ....media.pixels.query_transforms import QueryHash
 from ....media.verdict.lookup import Candidate, VisualSearch
-from ...blocks.likeness import Wanted
-from ..base.snapshot import Snapshot
-from ..views.images import near_looks
+from ...index.linear_search import HashQuery
+from ..base.chain_snapshot import ChainSnapshot
+from ..views.images import search_perceptual_hashes
 from .context import ApiContext
 
 
 async def search_near_duplicates(
-    context: ApiContext, pixels: Pixels, readings: Sequence[Reading]
+    context: ApiContext, pixels: Pixels, readings: Sequence[QueryHash]
 ) -> VisualSearch:
     """Search for registered images of which an uploaded image may be an edited copy.
 
@@ -37,7 +37,7 @@ async def search_near_duplicates(
         )
         return replace(item, comparison=comparison)
 
-    return VisualSearch(best=await choose(nominated, examine), images=scanned)
+    return VisualSearch(best=await choose_best_match(nominated, examine), images=scanned)
 
 
 async def compare_registered(
@@ -58,13 +58,13 @@ async def compare_registered(
     return await context.uploads.work(work)
 
 
-def _nominate(snapshot: Snapshot, readings: Sequence[Reading]) -> tuple[list[Candidate], int]:
+def _nominate(snapshot: ChainSnapshot, readings: Sequence[QueryHash]) -> tuple[list[Candidate], int]:
     """Return the registered images whose perceptual hashes differ from `readings` in the fewest bits.
 
     Images in pruned blocks are skipped. The second result is the number of hashes searched.
     """
-    wanted = [Wanted(look=item.look, max_distance=item.match_distance) for item in readings]
-    nearest, scanned, _ = near_looks(snapshot, wanted, limit=NOMINATED_MAX)
+    wanted = [HashQuery(look=item.look, max_distance=item.match_distance) for item in readings]
+    nearest, scanned, _ = search_perceptual_hashes(snapshot, wanted, limit=NOMINATED_MAX)
     candidates = []
     for near in nearest:
         batch = snapshot.batches.open(snapshot.chain, near.place.place)

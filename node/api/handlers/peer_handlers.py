@@ -11,13 +11,13 @@ from aiohttp import web
 
 from ...peers.admin import NamedPeer, TooManyPeers
 from ...peers.rules.bans import Ban
-from ...settings.kinds import Endpoint, PeerPattern
+from ...settings.value_types import Endpoint, PeerPattern
 from ...wire.limits import BAN_SECONDS, MAX_BAN_REASON_BYTES
 from ..base.limits import BAN_SECONDS_MAX
 from ..base.parameters import read_fields
 from ..base.problems import ApiProblem, bad_request
 from ..views.blocks import JsonObject
-from ..views.network import peer_view
+from ..views.node_status import peer_view
 from .context import context_of
 
 JSON: Final = "application/json"

@@ -10,7 +10,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from ...peers.admin import PeerAdmin
 from ...peers.link import INBOUND
 from ...peers.rules.outbound import DialKind
-from ...protocol.equivocation import EquivocationKind
+from ...sync.equivocation import EquivocationKind
 from ..views.blocks import JsonObject
 
 PREFIX: Final = "facechain"

@@ -6,15 +6,15 @@ from typing import Final
 
 from aiohttp import web
 
-from ....consensus.audit.proof_files import encode_frames
+from ....consensus.audit.role_and_header_files import encode_frames
 from ....consensus.base.encoding import pack
 from ....consensus.kinds import Role
-from ...proofs.light import prove_role
+from ...proofs.errors import EvidenceUnavailable
+from ...proofs.light_client import prove_role
 from ...proofs.proof_files import ProofFiles
-from ...proofs.unavailable import EvidenceUnavailable
+from ..base.chain_snapshot import ChainSnapshot
 from ..base.parameters import HASH_BYTES, check_media_type, path_hash, query_uint, read_body
 from ..base.problems import bad_request, not_found
-from ..base.snapshot import Snapshot
 from .context import context_of
 
 HEADERS_PROVEN: Final = 500
@@ -43,7 +43,7 @@ async def get_role_proof(request: web.Request) -> web.Response:
     if role is None:
         raise bad_request("role", expected=", ".join(role.label for role in Role), got=name[:80])
 
-    def prove(snapshot: Snapshot) -> bytes:
+    def prove(snapshot: ChainSnapshot) -> bytes:
         try:
             return prove_role(snapshot.chain, role, key)
         except EvidenceUnavailable as error:
@@ -60,7 +60,7 @@ async def get_header_proofs(request: web.Request) -> web.Response:
 
     context = context_of(request)
 
-    def prove(snapshot: Snapshot) -> bytes:
+    def prove(snapshot: ChainSnapshot) -> bytes:
         try:
             return encode_frames(context.headers.prove(snapshot.chain, first, limit))
         except EvidenceUnavailable as error:
@@ -84,7 +84,7 @@ async def post_evidence(request: web.Request) -> web.Response:
     return web.Response(body=data, content_type=OCTETS)
 
 
-def _prove_all(snapshot: Snapshot, files: ProofFiles, digests: list[bytes]) -> list[list[bytes] | None]:
+def _prove_all(snapshot: ChainSnapshot, files: ProofFiles, digests: list[bytes]) -> list[list[bytes] | None]:
     """Return each hash's proof files, oldest first, or None for a hash that the client must request separately."""
     results: list[list[bytes] | None] = []
     bytes_left = PROOF_BYTES_MAX

@@ -12,13 +12,15 @@ from typing import Final, TypeVar
 from aiohttp import web
 
 from ....consensus.audit.evidence import VERSION_WITHOUT_LINKS, read_version
-from ....consensus.audit.search import Search
-from ....media.watermark_code import CODE_BYTES
-from ...blocks.likeness import Wanted
+from ....consensus.audit.search_coverage import Search
+from ....media.watermark.registration_code import CODE_BYTES
+from ...index.linear_search import HashQuery
 from ...proofs.absence import AbsenceUnprovable
-from ...proofs.unavailable import EvidenceUnavailable
+from ...proofs.errors import EvidenceUnavailable
 from ...settings.genesis_file import params_to_json
-from ..base.caching import IMMUTABLE, tagged
+from ..base.caching import IMMUTABLE, with_etag
+from ..base.chain_snapshot import ChainSnapshot
+from ..base.image_files import media_type
 from ..base.limits import (
     BATCHES_BY_ROOT_MAX,
     BLOCKS_PER_PAGE,
@@ -31,20 +33,18 @@ from ..base.limits import (
     LOOKS_FOUND_MAX,
     RETRY_AFTER_SECONDS,
 )
-from ..base.objects import media_type
+from ..base.not_registered import search_of
 from ..base.parameters import path_hash, query_flag, query_uint, read_hash, read_uint, wants_bytes
 from ..base.problems import ApiProblem, bad_request, not_found
-from ..base.searching import search_of
-from ..base.snapshot import Snapshot
 from ..views.accounts import account_view, proposals_view, roles_view
 from ..views.blocks import block_view, blocks_view
 from ..views.checkpoints import checkpoints_view
 from ..views.equivocations import equivocations_view
 from ..views.image_json import image_json
-from ..views.images import find_places, looks_view
-from ..views.network import genesis_view, images_view, live_status, stored_status, uploads_view
+from ..views.images import find_places, visual_matches_view
+from ..views.node_status import genesis_view, images_view, live_status, stored_status, uploads_view
+from ..views.provenance import provenance_view
 from ..views.statements import statement_bytes, statement_view
-from ..views.trail import trail_view
 from ..views.upgrades import upgrades_view
 from ..views.watermarks import watermark_view
 from .context import ApiContext, context_of
@@ -207,7 +207,7 @@ async def get_batches_by_root(request: web.Request) -> web.Response:
     return web.json_response({"ids": [item.hex() for item in ids]})
 
 
-async def _query_image(context: ApiContext, compute: Callable[[Snapshot, Search | None], T]) -> T:
+async def _query_image(context: ApiContext, compute: Callable[[ChainSnapshot, Search | None], T]) -> T:
     """Run the image lookup `compute` on a snapshot of the chain, and return its result.
 
     It is first tried as a quick lookup. If it needs slow work, it runs again in a reader thread, and then
@@ -227,7 +227,7 @@ async def get_image(request: web.Request) -> web.Response:
         context_of(request),
         lambda snapshot, search: image_json(snapshot, digest, search, file_only=file_only),
     )
-    return tagged(web.json_response(text=text))
+    return with_etag(web.json_response(text=text))
 
 
 async def get_looks(request: web.Request) -> web.Response:
@@ -239,10 +239,12 @@ async def get_looks(request: web.Request) -> web.Response:
     if len(names) >= LOOKS_ASKED_MAX:
         raise bad_request("also", expected=f"at most {LOOKS_ASKED_MAX - 1} hashes", got=len(names))
     nearer = query_uint(request, "also_distance", distance, maximum=LOOK_BITS)
-    also = [Wanted(look=read_hash(name, "also"), max_distance=nearer) for name in names]
+    also = [HashQuery(look=read_hash(name, "also"), max_distance=nearer) for name in names]
     return web.json_response(
         await context_of(request).reader.view(
-            lambda snapshot: looks_view(snapshot, look, max_distance=distance, limit=limit, also=also)
+            lambda snapshot: visual_matches_view(
+                snapshot, look, max_distance=distance, limit=limit, also=also
+            )
         )
     )
 
@@ -262,7 +264,7 @@ async def get_evidence(request: web.Request) -> web.Response:
     version = query_uint(request, "version", VERSION_WITHOUT_LINKS, minimum=VERSION_WITHOUT_LINKS)
     context, linked = context_of(request), version > VERSION_WITHOUT_LINKS
 
-    def build(snapshot: Snapshot, search: Search | None) -> bytes:
+    def build(snapshot: ChainSnapshot, search: Search | None) -> bytes:
         places = find_places(snapshot, digest, search)[1]
         if number >= len(places):
             raise bad_request("claim", expected=f"0 to {len(places) - 1}", got=number)
@@ -285,7 +287,7 @@ async def get_evidence(request: web.Request) -> web.Response:
             expected=needed,
             got=version,
         )
-    response = tagged(_octets(proof))
+    response = with_etag(_octets(proof))
     response.headers["Content-Disposition"] = f'attachment; filename="{digest.hex()[:16]}.fcproof"'
     return response
 
@@ -295,7 +297,7 @@ async def get_absence(request: web.Request) -> web.Response:
     digest = path_hash(request, "hash")
     context = context_of(request)
 
-    def build(snapshot: Snapshot) -> bytes:
+    def build(snapshot: ChainSnapshot) -> bytes:
         try:
             return context.absence.prove(snapshot.chain, context.node.chain.trees, digest)
         except AbsenceUnprovable as error:
@@ -313,7 +315,7 @@ async def get_trail(request: web.Request) -> web.Response:
     """Handle `GET /v1/stages/{id}/trail`: return the provenance of a batch or stage."""
     statement_id = path_hash(request, "id")
     return web.json_response(
-        await context_of(request).reader.view(lambda snapshot: trail_view(snapshot, statement_id))
+        await context_of(request).reader.view(lambda snapshot: provenance_view(snapshot, statement_id))
     )
 
 

@@ -13,11 +13,18 @@ from ..base.limits import (
     STAGES_PER_PAGE,
     STAGES_PER_PAGE_MAX,
 )
+from ..base.not_registered import search_of
 from ..base.parameters import path_hash, query_uint, read_fields, read_hash, read_uint
 from ..base.problems import bad_request
-from ..base.searching import search_of
 from ..views.grants import grants_view
-from ..views.registry import STEPS, Wanted, batch_images_view, clusters_view, found_view, stages_view
+from ..views.registry import (
+    STEPS,
+    StageFilter,
+    batch_images_view,
+    bulk_lookup_view,
+    clusters_view,
+    stages_view,
+)
 from .context import context_of
 
 CLUSTER_MAX: Final = 65_534
@@ -28,7 +35,7 @@ async def get_stages(request: web.Request) -> web.Response:
     step, author, before = (request.query.get(name) for name in ("step", "author", "before"))
     if step not in {None, *STEPS}:
         raise bad_request("step", expected=f"one of {', '.join(STEPS)}", got=str(step)[:80])
-    wanted = Wanted(
+    wanted = StageFilter(
         step=step,
         author=None if author is None else read_hash(author, "author"),
         before=None if before is None else read_uint(before, "before"),
@@ -81,5 +88,5 @@ async def post_look_ups(request: web.Request) -> web.Response:
     digests = [read_hash(text if isinstance(text, str) else "", "hashes") for text in hashes]
     search = search_of(context.node)
     return web.json_response(
-        await context.reader.view(lambda snapshot: found_view(snapshot, digests, search))
+        await context.reader.view(lambda snapshot: bulk_lookup_view(snapshot, digests, search))
     )

@@ -17,15 +17,16 @@ from typing import Final
 from aiohttp import web
 
 from ....media.marks.iscc_units import INSTANCE_CODE, UNIT_HEAD_BYTES, score_of
-from ....media.marks.manifest_store import FINGERPRINT, newest_alone
-from ....media.marks.trustmark_code import TRUSTMARK
+from ....media.marks.manifest_store import FINGERPRINT, store_with_newest_manifest
 from ....media.matching.candidates import COMPARED_MAX, NOMINATED_MAX
-from ....media.matching.comparison import Outcome
-from ....media.pixels.image import ImageRejected, Pixels
+from ....media.matching.comparison import ComparisonOutcome
+from ....media.pixels.pixel_hashing import ImageRejected, Pixels
 from ....media.verdict.audited_image import AuditedImage, examine_image
-from ...blocks.index import RecordPlace
-from ...blocks.likeness import Wanted
-from ..base.caching import tagged
+from ....media.watermark.trustmark_payload import TRUSTMARK
+from ...index.chain_index import RecordPlace
+from ...index.linear_search import HashQuery
+from ..base.caching import with_etag
+from ..base.chain_snapshot import ChainSnapshot
 from ..base.limits import (
     CLAIMS_MAX,
     FINGERPRINT_DISTANCE,
@@ -38,13 +39,12 @@ from ..base.limits import (
 from ..base.manifest_index import ManifestIndex, manifest_of
 from ..base.parameters import query_uint, read_body, read_fields
 from ..base.problems import ApiProblem, bad_request, not_found
-from ..base.snapshot import Snapshot
-from ..views.images import near_looks
+from ..views.images import search_perceptual_hashes
 from ..views.watermarks import watermark_view
-from .binding_values import ALGORITHMS, check_algorithm, read_iscc, read_trustmark
+from .bulk_uploads import held_objects
 from .context import ApiContext, context_of
 from .near_duplicates import compare_registered
-from .object_handlers import held_objects
+from .soft_binding_values import ALGORITHMS, check_algorithm, read_iscc, read_trustmark
 from .watermark_search import read_watermark
 
 MANIFEST: Final = "application/c2pa"
@@ -120,7 +120,9 @@ async def get_manifest(request: web.Request) -> web.Response:
     if store is None:
         text = "no registered image that this node stores has a manifest of this name"
         raise not_found("manifest-not-found", text, got=name)
-    return tagged(web.Response(body=newest_alone(store) if is_alone else store, content_type=MANIFEST))
+    return with_etag(
+        web.Response(body=store_with_newest_manifest(store) if is_alone else store, content_type=MANIFEST)
+    )
 
 
 async def _by_binding(request: web.Request, algorithm: object, value: object) -> web.Response:
@@ -191,7 +193,7 @@ async def _with_fingerprint(context: ApiContext, units: Iterable[bytes]) -> list
 async def _originals(context: ApiContext, data: bytes) -> list[Match]:
     """Return the registered images that are identical to the uploaded file `data`, or of which it is a copy.
 
-    The caller must hold a decoding slot from `Uploads.turn`.
+    The caller must hold a decoding slot from `UploadDecoder.turn`.
     """
     work = context.uploads.work
     try:
@@ -202,7 +204,7 @@ async def _originals(context: ApiContext, data: bytes) -> list[Match]:
     if matches or pixels is None:
         return matches
     readings = await work(image.readings)
-    wanted = [Wanted(look=item.look, max_distance=item.match_distance) for item in readings]
+    wanted = [HashQuery(look=item.look, max_distance=item.match_distance) for item in readings]
     near = await context.reader.view(lambda snapshot: _near(snapshot, wanted))
     matches = await _without_different(context, pixels, near)
     watermark = None if matches else await work(lambda: read_watermark(data, pixels))
@@ -224,12 +226,12 @@ async def _without_different(context: ApiContext, pixels: Pixels, nominated: lis
         comparison = await compare_registered(
             context, pixels, file_hash=match.file_hash, pixel_hash=match.pixel_hash
         )
-        if comparison is not None and comparison.outcome is not Outcome.DIFFERENT:
+        if comparison is not None and comparison.outcome is not ComparisonOutcome.DIFFERENT:
             kept.append(match)
     return kept
 
 
-def _exact(snapshot: Snapshot, image: AuditedImage) -> list[Match]:
+def _exact(snapshot: ChainSnapshot, image: AuditedImage) -> list[Match]:
     """Return the registered images with the same pixel hash as `image` or, if there are none, the same file hash."""
     places: tuple[RecordPlace, ...] = ()
     if image.pixel_hash is not None:
@@ -238,13 +240,13 @@ def _exact(snapshot: Snapshot, image: AuditedImage) -> list[Match]:
     return list(_matches(snapshot, ((0, place) for place in places)))
 
 
-def _near(snapshot: Snapshot, wanted: list[Wanted]) -> list[Match]:
+def _near(snapshot: ChainSnapshot, wanted: list[HashQuery]) -> list[Match]:
     """Return the registered images whose perceptual hash is close to one in `wanted`, fewest differing bits first."""
-    near = near_looks(snapshot, wanted, limit=NOMINATED_MAX)[0] if wanted else []
+    near = search_perceptual_hashes(snapshot, wanted, limit=NOMINATED_MAX)[0] if wanted else []
     return list(_matches(snapshot, ((item.distance, item.place) for item in near)))
 
 
-def _matches(snapshot: Snapshot, candidates: Iterable[tuple[int, RecordPlace]]) -> Iterator[Match]:
+def _matches(snapshot: ChainSnapshot, candidates: Iterable[tuple[int, RecordPlace]]) -> Iterator[Match]:
     """Yield a `Match` for each (hash distance, record position), skipping records that were pruned."""
     for distance, place in candidates:
         opened = snapshot.batches.open(snapshot.chain, place.place)
@@ -253,7 +255,7 @@ def _matches(snapshot: Snapshot, candidates: Iterable[tuple[int, RecordPlace]]) 
             yield Match(file_hash=record.file_hash, score=score, pixel_hash=record.pixel_hash)
 
 
-def _registered(snapshot: Snapshot, digests: Iterable[bytes]) -> list[bytes]:
+def _registered(snapshot: ChainSnapshot, digests: Iterable[bytes]) -> list[bytes]:
     """Return those file hashes that are registered on the chain, oldest registration first."""
     places = {digest: snapshot.chain.claims_of_file(digest, limit=1) for digest in digests}
     return sorted((digest for digest in places if places[digest]), key=lambda digest: places[digest][0])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ....media.pixels.image import ImageRejected, Pixels, decode_for_look, decode_image
+from ....media.pixels.pixel_hashing import ImageRejected, Pixels, decode_as_displayed, decode_image
 from .context import ApiContext
 
 if TYPE_CHECKING:
@@ -28,5 +28,5 @@ def _read(data: bytes) -> Found | None:
     try:
         pixels = decode_image(data)
     except ImageRejected:
-        pixels = decode_for_look(data)
+        pixels = decode_as_displayed(data)
     return None if pixels is None else read_watermark(data, pixels)

@@ -11,18 +11,18 @@ from aiohttp import web
 from ....consensus.base.encoding import as_bytes, as_list, unpack
 from ....consensus.base.errors import ConsensusError, DecodeError
 from ....consensus.statement import Statement
-from ...keys.sealed_files import is_sealed
+from ...keys.encrypted_files import is_encrypted_image
 from ...mempool import Submission
 from ...wire.limits import MAX_HTTP_BODY_BYTES
+from ..base.chain_snapshot import ChainSnapshot
+from ..base.image_files import storage_error
 from ..base.limits import STATEMENTS_PER_REQUEST_MAX
-from ..base.objects import no_room
 from ..base.parameters import check_media_type, path_hash, read_body
 from ..base.problems import ApiProblem, problem_of
-from ..base.snapshot import Snapshot
 from ..views.statements import receipt_of
-from .accepted_files import Acceptance, waiting_batches
+from .bulk_uploads import held_objects
 from .context import ApiContext, context_of, pooled_batch_holds
-from .object_handlers import held_objects
+from .upload_policy import Acceptance, waiting_batches
 
 ONE: Final = "application/octet-stream"
 MANY: Final = "application/x-facechain-statements"
@@ -135,7 +135,7 @@ async def _submit(context: ApiContext, items: Sequence[Item]) -> list[dict[str, 
     following: dict[bytes, int] = {}
     if refused:
 
-        def recheck(snapshot: Snapshot) -> dict[bytes, dict[str, Any]]:
+        def recheck(snapshot: ChainSnapshot) -> dict[bytes, dict[str, Any]]:
             following.update({item.author: context.next_sequence(item.author, snapshot) for item in refused})
             # A statement that a block confirmed since the first check counts as accepted, not refused.
             return _mined_receipts(snapshot, context, refused)
@@ -155,7 +155,7 @@ async def _submit(context: ApiContext, items: Sequence[Item]) -> list[dict[str, 
 
 
 def _mined_receipts(
-    snapshot: Snapshot, context: ApiContext, statements: Sequence[Statement]
+    snapshot: ChainSnapshot, context: ApiContext, statements: Sequence[Statement]
 ) -> dict[bytes, dict[str, Any]]:
     """Return the receipts of those statements that are already on the chain, by statement id."""
     receipts = {}
@@ -208,9 +208,9 @@ async def put_object(request: web.Request) -> web.Response:
     data = await read_body(request.clone(client_max_size=limit), seconds)
     waiting = waiting_batches(context)
 
-    def check(snapshot: Snapshot) -> None:
+    def check(snapshot: ChainSnapshot) -> None:
         holding = [item for item in waiting if pooled_batch_holds(item[0].payload, digest)]
-        Acceptance(snapshot, holding).check(digest, is_encrypted=is_sealed(data))
+        Acceptance(snapshot, holding).check(digest, is_encrypted=is_encrypted_image(data))
 
     await context.reader.view(check)
     try:
@@ -218,5 +218,5 @@ async def put_object(request: web.Request) -> web.Response:
     except ConsensusError as error:
         raise problem_of(error) from error
     except OSError as error:
-        raise no_room(error, len(data)) from error
+        raise storage_error(error, len(data)) from error
     return web.json_response({"hash": digest.hex(), "size_bytes": len(data)}, status=201 if created else 200)

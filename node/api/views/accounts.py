@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from ....consensus.kinds import Role
 from ....consensus.payloads import RoleProposal
 from ....consensus.state import OPEN_END, ProposalEntry, RoleEntry, proposal_key, role_key
-from ...proofs.names import names_of
+from ...proofs.key_names import names_of
 from ...store.schema import Table, prefix_stop
+from ..base.chain_snapshot import ChainSnapshot
 from ..base.limits import PROPOSALS_MAX, ROLE_ENTRIES_MAX
-from ..base.snapshot import Snapshot
 from .blocks import JsonObject
 from .statements import proposal_payload_view
 
@@ -29,7 +29,7 @@ def role_entry_view(role: Role, key: bytes, entry: RoleEntry, height: int) -> Js
     }
 
 
-def account_view(snapshot: Snapshot, key: bytes, *, pooled_sequence: int) -> JsonObject:
+def account_view(snapshot: ChainSnapshot, key: bytes, *, pooled_sequence: int) -> JsonObject:
     """Return the JSON for a key: its roles in the next block and its next sequence number.
 
     `pooled_sequence` is the next sequence number when the key's statements in the mempool are counted.
@@ -50,7 +50,7 @@ def account_view(snapshot: Snapshot, key: bytes, *, pooled_sequence: int) -> Jso
     }
 
 
-def role_entries(snapshot: Snapshot) -> Iterator[tuple[Role, bytes, RoleEntry]]:
+def role_entries(snapshot: ChainSnapshot) -> Iterator[tuple[Role, bytes, RoleEntry]]:
     """Yield (role, key, entry) for every current or former holder of a role."""
     for role in Role:
         prefix = role_key(role, b"")
@@ -58,7 +58,7 @@ def role_entries(snapshot: Snapshot) -> Iterator[tuple[Role, bytes, RoleEntry]]:
             yield role, key[len(prefix) :], RoleEntry.decode(value)
 
 
-def roles_view(snapshot: Snapshot, height: int | None) -> JsonObject:
+def roles_view(snapshot: ChainSnapshot, height: int | None) -> JsonObject:
     """Return the JSON for all current and former role holders as of block `height`, by default the next one."""
     at = snapshot.height + 1 if height is None else height
     entries: list[JsonObject] = []
@@ -76,7 +76,7 @@ def roles_view(snapshot: Snapshot, height: int | None) -> JsonObject:
     }
 
 
-def proposals_view(snapshot: Snapshot) -> JsonObject:
+def proposals_view(snapshot: ChainSnapshot) -> JsonObject:
     """Return the JSON for the role proposals: open ones first, and otherwise newest first."""
     prefix = proposal_key(b"")
     rows = snapshot.chain.reader.scan(
@@ -89,7 +89,7 @@ def proposals_view(snapshot: Snapshot) -> JsonObject:
     return {"proposals": proposals, "quorum": snapshot.quorum}
 
 
-def _proposal_view(snapshot: Snapshot, statement: bytes, entry: ProposalEntry) -> JsonObject:
+def _proposal_view(snapshot: ChainSnapshot, statement: bytes, entry: ProposalEntry) -> JsonObject:
     administrators = set(snapshot.state.administrators())
     counted = [key for key in entry.approvals if key in administrators]
     return {

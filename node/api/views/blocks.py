@@ -6,11 +6,11 @@ from typing import Any
 
 from ....consensus.block import Block, SealedHeader
 from ....consensus.params import MEDIAN_TIME_SPAN
+from ....consensus.proof_of_work import bits_to_target, block_work
 from ....consensus.statement import Statement
 from ....consensus.validation import median_time_past
-from ....consensus.work import bits_to_target, block_work
+from ..base.chain_snapshot import ChainSnapshot
 from ..base.problems import not_found
-from ..base.snapshot import Snapshot
 
 JsonObject = dict[str, Any]
 
@@ -50,7 +50,7 @@ def statement_summary(statement: Statement, index: int) -> JsonObject:
     }
 
 
-def block_summary(snapshot: Snapshot, height: int) -> JsonObject:
+def block_summary(snapshot: ChainSnapshot, height: int) -> JsonObject:
     """Return the short JSON form of the block at `height`, as shown in lists of blocks."""
     sealed = snapshot.header_at(height)
     counts = snapshot.counts.get(snapshot.chain, sealed.hash)
@@ -67,7 +67,7 @@ def block_summary(snapshot: Snapshot, height: int) -> JsonObject:
     }
 
 
-def blocks_view(snapshot: Snapshot, *, before: int | None, limit: int) -> JsonObject:
+def blocks_view(snapshot: ChainSnapshot, *, before: int | None, limit: int) -> JsonObject:
     """Return summaries of blocks below height `before`, newest first, and where the next page starts."""
     top = snapshot.height if before is None else min(before - 1, snapshot.height)
     heights = range(top, max(top - limit, -1), -1)
@@ -76,7 +76,7 @@ def blocks_view(snapshot: Snapshot, *, before: int | None, limit: int) -> JsonOb
     return {"blocks": blocks, "next_before": last or None, "height": snapshot.height}
 
 
-def find_block(snapshot: Snapshot, at: int | bytes) -> tuple[SealedHeader, Block | None, bool]:
+def find_block(snapshot: ChainSnapshot, at: int | bytes) -> tuple[SealedHeader, Block | None, bool]:
     """Find a block by height or hash, and return (header, block, whether it is on the active chain).
 
     The block is None if its body is not stored.
@@ -100,7 +100,7 @@ def find_block(snapshot: Snapshot, at: int | bytes) -> tuple[SealedHeader, Block
     return sealed, None if body is None else Block(sealed, body), active
 
 
-def block_view(snapshot: Snapshot, at: int | bytes) -> JsonObject:
+def block_view(snapshot: ChainSnapshot, at: int | bytes) -> JsonObject:
     """Return the JSON for a block: its header and a summary of each statement, without payloads."""
     sealed, block, active = find_block(snapshot, at)
     statements = () if block is None else block.body.statements
@@ -119,7 +119,7 @@ def block_view(snapshot: Snapshot, at: int | bytes) -> JsonObject:
     }
 
 
-def time_interval(snapshot: Snapshot, sealed: SealedHeader) -> JsonObject:
+def time_interval(snapshot: ChainSnapshot, sealed: SealedHeader) -> JsonObject:
     """Return the JSON for the earliest and latest time at which a block can have been mined.
 
     The earliest is the median timestamp of the preceding blocks. The latest is the block's own timestamp plus

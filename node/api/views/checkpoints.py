@@ -7,17 +7,17 @@ from collections.abc import Sequence
 from ....consensus.base.hashing import HASH_BYTES
 from ....consensus.kinds import Role
 from ....consensus.state import ENDORSEMENTS_PREFIX, OPEN_END, RoleEntry, role_key
-from ...blocks.vouched import changed_quorums
+from ...index.checkpoint_votes import changed_quorums
 from ...store.schema import Table, prefix_stop
+from ..base.chain_snapshot import ChainSnapshot
 from ..base.limits import ENDORSED_BLOCKS_MAX, ROLE_ENTRIES_MAX
-from ..base.snapshot import Snapshot
 from .blocks import JsonObject
 from .images import checkpoint_view
 
 _HEIGHT_END = len(ENDORSEMENTS_PREFIX) + 8
 
 
-def checkpoints_view(snapshot: Snapshot, first: int | None = None, at: Sequence[int] = ()) -> JsonObject:
+def checkpoints_view(snapshot: ChainSnapshot, first: int | None = None, at: Sequence[int] = ()) -> JsonObject:
     """Return the JSON for the blocks from height `first` upwards that have checkpoint votes, highest first.
 
     `first` defaults to the height of the latest checkpoint. The result also includes the active chain's block
@@ -58,7 +58,7 @@ def checkpoints_view(snapshot: Snapshot, first: int | None = None, at: Sequence[
     }
 
 
-def _changes(snapshot: Snapshot) -> list[int]:
+def _changes(snapshot: ChainSnapshot) -> list[int]:
     """Return the heights of the blocks that changed the set of administrators or the quorum, ascending."""
     start = role_key(Role.ADMIN, b"")
     rows = snapshot.chain.reader.scan(

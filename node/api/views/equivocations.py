@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ...protocol.equivocation import Equivocation, EquivocationKind, Equivocations
+from ...sync.equivocation import Equivocation, EquivocationKind, Equivocations
 from .blocks import JsonObject
 
 

@@ -6,13 +6,13 @@ from collections import deque
 
 from ....consensus.kinds import Kind
 from ....consensus.payloads import ViewGrant
+from ..base.chain_snapshot import ChainSnapshot
 from ..base.limits import GRANTS_MAX
 from ..base.problems import STATEMENT_NOT_FOUND, not_found
-from ..base.snapshot import Snapshot
 from .blocks import JsonObject
 
 
-def grants_view(snapshot: Snapshot, batch: bytes) -> JsonObject:
+def grants_view(snapshot: ChainSnapshot, batch: bytes) -> JsonObject:
     """Return the JSON for a batch's latest `GRANTS_MAX` viewer grants, oldest first, with their wrapped keys.
 
     Raises:

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import json
 
-from ....consensus.audit.search import Search
-from ...blocks.index import RecordPlace
-from ...proofs.open_batches import OpenBatch
-from ..base.snapshot import Snapshot
+from ....consensus.audit.search_coverage import Search
+from ...index.chain_index import RecordPlace
+from ...proofs.batch_cache import CachedBatch
+from ..base.chain_snapshot import ChainSnapshot
 from .blocks import JsonObject
 from .images import RECORD_FIELDS, find_places, image_view, record_view
 
 
 def image_json(
-    snapshot: Snapshot, digest: bytes, search: Search | None = None, *, file_only: bool = False
+    snapshot: ChainSnapshot, digest: bytes, search: Search | None = None, *, file_only: bool = False
 ) -> str:
     """Return `image_view` as JSON text, reusing the batch's cached text where possible.
 
@@ -35,7 +35,7 @@ def image_json(
     return f'{{"hash": "{digest.hex()}", "matched": "{matched}"{before}{record[:-1]}{after}'
 
 
-def _unreferenced_batch(snapshot: Snapshot, places: tuple[RecordPlace, ...]) -> OpenBatch | None:
+def _unreferenced_batch(snapshot: ChainSnapshot, places: tuple[RecordPlace, ...]) -> CachedBatch | None:
     """Return the cached batch that contains an image, if the batch's shared JSON text can be used for that image.
 
     Returns None if the image has several registrations, another statement refers to it, or the batch is not

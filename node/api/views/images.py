@@ -7,26 +7,26 @@ from dataclasses import dataclass
 from typing import Final
 
 from ....consensus.audit.provenance import disputed_since
-from ....consensus.audit.search import Search
+from ....consensus.audit.search_coverage import Search
 from ....consensus.kinds import PERMISSIONS, Kind
 from ....consensus.payloads import ImageBatch, Retract, Stage
 from ....consensus.records import NO_CLUSTER, Record
 from ....consensus.statement import ABSENT, BatchHeader, Statement
-from ...blocks.index import RecordPlace
-from ...blocks.likeness import Near, Wanted
-from ...proofs.mentions import Mentions
-from ...proofs.names import names_of
-from ...proofs.open_batches import OpenBatch
-from ...proofs.standing import Standings
+from ...index.chain_index import RecordPlace
+from ...index.linear_search import HashMatch, HashQuery
+from ...proofs.batch_cache import CachedBatch
+from ...proofs.key_names import names_of
+from ...proofs.related_statements import RelatedStatements
+from ...proofs.revocation_status import RevocationReader
+from ..base.chain_snapshot import ChainSnapshot
 from ..base.limits import (
     CLAIMS_MAX,
     LOOK_FALSE_MATCH_BOUND,
     LOOK_MATCH_DISTANCE,
 )
-from ..base.searching import not_registered
-from ..base.snapshot import Snapshot
+from ..base.not_registered import not_registered
 from .blocks import JsonObject, time_interval
-from .standing import reasons_view, standing_view
+from .revocation_status import reasons_view, revocation_status_view
 from .statements import stage_view
 
 RECORD_FIELDS: Final = frozenset(
@@ -39,7 +39,7 @@ The other fields are the same for all its images, except those that another stat
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Claim:
+class LoadedClaim:
     """One registration of an image: the record and the batch that holds it."""
 
     place: RecordPlace
@@ -48,17 +48,17 @@ class Claim:
     record: Record
 
 
-def load_claim(snapshot: Snapshot, place: RecordPlace) -> Claim | None:
+def load_claim(snapshot: ChainSnapshot, place: RecordPlace) -> LoadedClaim | None:
     """Load a registration's record and batch from the chain, or return None if its block was pruned."""
     statement = snapshot.chain.statement_at(place.place)
     if statement is None or statement.header.batch is None:
         return None
     record = ImageBatch.decode(statement.payload).records[place.record]
-    return Claim(place=place, statement=statement, batch=statement.header.batch, record=record)
+    return LoadedClaim(place=place, statement=statement, batch=statement.header.batch, record=record)
 
 
 def find_places(
-    snapshot: Snapshot, digest: bytes, search: Search | None = None, *, file_only: bool = False
+    snapshot: ChainSnapshot, digest: bytes, search: Search | None = None, *, file_only: bool = False
 ) -> tuple[str, tuple[RecordPlace, ...]]:
     """Return which hash matched (`pixel-hash` or `file-hash`) and the registrations, oldest first.
 
@@ -77,7 +77,7 @@ def find_places(
 
 
 def image_view(
-    snapshot: Snapshot, digest: bytes, search: Search | None = None, *, file_only: bool = False
+    snapshot: ChainSnapshot, digest: bytes, search: Search | None = None, *, file_only: bool = False
 ) -> JsonObject:
     """Return the JSON for an image: its overall result and every registration, oldest first.
 
@@ -89,7 +89,9 @@ def image_view(
     return {
         "hash": digest.hex(),
         "matched": matched,
-        **standing_view(claims, names_of(snapshot.chain, snapshot.state) if len(claims) > 1 else None),
+        **revocation_status_view(
+            claims, names_of(snapshot.chain, snapshot.state) if len(claims) > 1 else None
+        ),
         "claims": claims,
         "truncated": len(places) == CLAIMS_MAX,
         "height": snapshot.height,
@@ -98,13 +100,13 @@ def image_view(
     }
 
 
-def checkpoint_view(snapshot: Snapshot) -> JsonObject | None:
+def checkpoint_view(snapshot: ChainSnapshot) -> JsonObject | None:
     """Return the height and hash of the latest checkpoint as JSON, or None if there is none."""
     checkpoint = snapshot.state.checkpoint()
     return None if checkpoint is None else {"height": checkpoint[0], "hash": checkpoint[1].hex()}
 
 
-def claim_view(snapshot: Snapshot, place: RecordPlace) -> JsonObject:
+def claim_view(snapshot: ChainSnapshot, place: RecordPlace) -> JsonObject:
     """Return the JSON for one registration of an image: its position, author, time and provenance stages."""
     opened = snapshot.batches.at_hand(snapshot.chain, place.place)
     if opened is not None and opened.claim is not None and place.record not in opened.named:
@@ -119,7 +121,7 @@ def claim_view(snapshot: Snapshot, place: RecordPlace) -> JsonObject:
     return view
 
 
-def _block_fields(snapshot: Snapshot, place: RecordPlace) -> JsonObject:
+def _block_fields(snapshot: ChainSnapshot, place: RecordPlace) -> JsonObject:
     """Return the JSON fields that say in which block, and when, a record was registered."""
     sealed = snapshot.header_at(place.height)
     return {
@@ -147,7 +149,7 @@ def record_view(place: RecordPlace, record: Record) -> JsonObject:
     }
 
 
-def _batch_view(snapshot: Snapshot, opened: OpenBatch, place: RecordPlace) -> JsonObject:
+def _batch_view(snapshot: ChainSnapshot, opened: CachedBatch, place: RecordPlace) -> JsonObject:
     statement, batch, record = opened.statement, opened.batch, opened.records[place.record]
     return {
         **_block_fields(snapshot, place),
@@ -169,7 +171,7 @@ def _batch_view(snapshot: Snapshot, opened: OpenBatch, place: RecordPlace) -> Js
     }
 
 
-def stage_summary(snapshot: Snapshot, statement_id: bytes) -> JsonObject | str:
+def stage_summary(snapshot: ChainSnapshot, statement_id: bytes) -> JsonObject | str:
     """Return the JSON for a provenance stage (such as training) that a batch refers to by its statement id.
 
     Returns `"none"` if the id is `ABSENT`.
@@ -189,17 +191,19 @@ def stage_summary(snapshot: Snapshot, statement_id: bytes) -> JsonObject | str:
     }
 
 
-def is_disputed(snapshot: Snapshot, author: bytes, height: int) -> bool:
+def is_disputed(snapshot: ChainSnapshot, author: bytes, height: int) -> bool:
     """Return whether what `author` signed at this block height is in doubt because the key was compromised."""
     entries = (snapshot.state.role(role, author) for role in PERMISSIONS[Kind.IMAGE_BATCH])
     return disputed_since(entries, height) is not None
 
 
-def _revocation_fields(snapshot: Snapshot, batch: Statement, at: RecordPlace, record: Record) -> JsonObject:
+def _revocation_fields(
+    snapshot: ChainSnapshot, batch: Statement, at: RecordPlace, record: Record
+) -> JsonObject:
     """Return the JSON fields for a record's withdrawals, attestations and revocation reasons."""
     entry = snapshot.state.stage(batch.id)
     whole = entry is not None and entry.retracted_height > 0
-    mentions = Mentions(snapshot.chain)
+    mentions = RelatedStatements(snapshot.chain)
     withdrawn = (*mentions.retractions(batch.id, at.record), *mentions.retractions(batch.id))
     payloads = (statement.decode_payload() for _, statement in withdrawn)
     attested = mentions.attestations(batch, at.record, record.pixel_hash)
@@ -213,20 +217,20 @@ def _revocation_fields(snapshot: Snapshot, batch: Statement, at: RecordPlace, re
         ],
         "attested_by_own_author": any(statement.author == batch.author for _, statement in attested),
         "reasons": reasons_view(
-            Standings(snapshot.chain, snapshot.state).of_record(at) or (),
+            RevocationReader(snapshot.chain, snapshot.state).of_record(at) or (),
         ),
     }
 
 
-def looks_view(
-    snapshot: Snapshot, look: bytes, *, max_distance: int, limit: int, also: Sequence[Wanted] = ()
+def visual_matches_view(
+    snapshot: ChainSnapshot, look: bytes, *, max_distance: int, limit: int, also: Sequence[HashQuery] = ()
 ) -> JsonObject:
     """Return the JSON for the registered images whose perceptual hashes differ from `look` in the fewest bits.
 
     `also` lists further perceptual hashes to search for.
     """
-    wanted = (Wanted(look=look, max_distance=max_distance), *also)
-    nearest, scanned, complete = near_looks(snapshot, wanted, limit=limit)
+    wanted = (HashQuery(look=look, max_distance=max_distance), *also)
+    nearest, scanned, complete = search_perceptual_hashes(snapshot, wanted, limit=limit)
     return {
         "look": look.hex(),
         "max_distance": max_distance,
@@ -246,7 +250,9 @@ def looks_view(
     }
 
 
-def near_looks(snapshot: Snapshot, wanted: Sequence[Wanted], *, limit: int) -> tuple[list[Near], int, bool]:
+def search_perceptual_hashes(
+    snapshot: ChainSnapshot, wanted: Sequence[HashQuery], *, limit: int
+) -> tuple[list[HashMatch], int, bool]:
     """Return the registered images whose perceptual hashes differ from those in `wanted` in the fewest bits.
 
     The result is (up to `limit` matches, number of hashes searched, whether the search was complete). The
@@ -255,14 +261,14 @@ def near_looks(snapshot: Snapshot, wanted: Sequence[Wanted], *, limit: int) -> t
     return (*snapshot.hashes.search(snapshot.chain, wanted, limit=limit), True)
 
 
-def nearest_looks(
-    snapshot: Snapshot, look: bytes, *, max_distance: int, limit: int
+def search_perceptual_hash(
+    snapshot: ChainSnapshot, look: bytes, *, max_distance: int, limit: int
 ) -> tuple[list[tuple[int, RecordPlace]], int, bool]:
     """Find up to `limit` registered images within `max_distance` differing bits of the perceptual hash `look`.
 
     The result is (matches, number of hashes searched, whether the search was complete). Each match is
     (differing bits, position on the chain).
     """
-    wanted = (Wanted(look=look, max_distance=max_distance),)
-    nearest, scanned, complete = near_looks(snapshot, wanted, limit=limit)
+    wanted = (HashQuery(look=look, max_distance=max_distance),)
+    nearest, scanned, complete = search_perceptual_hashes(snapshot, wanted, limit=limit)
     return [(near.distance, near.place) for near in nearest], scanned, complete

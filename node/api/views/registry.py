@@ -8,18 +8,18 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from ....consensus.audit.outcome import result_of
-from ....consensus.audit.search import Search
+from ....consensus.audit.search_coverage import Search
 from ....consensus.kinds import Kind, StageType
 from ....consensus.payloads import Stage
 from ....consensus.records import NO_CLUSTER, RECORD_BYTES, Records
 from ....consensus.state import StageEntry
-from ...blocks.index import Place, RecordPlace
-from ...proofs.open_batches import OpenBatch
-from ...proofs.standing import Standings
+from ...index.chain_index import Place, RecordPlace
+from ...proofs.batch_cache import CachedBatch
+from ...proofs.revocation_status import RevocationReader
 from ...store.schema import Table
-from ..base.objects import ObjectFolder
+from ..base.chain_snapshot import ChainSnapshot
+from ..base.image_files import ObjectFolder
 from ..base.problems import STATEMENT_NOT_FOUND, ApiProblem, not_found
-from ..base.snapshot import Snapshot
 from .blocks import JsonObject
 from .images import image_view
 from .statements import batch_view, stage_view
@@ -32,7 +32,7 @@ Entry: TypeAlias = tuple[bytes, StageEntry]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Wanted:
+class StageFilter:
     """The filter and page size for a list of batches and stages."""
 
     step: str | None
@@ -55,13 +55,13 @@ def _step(entry: StageEntry) -> str:
     return Kind.IMAGE_BATCH.label if entry.kind is Kind.IMAGE_BATCH else StageType(entry.stage_type).label
 
 
-def stages_view(snapshot: Snapshot, wanted: Wanted) -> JsonObject:
+def stages_view(snapshot: ChainSnapshot, wanted: StageFilter) -> JsonObject:
     """Return the JSON for a page of image batches and provenance stages (such as training).
 
     The page may exceed `wanted.limit`, because it never ends in the middle of a block.
     """
     entries, are_all = _newest(_entries(snapshot, wanted), wanted.limit)
-    standings = Standings(snapshot.chain, snapshot.state)
+    standings = RevocationReader(snapshot.chain, snapshot.state)
     items = []
     for statement_id, entry in entries:
         place = snapshot.chain.place_of(statement_id)
@@ -85,7 +85,7 @@ def stages_view(snapshot: Snapshot, wanted: Wanted) -> JsonObject:
     return {"stages": items, "next_before": next_before, "height": snapshot.height}
 
 
-def _entries(snapshot: Snapshot, wanted: Wanted) -> Iterator[Entry]:
+def _entries(snapshot: ChainSnapshot, wanted: StageFilter) -> Iterator[Entry]:
     """Yield the batches and stages that pass the filter, in no particular order."""
     for key, value in snapshot.chain.reader.scan(Table.STAGES):
         if len(key) == _ID_BYTES and wanted.admits(entry := StageEntry.decode(value)):
@@ -119,7 +119,7 @@ def _cut(entries: list[Entry], limit: int) -> tuple[list[Entry], bool]:
 
 
 def batch_images_view(
-    snapshot: Snapshot,
+    snapshot: ChainSnapshot,
     batch: bytes,
     objects: ObjectFolder | None,
     *,
@@ -138,7 +138,7 @@ def batch_images_view(
         for number, own_cluster in enumerate(_clusters(opened.records))
         if number >= first and cluster in {None, own_cluster}
     ]
-    standings = Standings(snapshot.chain, snapshot.state)
+    standings = RevocationReader(snapshot.chain, snapshot.state)
     images = []
     for number in numbers[:limit]:
         record = opened.records[number]
@@ -162,7 +162,7 @@ def batch_images_view(
     }
 
 
-def clusters_view(snapshot: Snapshot, batch: bytes) -> JsonObject:
+def clusters_view(snapshot: ChainSnapshot, batch: bytes) -> JsonObject:
     """Return the JSON for a batch's clusters: the size of each, and the index of its first image.
 
     Raises:
@@ -188,7 +188,7 @@ def _clusters(records: Records) -> Iterator[int]:
     return (high << 8 | low for high, low in pairs)
 
 
-def _open(snapshot: Snapshot, batch: bytes) -> tuple[Place, OpenBatch]:
+def _open(snapshot: ChainSnapshot, batch: bytes) -> tuple[Place, CachedBatch]:
     """Return a batch's position on the chain and its decoded records, or raise `ApiProblem` 404."""
     entry, place = snapshot.state.stage(batch), snapshot.chain.place_of(batch)
     if entry is None or place is None or entry.kind is not Kind.IMAGE_BATCH:
@@ -206,7 +206,7 @@ def _open(snapshot: Snapshot, batch: bytes) -> tuple[Place, OpenBatch]:
     return place, opened
 
 
-def found_view(snapshot: Snapshot, digests: Sequence[bytes], search: Search) -> JsonObject:
+def bulk_lookup_view(snapshot: ChainSnapshot, digests: Sequence[bytes], search: Search) -> JsonObject:
     """Return the JSON for a bulk lookup: each hash's result and its first registration."""
     return {
         "images": [_lookup_result(snapshot, digest, search) for digest in digests],
@@ -214,7 +214,7 @@ def found_view(snapshot: Snapshot, digests: Sequence[bytes], search: Search) -> 
     }
 
 
-def _lookup_result(snapshot: Snapshot, digest: bytes, search: Search) -> JsonObject:
+def _lookup_result(snapshot: ChainSnapshot, digest: bytes, search: Search) -> JsonObject:
     try:
         view = image_view(snapshot, digest, search)
     except ApiProblem as problem:

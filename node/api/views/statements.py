@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Final
 
-from ....consensus.audit.names import name_in
+from ....consensus.audit.key_names import name_in
 from ....consensus.audit.privacy_claims import epsilon_warning
 from ....consensus.kinds import RoleAction
 from ....consensus.payloads import (
@@ -24,17 +24,17 @@ from ....consensus.payloads import (
     ViewGrant,
 )
 from ....consensus.statement import ABSENT, NEVER_EXPIRES, BatchHeader, Statement
-from ...blocks.index import Place
+from ...index.chain_index import Place
 from ...mempool import Drop
+from ..base.chain_snapshot import ChainSnapshot
 from ..base.problems import STATEMENT_NOT_FOUND, not_found
-from ..base.snapshot import Snapshot
 from .blocks import JsonObject
 
 CONFIRMED_FROM: Final = 2
 """Number of confirmations at which a statement's receipt level changes from `sealed` to `confirmed`."""
 
 
-class Receipt(StrEnum):
+class ReceiptLevel(StrEnum):
     """The receipt level of a statement: its progress from the mempool into the chain. `SEALED` means mined."""
 
     QUEUED = "queued"
@@ -45,7 +45,7 @@ class Receipt(StrEnum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Pooled:
+class MempoolStatus:
     """A statement's status in the mempool: the statement, how many peers have it, or why it was dropped."""
 
     statement: Statement | None = None
@@ -79,16 +79,16 @@ def batch_view(batch: BatchHeader) -> JsonObject:
     }
 
 
-def receipt_of(place: Place | None, confirmations: int, pooled: Pooled) -> Receipt:
+def receipt_of(place: Place | None, confirmations: int, pooled: MempoolStatus) -> ReceiptLevel:
     """Return a known statement's receipt level, from its position on the chain or its status in the mempool."""
     if place is not None:
-        return Receipt.CONFIRMED if confirmations >= CONFIRMED_FROM else Receipt.SEALED
+        return ReceiptLevel.CONFIRMED if confirmations >= CONFIRMED_FROM else ReceiptLevel.SEALED
     if pooled.statement is None:
-        return Receipt.REFUSED
-    return Receipt.RELAYED if pooled.holders else Receipt.QUEUED
+        return ReceiptLevel.REFUSED
+    return ReceiptLevel.RELAYED if pooled.holders else ReceiptLevel.QUEUED
 
 
-def statement_view(snapshot: Snapshot, statement_id: bytes, pooled: Pooled) -> JsonObject:
+def statement_view(snapshot: ChainSnapshot, statement_id: bytes, pooled: MempoolStatus) -> JsonObject:
     """Return the JSON for a statement that is on the chain, in the mempool, or recently dropped.
 
     Raises:
@@ -119,7 +119,7 @@ def statement_view(snapshot: Snapshot, statement_id: bytes, pooled: Pooled) -> J
     }
 
 
-def statement_bytes(snapshot: Snapshot, statement_id: bytes, pooled: Pooled) -> bytes:
+def statement_bytes(snapshot: ChainSnapshot, statement_id: bytes, pooled: MempoolStatus) -> bytes:
     """Return an encoded statement from the chain or the mempool.
 
     Raises:

@@ -7,8 +7,8 @@ from collections.abc import Collection
 from ....consensus.state import upgrade_prefix
 from ...chain.state import ChainState
 from ...store.schema import Table, prefix_stop
+from ..base.chain_snapshot import ChainSnapshot
 from ..base.limits import UPGRADE_REQUESTS_MAX
-from ..base.snapshot import Snapshot
 from .blocks import JsonObject
 
 KEY_BYTES = 32
@@ -30,7 +30,7 @@ def live_upgrade(chain: ChainState) -> JsonObject:
     }
 
 
-def upgrades_view(snapshot: Snapshot, versions: Collection[int]) -> JsonObject:
+def upgrades_view(snapshot: ChainSnapshot, versions: Collection[int]) -> JsonObject:
     """Return the JSON for the active, supported and scheduled protocol versions, and for open upgrade requests."""
     schedule, following = snapshot.state.schedule(), snapshot.height + 1
     administrators = set(snapshot.state.administrators())

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from itertools import islice
 
-from ...blocks.commitments import records_with
-from ...blocks.index import RecordPlace
+from ...index.chain_index import RecordPlace
+from ...index.watermark_index import records_with
+from ..base.chain_snapshot import ChainSnapshot
 from ..base.limits import CLAIMS_MAX, WATERMARKED_BATCHES_MAX
-from ..base.snapshot import Snapshot
 from .blocks import JsonObject
 from .images import claim_view
 
 
-def watermark_view(snapshot: Snapshot, code: bytes) -> JsonObject:
+def watermark_view(snapshot: ChainSnapshot, code: bytes) -> JsonObject:
     """Return the JSON for the registrations that an 8-byte watermark code refers to, oldest first.
 
     `complete` is false if there may be more, in pruned batches or beyond the limits.

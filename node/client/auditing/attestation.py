@@ -14,7 +14,7 @@ from ..base.errors import CheckFailedError, NotFoundError, UsageError
 from .audit import Audit, Result
 
 if TYPE_CHECKING:
-    from ....consensus.audit.provenance import Story
+    from ....consensus.audit.provenance import Provenance
 
 _REFUSALS: Final = {
     Result.NOT_FOUND: (NotFoundError, "it is not registered"),
@@ -27,7 +27,7 @@ _REFUSALS: Final = {
 }
 
 
-def draft_attestation(found: Audit, *, claim: int, note: str) -> tuple[Story, Attestation]:
+def draft_attestation(found: Audit, *, claim: int, note: str) -> tuple[Provenance, Attestation]:
     """Build the payload that attests that a verified image was reproduced.
 
     `claim` is the index of one of the image's registrations. Return that registration's provenance and the
@@ -44,7 +44,7 @@ def draft_attestation(found: Audit, *, claim: int, note: str) -> tuple[Story, At
     return story, payload
 
 
-def _verified_provenance(found: Audit, number: int) -> Story:
+def _verified_provenance(found: Audit, number: int) -> Provenance:
     """Return the provenance of registration `number`. Raise a ClientError if it is not verified."""
     if found.result is not Result.VERIFIED:
         kind, reason = _REFUSALS[found.result]

@@ -12,23 +12,30 @@ from typing import TYPE_CHECKING
 
 from ....consensus.audit.outcome import Result
 from ..base.threads import in_thread
-from .claims import CLAIMS_MAX, JudgedClaims, Ready, Unproven, genesis_of, judge_claims
+from .registration_evidence import (
+    CLAIMS_MAX,
+    JudgedClaims,
+    PrefetchedEvidence,
+    Unproven,
+    genesis_of,
+    judge_claims,
+)
 
 if TYPE_CHECKING:
+    from ....consensus.audit.evidence_verification import Subject, Verdict
     from ....consensus.audit.judgement import JudgedClaim, Judgement
-    from ....consensus.audit.light import LightClient
-    from ....consensus.audit.proofs import Subject, Verdict
-    from ....consensus.audit.provenance import Story
+    from ....consensus.audit.light_client import LightClient
+    from ....consensus.audit.provenance import Provenance
     from ....consensus.records import Record
     from ....media.verdict.lookup import Candidate, Lookup
     from ..base.api import NodeApi
     from .audited_image import AuditedImage
-    from .trust_store import Keeper
+    from .trust_store import TrustStore
 
 __all__ = [
     "CLAIMS_MAX",
     "Audit",
-    "Claim",
+    "AuditedRegistration",
     "Result",
     "Unproven",
     "audit_hash",
@@ -39,14 +46,14 @@ __all__ = [
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Claim:
+class AuditedRegistration:
     """One registration of an image, with its evidence and the result of verifying that evidence."""
 
     proof: bytes
     """The proof file, for `facechain verify`."""
     verdict: Verdict
     """The result of each check of the evidence. Passing them all does not mean that the chain itself is trusted."""
-    story: Story | None
+    story: Provenance | None
     """The registration's verified provenance; None if a check failed."""
     judged: JudgedClaim | None = None
     """The audit result for this registration alone."""
@@ -61,7 +68,7 @@ class Audit:
     """The hash that was searched for."""
     image: AuditedImage | None
     network_trusted: bool
-    claims: tuple[Claim, ...]
+    claims: tuple[AuditedRegistration, ...]
     """The registrations of the image itself or, for an altered copy, of its registered original."""
     likeness: Candidate | None = None
     """The visual match, if the image was found by its perceptual hash."""
@@ -71,7 +78,7 @@ class Audit:
     """The details of the search, including any match by perceptual hash or watermark. None when a hash was audited."""
 
     @property
-    def primary(self) -> Claim | None:
+    def primary(self) -> AuditedRegistration | None:
         """The registration to report: the one that decided the result, else the oldest."""
         chosen = None if self.judgement is None else self.judgement.primary
         return next((claim for claim in self.claims if claim.judged is chosen), next(iter(self.claims), None))
@@ -90,13 +97,13 @@ async def audit_hash(
     digest: bytes,
     *,
     trusted: bytes | None,
-    keeper: Keeper | None = None,
-    ready: Ready | None = None,
+    keeper: TrustStore | None = None,
+    ready: PrefetchedEvidence | None = None,
 ) -> Audit:
     """Audit a pixel hash or file hash.
 
     Without a trust store (`keeper`), the only trust anchor is a checkpoint chain from the `trusted` network's
-    genesis. `ready` is evidence that `NodeApi.all_evidence` already fetched, or that `ReadyJudge` already
+    genesis. `ready` is evidence that `NodeApi.all_evidence` already fetched, or that `PrefetchedVerifier` already
     verified.
     """
     found = await judge_claims(client, digest, None, trusted=trusted, keeper=keeper, ready=ready)
@@ -108,15 +115,15 @@ async def audit_image(
     image: AuditedImage,
     *,
     trusted: bytes | None,
-    keeper: Keeper | None = None,
-    ready: Ready | None = None,
+    keeper: TrustStore | None = None,
+    ready: PrefetchedEvidence | None = None,
 ) -> Audit:
     """Audit an image: by its hashes, then by its watermark and its perceptual hash.
 
     `ready` is evidence for `image.digest` that was already fetched or verified, if there is any.
     """
     from ....media.verdict.lookup import look_up
-    from .registry import RemoteRegistry
+    from .remote_registry import RemoteRegistry
 
     registry = RemoteRegistry(client=client, image=image, network_id=trusted, keeper=keeper, ready=ready)
     lookup = await look_up(registry)
@@ -135,7 +142,7 @@ async def portable_proof(client: NodeApi, found: Audit) -> bytes | None:
     This is the proof anchored at the newest checkpoint if that covers the registration, and otherwise the
     audit's own evidence. Return None if there is no valid evidence.
     """
-    from ....consensus.audit.proofs import Subject
+    from ....consensus.audit.evidence_verification import Subject
 
     claim = found.primary
     if claim is None or claim.story is None:
@@ -154,19 +161,19 @@ def audit_proof(
     *,
     trusted: bytes | None,
     headers: LightClient | None = None,
-    keeper: Keeper | None = None,
+    keeper: TrustStore | None = None,
 ) -> Audit:
     """Audit an image offline, against a proof file. Raise DecodeError if the file is malformed.
 
     If `headers` is given, it replaces the headers in the trust store `keeper`.
     """
     from ....consensus.audit.evidence import Evidence
-    from ....consensus.audit.judgement import Own, judge
-    from ....consensus.audit.proofs import Subject
+    from ....consensus.audit.evidence_verification import Subject
+    from ....consensus.audit.judgement import TrustAnchors, judge
     from ....consensus.records import Record
 
     evidence = Evidence.decode(proof)
-    own = Own(network_id=trusted) if keeper is None else keeper.own(genesis_of(evidence))
+    own = TrustAnchors(network_id=trusted) if keeper is None else keeper.own(genesis_of(evidence))
     is_file = image.is_lossy and Record.decode(evidence.record.record).file_hash == image.file_hash
     about = Subject(pixel_hash=None if is_file else image.pixel_hash, file_hash=image.file_hash)
     judgement = judge([evidence], about, replace(own, headers=headers or own.headers))
@@ -181,19 +188,19 @@ def check_proof(
     subject: Callable[[Record], Subject],
     trusted: bytes | None,
     headers: LightClient | None = None,
-) -> Claim:
+) -> AuditedRegistration:
     """Verify one untrusted proof file. Raise DecodeError if it is malformed.
 
     If `headers` is given, the proof's tip must be on that chain.
     """
     from ....consensus.audit.evidence import Evidence
-    from ....consensus.audit.judgement import Own, judge_claim
+    from ....consensus.audit.judgement import TrustAnchors, judge_claim
     from ....consensus.records import Record
 
     evidence = Evidence.decode(proof)
     about = subject(Record.decode(evidence.record.record))
-    claim = judge_claim(evidence, about, Own(network_id=trusted, headers=headers))
-    return Claim(proof=proof, verdict=claim.verdict, story=claim.story, judged=claim)
+    claim = judge_claim(evidence, about, TrustAnchors(network_id=trusted, headers=headers))
+    return AuditedRegistration(proof=proof, verdict=claim.verdict, story=claim.story, judged=claim)
 
 
 def _audit(found: JudgedClaims, digest: bytes, image: AuditedImage | None, trusted: bytes | None) -> Audit:
@@ -204,7 +211,7 @@ def _audit(found: JudgedClaims, digest: bytes, image: AuditedImage | None, trust
         image=image,
         network_trusted=trusted is not None,
         claims=tuple(
-            Claim(proof=proof, verdict=claim.verdict, story=claim.story, judged=claim)
+            AuditedRegistration(proof=proof, verdict=claim.verdict, story=claim.story, judged=claim)
             for proof, claim in zip(found.proofs, judgement.claims, strict=True)
         ),
         judgement=judgement,

@@ -18,8 +18,8 @@ def open_image(path: Path) -> AuditedImage:
 
 def read_image_file(path: Path) -> bytes:
     """Read an image file, stopping one byte past the size limit so that an oversized file can be detected."""
-    from ....media.files.bounded_files import read_bounded
-    from ....media.pixels.image import MAX_FILE_BYTES
+    from ....media.files.bounded_read import read_bounded
+    from ....media.pixels.pixel_hashing import MAX_FILE_BYTES
 
     with path.open("rb") as file:
         return read_bounded(file, MAX_FILE_BYTES)
@@ -27,7 +27,7 @@ def read_image_file(path: Path) -> bytes:
 
 def read_image(data: bytes, name: str) -> AuditedImage:
     """Decode and hash an image file's bytes. Raise UsageError, mentioning `name`, if they are not a valid image."""
-    from ....media.pixels.image import ImageRejected
+    from ....media.pixels.pixel_hashing import ImageRejected
 
     try:
         return examine_image(data, name)
@@ -37,10 +37,10 @@ def read_image(data: bytes, name: str) -> AuditedImage:
 
 def read_small(files: Sequence[tuple[str, bytes]]) -> list[AuditedImage | UsageError]:
     """Apply `read_image` to (name, bytes) pairs, returning errors as values. Simple PNGs are decoded in bulk."""
-    from ....media.pixels.small_pictures import read_together
+    from ....media.pixels.png_batch_hashing import hash_png_batch
 
     found: dict[int, AuditedImage | UsageError] = {}
-    for position, pixels, look in read_together([data for _, data in files]):
+    for position, pixels, look in hash_png_batch([data for _, data in files]):
         name, data = files[position]
         found[position] = hash_image(data, name, pixels, look=look, note=None)
     for position, (name, data) in enumerate(files):

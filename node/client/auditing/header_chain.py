@@ -1,6 +1,6 @@
 """Maintains an auditor's own chain of block headers: loads it from a file, synchronises it and saves it.
 
-Every header is validated by `consensus.audit.light`, whether it comes from the file or from a node.
+Every header is validated by `consensus.audit.light_client`, whether it comes from the file or from a node.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from ..base.errors import CheckFailedError, UsageError
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from ....consensus.audit.light import LightClient, ProvenHeader
+    from ....consensus.audit.light_client import LightClient, ProvenHeader
     from ....consensus.audit.state_proof import EntryProof
     from ....consensus.base.errors import ConsensusError
     from ....consensus.params import Genesis
@@ -36,7 +36,7 @@ class HeaderChain:
 
     def __init__(self, genesis: Genesis, client: LightClient | None = None) -> None:
         """Start at the genesis, or continue with an existing light client of the same network."""
-        from ....consensus.audit.light import LightClient
+        from ....consensus.audit.light_client import LightClient
 
         self.client: LightClient = client or LightClient.from_genesis(genesis)
         self._items: dict[bytes, ProvenHeader] = {}
@@ -50,7 +50,7 @@ class HeaderChain:
             UsageError: the file is not a headers file.
             CheckFailedError: a header is invalid.
         """
-        from ....consensus.audit.proof_files import decode_headers_file
+        from ....consensus.audit.role_and_header_files import decode_headers_file
         from ....consensus.base.errors import ConsensusError, DecodeError
 
         try:
@@ -75,8 +75,8 @@ class HeaderChain:
 
     def encode(self) -> bytes:
         """Encode the best chain as a headers file. Each role proof is included only where it is first needed."""
-        from ....consensus.audit.light import ProvenHeader
-        from ....consensus.audit.proof_files import encode_headers_file
+        from ....consensus.audit.light_client import ProvenHeader
+        from ....consensus.audit.role_and_header_files import encode_headers_file
         from ....consensus.audit.state_proof import ROLES_ROOT
 
         roles = dict(self._roles)
@@ -95,7 +95,7 @@ class HeaderChain:
         Raises:
             CheckFailedError: the node sent an invalid header.
         """
-        from ....consensus.audit.proof_files import decode_frames
+        from ....consensus.audit.role_and_header_files import decode_frames
         from ....consensus.base.errors import ConsensusError, Temporary
 
         overlap, lowest = OVERLAP_HEADERS, self.client.base.height + 1
@@ -158,7 +158,7 @@ def _refused(source: str, error: ConsensusError) -> CheckFailedError:
 
 def _content(path: Path) -> bytes:
     """Read a headers file. If its magic bytes are wrong, return only those, so that decoding fails cheaply."""
-    from ....consensus.audit.proof_files import HEADERS_MAGIC
+    from ....consensus.audit.role_and_header_files import HEADERS_MAGIC
 
     with path.open("rb") as file:
         start = file.read(len(HEADERS_MAGIC))

@@ -8,16 +8,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ....media.matching.candidates import NOMINATED_MAX, choose
+from ....media.matching.candidates import NOMINATED_MAX, choose_best_match
 from ....media.matching.comparison import Comparison, compare, compare_file, open_reference
 from ....media.verdict.lookup import Candidate, VisualSearch
 from ..base.threads import in_thread
 
 if TYPE_CHECKING:
-    from ....media.pixels.image import Pixels
-    from ....media.pixels.query_transforms import Reading
+    from ....media.pixels.pixel_hashing import Pixels
+    from ....media.pixels.query_transforms import QueryHash
     from ..base.api import NodeApi
-    from ..base.images import PerceptualMatch
+    from ..base.image_responses import PerceptualMatch
     from .audited_image import AuditedImage
 
 
@@ -40,11 +40,11 @@ async def search_near_duplicates(client: NodeApi, image: AuditedImage) -> Visual
             return None
         return await in_thread(_examine, image, reading, match, await client.image_object(match.file_hash))
 
-    best = await choose(found.matches, examine)
+    best = await choose_best_match(found.matches, examine)
     return VisualSearch(best=best, is_complete=found.is_complete, images=found.scanned)
 
 
-async def find_likeness(client: NodeApi, image: AuditedImage) -> Candidate | None:
+async def find_visual_match(client: NodeApi, image: AuditedImage) -> Candidate | None:
     """Return the registered image that best matches `image` visually, or None if there is no match."""
     return (await search_near_duplicates(client, image)).best
 
@@ -61,14 +61,14 @@ async def compare_registered(
 
 
 def _examine(
-    image: AuditedImage, reading: Reading, match: PerceptualMatch, data: bytes | None
+    image: AuditedImage, reading: QueryHash, match: PerceptualMatch, data: bytes | None
 ) -> Candidate | None:
     """Compare `image` with the registered image `match` that a node suggested, whose file is `data` if available.
 
     Return None if that file does not have the registered hashes, or if the perceptual hashes are too far
     apart.
     """
-    from ....media.pixels.perceptual import hamming, perceptual_hash
+    from ....media.pixels.perceptual_hashing import hamming, perceptual_hash
 
     distance, reference = match.distance, None
     if data is not None:

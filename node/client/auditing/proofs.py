@@ -8,17 +8,17 @@ from typing import TYPE_CHECKING
 
 from ...settings.data_dir import DataDir
 from ..base.errors import NotFoundError, RefusedError, UsageError
-from .absence import fetch_absence, judge_absence_file
+from .absence_proof import fetch_absence, judge_absence_file
 from .audit import audit_proof, portable_proof
 from .audited_image import open_image, read_image
 from .header_chain import read_headers
 from .trust_store import read_network, trust_store
 
 if TYPE_CHECKING:
-    from ....consensus.audit.judged_absence import JudgedAbsence
+    from ....consensus.audit.verify_absence import JudgedAbsence
     from ..base.api import NodeApi
     from .audit import Audit
-    from .trust_store import Keeper
+    from .trust_store import TrustStore
 
 
 class NoProof(NotFoundError):
@@ -38,7 +38,7 @@ class Proof:
 
 
 async def fetch_proof(
-    client: NodeApi, found: Audit, *, trusted: bytes | None, keeper: Keeper | None
+    client: NodeApi, found: Audit, *, trusted: bytes | None, keeper: TrustStore | None
 ) -> Proof:
     """Fetch the proof file for an audit's result; see `AsyncNodeClient.proof`."""
     if found.claims:

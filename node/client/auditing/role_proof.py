@@ -5,18 +5,18 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from ..base.access import ask_node
+from ..base.api_tokens import ask_node
 from ..base.errors import CheckFailedError, UsageError
 from .header_chain import HeaderChain, read_headers
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from ....consensus.audit.light import LightClient
-    from ....consensus.audit.proof_files import RoleFile, RoleVerdict
+    from ....consensus.audit.light_client import LightClient
+    from ....consensus.audit.role_and_header_files import RoleFile, RoleVerdict
     from ...settings.data_dir import DataDir
     from ..base.api import NodeApi
-    from .trust_store import Keeper
+    from .trust_store import TrustStore
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,7 +34,7 @@ class JudgedRole:
 
 async def role_file(node: NodeApi, role: str, key: bytes) -> RoleFile:
     """Fetch a role proof from a node. Raise CheckFailedError if it is malformed, or for another role or key."""
-    from ....consensus.audit.proof_files import RoleFile
+    from ....consensus.audit.role_and_header_files import RoleFile
     from ....consensus.audit.state_proof import RoleProof
     from ....consensus.base.errors import DecodeError
 
@@ -56,7 +56,7 @@ def fetch(role: str, key: bytes, *, api: str, data_dir: DataDir) -> RoleFile:
 
 
 def fetch_with_headers(
-    role: str, key: bytes, keeper: Keeper | None, *, api: str, data_dir: DataDir
+    role: str, key: bytes, keeper: TrustStore | None, *, api: str, data_dir: DataDir
 ) -> tuple[RoleFile, LightClient | None]:
     """Fetch a role proof, and the trust store's headers after synchronising them with the node.
 
@@ -76,7 +76,7 @@ def fetch_with_headers(
 
 def read_role_file(path: Path) -> RoleFile | None:
     """Read a role file; None when the file is something else. Raises DecodeError when it is malformed."""
-    from ....consensus.audit.proof_files import MAX_ROLE_FILE_BYTES, ROLE_MAGIC, RoleFile
+    from ....consensus.audit.role_and_header_files import MAX_ROLE_FILE_BYTES, ROLE_MAGIC, RoleFile
 
     with path.open("rb") as file:
         data = file.read(MAX_ROLE_FILE_BYTES + 1)
@@ -98,8 +98,8 @@ def judge_role(
     Raises:
         CheckFailedError: the proof is invalid, or does not cover the height.
     """
-    from ....consensus.audit.light import LightClient
-    from ....consensus.audit.proof_files import verify_role_file
+    from ....consensus.audit.light_client import LightClient
+    from ....consensus.audit.role_and_header_files import verify_role_file
     from ....consensus.base.errors import ConsensusError
 
     anchor = file.proof.anchor
@@ -123,7 +123,7 @@ def judge_role(
 
 
 def verify_role_proof(
-    path: Path, *, height: int | None, trusted: bytes | None, headers: Path | None, keeper: Keeper | None
+    path: Path, *, height: int | None, trusted: bytes | None, headers: Path | None, keeper: TrustStore | None
 ) -> JudgedRole:
     """Verify a role proof without a node, against a headers file or else the headers in the trust store."""
     from ....consensus.base.errors import DecodeError

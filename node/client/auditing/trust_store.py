@@ -1,7 +1,7 @@
 """The trust store, which keeps a network's newest checkpoint and its latest block headers between audits.
 
 It is updated from a node, which is not trusted: headers and checkpoints are verified by
-`consensus.audit.light` and `consensus.audit.checkpoint_chain`.
+`consensus.audit.light_client` and `consensus.audit.checkpoint_chain`.
 """
 
 from __future__ import annotations
@@ -12,14 +12,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from ..base.errors import ClientError, UsageError
-from ..submitting.authoring import known_network
 from ..submitting.outbox import write_durably
+from ..submitting.statement_signing import known_network
 
 if TYPE_CHECKING:
     from ....consensus.audit.checkpoint_chain import SeenLink
     from ....consensus.audit.evidence import Evidence
-    from ....consensus.audit.judgement import Own
-    from ....consensus.audit.light import LightClient, TrustedStart
+    from ....consensus.audit.judgement import TrustAnchors
+    from ....consensus.audit.light_client import LightClient, TrustedStart
     from ....consensus.params import Genesis
     from ...settings.data_dir import DataDir
     from ..base.api import NodeApi
@@ -31,7 +31,7 @@ HEADERS_FOLLOWED_MAX: Final = 50_000
 """Maximum number of headers that one audit fetches and validates: about 20 MB and ten seconds of work."""
 
 
-class Keeper:
+class TrustStore:
     """The trust store of one network. It caches the headers in memory, so only one audit at a time may use it."""
 
     def __init__(self, folder: Path, network_id: bytes) -> None:
@@ -41,29 +41,29 @@ class Keeper:
         self._headers = folder / f"{network_id.hex()}.headers"
         self._cached_headers: tuple[tuple[int, int], LightClient] | None = None
 
-    def own(self, genesis: Genesis | None = None) -> Own:
+    def own(self, genesis: Genesis | None = None) -> TrustAnchors:
         """Load the stored trust anchors. Headers are included only if the network's `genesis` is given."""
-        from ....consensus.audit.judgement import Own
+        from ....consensus.audit.judgement import TrustAnchors
 
         headers = None
         if genesis is not None and genesis.network_id == self.network_id:
             headers = self._read_headers(genesis)
-        return Own(network_id=self.network_id, headers=headers, seen=self._read_link())
+        return TrustAnchors(network_id=self.network_id, headers=headers, seen=self._read_link())
 
     def remember(self, seen: SeenLink | None) -> None:
         """Store the newest verified checkpoint, if it differs from the stored one."""
         if seen is not None and seen != self._read_link():
             write_durably(self._checkpoint_file, seen.encode())
 
-    async def follow(self, node: NodeApi, digest: bytes | None, genesis: Genesis) -> Own:
+    async def follow(self, node: NodeApi, digest: bytes | None, genesis: Genesis) -> TrustAnchors:
         """Synchronise the stored headers with the node as far as they are valid, and return the trust anchors.
 
         If there are no headers yet, or they are too old, start at the newest checkpoint, or else at the
         genesis. The checkpoint chain comes with the evidence for the registered hash `digest`, so without a
         `digest` no checkpoint is used.
         """
-        from ....consensus.audit.judgement import Own
-        from ....consensus.audit.light import LightClient
+        from ....consensus.audit.judgement import TrustAnchors
+        from ....consensus.audit.light_client import LightClient
         from .header_chain import HeaderChain
 
         height = (await node.status()).height
@@ -81,17 +81,17 @@ class Keeper:
             write_durably(self._headers, headers.keep(HEADERS_KEPT).encode())
             self._cached_headers = self._stamp(), headers
         self.remember(seen)
-        return Own(network_id=self.network_id, headers=headers, seen=seen)
+        return TrustAnchors(network_id=self.network_id, headers=headers, seen=seen)
 
     def _read_headers(self, genesis: Genesis) -> LightClient | None:
-        from ....consensus.audit.kept_headers import KeptHeaders
-        from ....consensus.audit.light import LightClient
+        from ....consensus.audit.light_client import LightClient
+        from ....consensus.audit.saved_headers import SavedHeaders
         from ....consensus.base.errors import ConsensusError
 
         try:
             stamp = self._stamp()
             if self._cached_headers is None or self._cached_headers[0] != stamp:
-                kept = KeptHeaders.decode(self._headers.read_bytes())
+                kept = SavedHeaders.decode(self._headers.read_bytes())
                 self._cached_headers = stamp, LightClient.from_kept(genesis, kept)
         except (FileNotFoundError, ConsensusError):
             return None  # a damaged file is rebuilt from the node's headers
@@ -136,7 +136,7 @@ def trusted_network(named: Path | bytes | None, data_dir: DataDir | None) -> byt
 def read_network(named: Path | str | None, data_dir: DataDir | None) -> bytes | None:
     """Like `trusted_network`, but accept the id as a hex string, and raise UsageError for invalid input."""
     from ....consensus.base.errors import DecodeError
-    from .asked import read_digest
+    from .inputs import read_digest
 
     try:
         return trusted_network(read_digest(named) if isinstance(named, str) else named, data_dir)
@@ -144,9 +144,9 @@ def read_network(named: Path | str | None, data_dir: DataDir | None) -> bytes | 
         raise UsageError(error.what, expected=error.expected, got=error.got) from error
 
 
-def trust_store(network_id: bytes | None, data_dir: DataDir) -> Keeper | None:
+def trust_store(network_id: bytes | None, data_dir: DataDir) -> TrustStore | None:
     """Return the data directory's trust store for a network; None if no network is trusted."""
-    return None if network_id is None else Keeper(data_dir.audits, network_id)
+    return None if network_id is None else TrustStore(data_dir.audits, network_id)
 
 
 async def _start_at_link(
@@ -159,7 +159,7 @@ async def _start_at_link(
     """
     from ....consensus.audit.checkpoint_chain import SeenLink, check_links
     from ....consensus.audit.evidence import Evidence
-    from ....consensus.audit.light import LightClient
+    from ....consensus.audit.light_client import LightClient
     from ....consensus.base.errors import ConsensusError
 
     try:
@@ -176,12 +176,12 @@ async def _start_at_link(
 
 async def _trusted_start(node: NodeApi, evidence: Evidence, genesis: Genesis) -> TrustedStart:
     """Fetch the earlier headers that a light client needs in order to start at the evidence's last checkpoint."""
-    from ....consensus.apply import genesis_block
-    from ....consensus.audit.light import TrustedStart
-    from ....consensus.audit.proof_files import decode_frames
+    from ....consensus.audit.light_client import TrustedStart
+    from ....consensus.audit.role_and_header_files import decode_frames
     from ....consensus.base import merkle
     from ....consensus.block import SealedHeader
     from ....consensus.chain import context_headers
+    from ....consensus.state_transition import genesis_block
 
     link, zero = evidence.links[-1], genesis_block(genesis)[0]
     height = link.sealed.height

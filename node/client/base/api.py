@@ -10,7 +10,11 @@ from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
-from .answers import (
+from .errors import CheckFailedError, NotFoundError, RefusedError
+from .http import MAX_ANSWER_BYTES, OCTETS, NodeRefused, NodeSession
+from .image_responses import PerceptualMatch, PerceptualSearch, Registration
+from .listing_responses import BatchImage, ImageStatus, RegisteredStep
+from .responses import (
     Account,
     AnswerError,
     BlockName,
@@ -22,10 +26,6 @@ from .answers import (
     StatementStatus,
     Upgrades,
 )
-from .errors import CheckFailedError, NotFoundError, RefusedError
-from .http import MAX_ANSWER_BYTES, OCTETS, Connection, NodeRefused
-from .images import PerceptualMatch, PerceptualSearch, Registration
-from .registry import BatchImage, ImageStatus, RegisteredStep
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -40,7 +40,7 @@ LOOK_UPS_PER_REQUEST: Final = 1_000
 HASHES_PER_REQUEST: Final = 2**18
 
 
-class NodeApi(Connection):
+class NodeApi(NodeSession):
     """Low-level asynchronous client, with one method for each route of a node's HTTP API. Use `async with`."""
 
     async def status(self) -> NodeStatus:
@@ -325,7 +325,7 @@ class NodeApi(Connection):
 
     async def manifests_of(self, picture: bytes) -> tuple[str, ...]:
         """Upload an image, and return the C2PA manifest ids of the registered images that it matches, best first."""
-        from ....media.files.formats import format_of
+        from ....media.formats.identification import format_of
 
         found = format_of(picture)
         media = "image/*" if found is None else found.media_type
@@ -361,17 +361,17 @@ class NodeApi(Connection):
 
     async def put_objects(self, files: Sequence[bytes]) -> None:
         """Upload several image files of public batches. If one is refused, the node keeps those before it."""
-        from ...wire.object_frames import join_objects
+        from ...wire.length_prefixed_files import join_objects
 
         await self._request("POST", "/v1/objects", body=join_objects(files), content_type=OCTETS)
 
     async def put_references(self, key: LedgerKey, references: Mapping[bytes, bytes]) -> int:
         """Upload thumbnails of unpublished images, keyed by file hash, and return how many of them the node holds.
 
-        `key` must have registered the images first. See `media.matching.reference.make_reference`. A node of
+        `key` must have registered the images first. See `media.matching.reference_thumbnail.make_reference`. A node of
         release a9bab1c stores none.
         """
-        from ...wire.reference_frames import REFERENCES_MAX, sign_references
+        from ...wire.reference_upload import REFERENCES_MAX, sign_references
 
         items, held, network_id = list(references.items()), 0, (await self.status()).network_id
         for start in range(0, len(items), REFERENCES_MAX):

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Protocol, Self, TypeVar
 
-from .answers import BlockName, Fields
+from .responses import BlockName, Fields
 
 BLOCKS_BETWEEN: Final = 64
 """Blocks from one checkpoint to the next: ten minutes of the standard network."""

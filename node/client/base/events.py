@@ -13,9 +13,9 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from .answers import AnswerError, Fields, Receipt
 from .errors import UnreachableError
 from .http import NodeBusy, split_events
+from .responses import AnswerError, Fields, Receipt
 
 if TYPE_CHECKING:
     from .api import NodeApi

@@ -16,11 +16,11 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, co
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from .address import base_url, without_credentials
-from .answers import AnswerError
 from .errors import ClientError, NotFoundError, RefusedError, UnreachableError
+from .responses import AnswerError
 
 if TYPE_CHECKING:
-    from .transport import Answer, Transport
+    from .transport import HttpResponse, HttpTransport
 
 TOKEN_VARIABLE: Final = "FACECHAIN_API_TOKEN"  # noqa: S105 - the name of a variable
 ADMIN_TOKEN_VARIABLE: Final = "FACECHAIN_ADMIN_TOKEN"  # noqa: S105 - the name of a variable
@@ -83,7 +83,7 @@ class NotANode(UnreachableError, AnswerError):
         self.status = status
 
 
-class Connection:
+class NodeSession:
     """An HTTP session with one node, used with `async with`. Tasks may share it and may be cancelled."""
 
     def __init__(
@@ -107,12 +107,12 @@ class Connection:
         self._request_seconds = request_seconds
         self._patience_seconds = patience_seconds
         self._proxy_patience_seconds = max(patience_seconds, proxy_patience_seconds)
-        self._transport: Transport | None = None
+        self._transport: HttpTransport | None = None
 
     async def __aenter__(self) -> Self:
-        from .transport import Transport
+        from .transport import HttpTransport
 
-        self._transport = Transport(self._url, connect_seconds=CONNECT_SECONDS)
+        self._transport = HttpTransport(self._url, connect_seconds=CONNECT_SECONDS)
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -216,7 +216,7 @@ class Connection:
         query: Mapping[str, str] | None,
         body: bytes | None = None,
         content_type: str | None = None,
-    ) -> AbstractAsyncContextManager[Answer]:
+    ) -> AbstractAsyncContextManager[HttpResponse]:
         if self._transport is None:
             raise RuntimeError("the client is not open; use it in an `async with` block")
         headers = {"Accept": media}
@@ -226,7 +226,7 @@ class Connection:
             headers["Authorization"] = f"Bearer {self._token}"
         return self._transport.ask(method, path, headers=headers, query=query, body=body)
 
-    async def _check(self, answer: Answer, request: str) -> None:
+    async def _check(self, answer: HttpResponse, request: str) -> None:
         """Raise the matching ClientError unless the response has a 2xx status."""
         if not _is_success(answer.status):
             raise _response_error(request, answer.status, answer.headers, await _read(request, answer))
@@ -245,7 +245,7 @@ class Connection:
             ) from error
 
 
-async def _read(url: str, answer: Answer) -> bytes:
+async def _read(url: str, answer: HttpResponse) -> bytes:
     content = bytearray()
     async for chunk in answer.chunks():
         content += chunk

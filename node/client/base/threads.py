@@ -11,11 +11,13 @@ from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, suppress
 from typing import Any, Generic, ParamSpec, TypeVar
 
-Given = ParamSpec("Given")
-Found = TypeVar("Found")
+ArgumentsP = ParamSpec("ArgumentsP")
+ResultT = TypeVar("ResultT")
 
 
-async def in_thread(function: Callable[Given, Found], *given: Given.args, **named: Given.kwargs) -> Found:
+async def in_thread(
+    function: Callable[ArgumentsP, ResultT], *given: ArgumentsP.args, **named: ArgumentsP.kwargs
+) -> ResultT:
     """Run a blocking function in a worker thread. On cancellation, wait for it to finish, then re-raise."""
     work = asyncio.ensure_future(asyncio.to_thread(function, *given, **named))
     try:
@@ -54,7 +56,7 @@ class LoopThread:
     def is_open(self) -> bool:
         return self.close.alive
 
-    def run(self, work: Coroutine[Any, Any, Found]) -> Found:
+    def run(self, work: Coroutine[Any, Any, ResultT]) -> ResultT:
         """Run a coroutine in the background thread and return its result. Ctrl-C cancels it."""
         problem = None
         if not self.is_open:
@@ -77,15 +79,15 @@ class LoopThread:
             raise
 
 
-class _Cancellable(Generic[Found]):
+class _Cancellable(Generic[ResultT]):
     """Wraps a coroutine so that it can be cancelled even before the loop has created its task."""
 
-    def __init__(self, work: Coroutine[Any, Any, Found]) -> None:
+    def __init__(self, work: Coroutine[Any, Any, ResultT]) -> None:
         self._work = work
         self._task: asyncio.Task[Any] | None = None
         self._is_stopped = False
 
-    async def run(self) -> Found:
+    async def run(self) -> ResultT:
         """Run the coroutine, unless `stop` was called first."""
         if self._is_stopped:
             self._work.close()

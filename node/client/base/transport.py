@@ -25,7 +25,7 @@ REPEATABLE: Final = frozenset({b"GET", b"PUT", b"DELETE"})
 PATH_CHARACTERS: Final = "/%:@!$&'()*+,;=~"
 
 
-class Answer:
+class HttpResponse:
     """An HTTP response: its status and headers, and its body as a stream."""
 
     def __init__(self, line: _HttpConnection, response: h11.Response) -> None:
@@ -42,7 +42,7 @@ class Answer:
             yield bytes(event.data)
 
 
-class Transport:
+class HttpTransport:
     """A pool of connections to one server. Tasks may share it, since each request gets its own connection."""
 
     def __init__(self, url: str, *, connect_seconds: float) -> None:
@@ -67,7 +67,7 @@ class Transport:
         headers: Mapping[str, str],
         query: Mapping[str, str] | None = None,
         body: bytes | None = None,
-    ) -> AsyncIterator[Answer]:
+    ) -> AsyncIterator[HttpResponse]:
         """Send a request and yield its response, whatever the status. Redirects are not followed.
 
         Raises:
@@ -81,7 +81,7 @@ class Transport:
         request = h11.Request(method=method, target=target, headers=list(sent.items()))
         line, response = await self._send(request, body or b"")
         try:
-            yield Answer(line, response)
+            yield HttpResponse(line, response)
         finally:
             if line.is_reusable():
                 self._idle.append(line)

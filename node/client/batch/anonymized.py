@@ -11,13 +11,19 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from ....consensus.audit.content import REPLACED_FACES_DETAIL
-from ....media.anonymization.record import MODEL_NAME, RECORD_BYTES_MAX, RECORD_FILE, SHEET_FILE, Record
-from ....media.files.source import Source, read_path
-from ....media.marks.model import Model
-from ....media.marks.replaced_faces import record_above
-from .listed import ListedImages
-from .plain import PlainImages
+from ....consensus.audit.content_claims import REPLACED_FACES_DETAIL
+from ....media.anonymization.record import (
+    MODEL_NAME,
+    RECORD_BYTES_MAX,
+    RECORD_FILE,
+    SHEET_FILE,
+    AnonymizationRecord,
+)
+from ....media.files.file_sources import Source, read_path
+from ....media.marks.anonymized_guard import record_above
+from ....media.marks.generator_model import Model
+from .image_folder import PlainImages
+from .image_list import ListedImages
 from .source import BatchRejected
 from .stages import StageDraft, model_stage
 
@@ -51,7 +57,7 @@ def select_results(path: Path, source: Source, found: PlainImages) -> tuple[Plai
     return replace(found, images=images, left_out=tuple(left_out)), stage
 
 
-def _record_of(path: Path, source: Source, found: PlainImages) -> Record | None:
+def _record_of(path: Path, source: Source, found: PlainImages) -> AnonymizationRecord | None:
     """Load the record file of `facechain anonymize` from the batch or a parent folder; None if there is none."""
     inside = [name for name in source.names if name.rpartition("/")[2] == RECORD_FILE]
     if not inside:
@@ -62,10 +68,12 @@ def _record_of(path: Path, source: Source, found: PlainImages) -> Record | None:
             f"{source.describe(name)} shows that {path} has anonymised photographs among other images",
             advice="submit each folder of results by itself",
         )
-    return Record.decode(source.read(name, max_bytes=RECORD_BYTES_MAX), source.describe(name), BatchRejected)
+    return AnonymizationRecord.decode(
+        source.read(name, max_bytes=RECORD_BYTES_MAX), source.describe(name), BatchRejected
+    )
 
 
-def _record_above(path: Path, source: Source) -> Record | None:
+def _record_above(path: Path, source: Source) -> AnonymizationRecord | None:
     """Load the anonymisation record from a parent folder of the batch. Listed files must all share one record."""
     given = map(source.image, source.names) if isinstance(source, ListedImages) else [path]
     files = {record_above(item) if isinstance(item, Path) else None for item in given}
@@ -77,7 +85,9 @@ def _record_above(path: Path, source: Source) -> Record | None:
     file = next(iter(files), None)
     if file is None:
         return None
-    return Record.decode(read_path(str(file), RECORD_BYTES_MAX, BatchRejected), str(file), BatchRejected)
+    return AnonymizationRecord.decode(
+        read_path(str(file), RECORD_BYTES_MAX, BatchRejected), str(file), BatchRejected
+    )
 
 
 def _by_manifests(path: Path, found: PlainImages) -> tuple[PlainImages, StageDraft] | None:

@@ -18,20 +18,20 @@ from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.base.hashing import sha256
 from ....consensus.records import NO_CLUSTER, RECORD_BYTES, Record, Records
-from ....media.files.source import Source, SubSource
-from ....media.watermark_code import NUMBERING_FILE
+from ....media.files.file_sources import Source, SubSource
+from ....media.watermark.registration_code import NUMBERING_FILE
 from .anonymized import select_results
-from .examining import ImageFacts
-from .images import IMAGES_MAX, Progress, examine_all, manifest_bytes
-from .listed import ListedImages
-from .numbering import find_numbers, indices_of
-from .opened import open_source
-from .plain import Sizes, read_images_of
+from .image_facts import ImageFacts
+from .image_folder import SizeRun, read_images_of
+from .image_list import ListedImages
+from .open_source import open_source
+from .parallel_hashing import IMAGES_MAX, Progress, examine_all, manifest_bytes
 from .source import BatchRejected
 from .stages import MODEL_LABEL, StageDraft, model_stage, read_stage_list
+from .watermark_numbers import find_numbers, indices_of
 
 if TYPE_CHECKING:
-    from ....media.marks.model import Model
+    from ....media.marks.generator_model import Model
 
 FORMAT: Final = "facechain-batch-1"
 STAGES_FORMAT: Final = "facechain-stages-1"
@@ -78,7 +78,7 @@ class BatchFolder:
     clustering: str | None
     filter: str | None
     """The provenance stage that filtered the images, as its label in this folder or its statement id in hex."""
-    sizes: tuple[Sizes, ...] = ()
+    sizes: tuple[SizeRun, ...] = ()
     """The runs of consecutive images of equal size; empty if all images have the same size."""
     left_out: tuple[str, ...] = ()
     """The files in a plain folder that were omitted, for example because they are not images."""

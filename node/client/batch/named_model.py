@@ -9,7 +9,7 @@ from .source import BatchRejected
 from .stages import MODEL_LABEL, model_stage
 
 if TYPE_CHECKING:
-    from ....media.marks.model import Model
+    from ....media.marks.generator_model import Model
     from .folder import BatchFolder
 
 

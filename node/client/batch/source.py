@@ -11,9 +11,9 @@ from typing import IO, Final
 
 from ....consensus.base.exit_codes import truncate
 from ....media.errors import GOT_CHARACTERS_MAX, FileRejected
-from ....media.files import source
-from ....media.files.archive import ArchiveUnreadable, open_zip
-from ....media.files.file_names import is_litter
+from ....media.files import file_sources
+from ....media.files.file_names import is_system_file
+from ....media.files.zip_archive import ArchiveUnreadable, open_zip
 from ..base.errors import UsageError
 
 
@@ -31,14 +31,14 @@ class BatchRejected(UsageError, FileRejected):  # type: ignore[misc] # UsageErro
         self.what = what
 
 
-class FolderSource(source.FolderSource):
+class BatchFolderSource(file_sources.FolderSource):
     """Reads the files of a folder and its subfolders, raising `BatchRejected` on errors."""
 
     def __init__(self, root: Path) -> None:
         super().__init__(root, error=BatchRejected)
 
 
-class ZipSource(source.ZipSource):
+class BatchZipSource(file_sources.ZipSource):
     """Reads the members of a zip archive, raising `BatchRejected` on errors."""
 
     def __init__(self, path: Path, archive: zipfile.ZipFile, *, size_bytes: int | None = None) -> None:
@@ -46,22 +46,22 @@ class ZipSource(source.ZipSource):
 
 
 @contextmanager
-def open_archive(path: Path, file: IO[bytes]) -> Iterator[ZipSource]:
+def open_archive(path: Path, file: IO[bytes]) -> Iterator[BatchZipSource]:
     """Open a zip archive from a file object, without expanding nested archives. `path` names it in errors."""
     size = file.seek(0, os.SEEK_END)
     try:
-        archive = open_zip(file, max_members=source.FILES_MAX)
+        archive = open_zip(file, max_members=file_sources.FILES_MAX)
     except ArchiveUnreadable as error:
         raise BatchRejected(str(path)).because(error) from error
     with archive:
-        yield ZipSource(path, archive, size_bytes=size)
+        yield BatchZipSource(path, archive, size_bytes=size)
 
 
 def is_ignored(name: str) -> bool:
     """Return whether a file is hidden or was created by an operating system."""
-    return is_litter(name)
+    return is_system_file(name)
 
 
 def check_count(path: Path, count: int) -> None:
     """Raise BatchRejected if `count` exceeds the limit of files in one folder or archive."""
-    source.check_count(path, count, BatchRejected)
+    file_sources.check_count(path, count, BatchRejected)

@@ -18,7 +18,7 @@ from ....consensus.publication import UNPUBLISHED_DETAIL
 from .source import BatchRejected
 
 if TYPE_CHECKING:
-    from ....media.marks.model import Model
+    from ....media.marks.generator_model import Model
 
 MODEL_LABEL: Final = "model"
 """The label of the stage record that `model_stage` creates."""

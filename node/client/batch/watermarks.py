@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.base.errors import DecodeError
 from ....media.errors import MarkError
-from ....media.pixels.image import Pixels
-from ....media.watermark_code import CODE_BYTES
+from ....media.pixels.pixel_hashing import Pixels
+from ....media.watermark.registration_code import CODE_BYTES
 
 if TYPE_CHECKING:
-    from ....media.marks.model import Model
+    from ....media.marks.generator_model import Model
 
 SMALLEST_SIDE: Final = 96
 """Minimum side length, in pixels, of an image that can carry a watermark. Smaller images are not searched."""

@@ -6,9 +6,9 @@ from collections.abc import Collection, Iterable
 from pathlib import Path, PurePosixPath
 
 from ....consensus.base.errors import DecodeError
-from ....media.marks.facts.unchecked import read_unchecked
+from ....media.marks.facts.unverified_manifest import read_unchecked
 from ....media.marks.manifest_store import find_store, maps_in, split_store
-from ..batch.opened import open_source
+from ..batch.open_source import open_source
 
 
 def manifests_in(data: bytes) -> dict[str, bytes] | None:

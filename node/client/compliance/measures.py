@@ -14,13 +14,13 @@ from typing import TYPE_CHECKING, Any, Final
 from ....media.watermark.embedding import LEAST_SIDE
 
 if TYPE_CHECKING:
-    from ....consensus.audit.provenance import Story
-    from .images import LookedAt
+    from ....consensus.audit.provenance import Provenance
+    from .image_checks import ImageMarks
 
 DETECT: Final = "facechain detect IMAGE"
 
 
-class State(StrEnum):
+class MeasureState(StrEnum):
     """The extent to which a batch meets a measure of the Code of Practice."""
 
     DONE = "done"
@@ -37,7 +37,7 @@ class Measure:
 
     number: str
     name: str
-    state: State
+    state: MeasureState
     by: str
     """A sentence that gives the evidence for the state, or says what is missing."""
     command: str = ""
@@ -52,20 +52,20 @@ class Measure:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Batch:
+class ComplianceFacts:
     """The facts about a batch from which its compliance report is computed."""
 
-    story: Story
+    story: Provenance
     """The verified provenance of the batch's first image."""
     against: str
     """Why the registration is not verified; empty if it is."""
-    images: Sequence[LookedAt]
+    images: Sequence[ImageMarks]
     api: str
     is_published: bool = True
     """Whether nodes may serve the batch's files."""
 
 
-def judge_measures(batch: Batch) -> Iterator[Measure]:
+def judge_measures(batch: ComplianceFacts) -> Iterator[Measure]:
     """Yield the result of every measure for providers, in the order of the Code of Practice."""
     yield from _marking(batch)
     yield from _detection(batch)
@@ -73,33 +73,37 @@ def judge_measures(batch: Batch) -> Iterator[Measure]:
     yield from _organisation(batch)
 
 
-def _share(number: int, batch: Batch, what: str) -> tuple[State, str]:
+def _share(number: int, batch: ComplianceFacts, what: str) -> tuple[MeasureState, str]:
     """Rate a compliance measure that `number` of the examined images meet. Return its state and an explanation.
 
     `what` completes the sentence "N of M images examined ...".
     """
     total = len(batch.images)
     if not total:
-        return State.UNKNOWN, "The node does not serve these images. Name their folder with --images."
-    state = State.DONE if number == total else State.IN_PART if number else State.NOT_DONE
+        return MeasureState.UNKNOWN, "The node does not serve these images. Name their folder with --images."
+    state = (
+        MeasureState.DONE if number == total else MeasureState.IN_PART if number else MeasureState.NOT_DONE
+    )
     return state, f"{number} of {total} images examined {what}."
 
 
-def _certificate_trial(batch: Batch, state: State) -> str:
-    if state in {State.DONE, State.IN_PART} and any(item.has_self_made_signer for item in batch.images):
+def _certificate_trial(batch: ComplianceFacts, state: MeasureState) -> str:
+    if state in {MeasureState.DONE, MeasureState.IN_PART} and any(
+        item.has_self_made_signer for item in batch.images
+    ):
         return "The signer's certificate is self-made, so other readers do not trust it. Get one from an authority on the C2PA trust list."
     return ""
 
 
-def _address_trial(batch: Batch) -> str:
-    from .trial import is_local_address
+def _address_trial(batch: ComplianceFacts) -> str:
+    from .trial_setup import is_local_address
 
     if is_local_address(batch.api):
         return f"The public cannot reach {batch.api}. Run this command with --api and the address of your public node."
     return ""
 
 
-def _marking(batch: Batch) -> Iterator[Measure]:
+def _marking(batch: ComplianceFacts) -> Iterator[Measure]:
     story, images = batch.story, batch.images
     marked = [item for item in images if item.is_marked]
     is_stamped = all(item.manifest and item.manifest["time"] for item in marked)
@@ -117,14 +121,14 @@ def _marking(batch: Batch) -> Iterator[Measure]:
         sum(item.has_watermark for item in images), batch, "have the watermark of their registration"
     )
     side = min(story.header.width, story.header.height)
-    if state is State.NOT_DONE and 0 < side < LEAST_SIDE:
+    if state is MeasureState.NOT_DONE and 0 < side < LEAST_SIDE:
         by = f"A watermark needs {LEAST_SIDE} pixels a side; images of {side} pixels are too small."
     yield Measure(number="1.1.2", name="imperceptible watermark", state=state, by=by, command=DETECT)
     audit = f"facechain audit {story.record.pixel_hash.hex()}"
     yield Measure(
         number="1.1.3",
         name="fingerprint or log",
-        state=State.NOT_DONE if batch.against else State.DONE,
+        state=MeasureState.NOT_DONE if batch.against else MeasureState.DONE,
         by=batch.against
         or f"Registered in block {story.height} by {story.author_name or story.author.hex()}.",
         command=audit,
@@ -135,15 +139,15 @@ def _marking(batch: Batch) -> Iterator[Measure]:
     yield Measure(
         number="1.3",
         name="richer provenance",
-        state=State.DONE if stages else State.NOT_DONE,
+        state=MeasureState.DONE if stages else MeasureState.NOT_DONE,
         by=f"Signed stages: {stages}." if stages else "The batch names no model, data set or filter.",
         command=audit,
         is_optional=True,
     )
-    yield Measure(number="1.4", name="visible label", state=State.YOURS, by="", is_optional=True)
+    yield Measure(number="1.4", name="visible label", state=MeasureState.YOURS, by="", is_optional=True)
 
 
-def _earlier_marks(batch: Batch) -> Measure:
+def _earlier_marks(batch: ComplianceFacts) -> Measure:
     images = batch.images
     lost = sum(item.has_lost_marks for item in images)
     state, by = _share(len(images) - lost, batch, "have no earlier manifest missing or changed")
@@ -160,11 +164,11 @@ def _earlier_marks(batch: Batch) -> Measure:
     )
 
 
-def _detection(batch: Batch) -> Iterator[Measure]:
+def _detection(batch: ComplianceFacts) -> Iterator[Measure]:
     yield Measure(
         number="2.1",
         name="a detector, free of charge",
-        state=State.DONE,
+        state=MeasureState.DONE,
         by=f"The node's page {batch.api}/detect needs no account.",
         command=DETECT,
         trial=_address_trial(batch),
@@ -172,18 +176,18 @@ def _detection(batch: Batch) -> Iterator[Measure]:
     yield Measure(
         number="2.2",
         name="forensic detection",
-        state=State.NOT_DONE,
+        state=MeasureState.NOT_DONE,
         by="Images that are neither marked nor registered are not detected.",
         is_optional=True,
     )
     by = "Each result names the signals that were found, and their confidence."
     yield Measure(
-        number="2.3", name="results that people understand", state=State.DONE, by=by, command=DETECT
+        number="2.3", name="results that people understand", state=MeasureState.DONE, by=by, command=DETECT
     )
-    yield Measure(number="2.4", name="literacy", state=State.YOURS, by="", is_optional=True)
+    yield Measure(number="2.4", name="literacy", state=MeasureState.YOURS, by="", is_optional=True)
 
 
-def _quality(batch: Batch) -> Iterator[Measure]:
+def _quality(batch: ComplianceFacts) -> Iterator[Measure]:
     trusted = sum(bool(item.manifest and item.manifest["state"] == "trusted") for item in batch.images)
     state, by = _share(trusted, batch, "have a signer on the trust list (--trust)")
     yield Measure(
@@ -195,7 +199,7 @@ def _quality(batch: Batch) -> Iterator[Measure]:
         trial=_certificate_trial(batch, state),
     )
     by = "In facechain's own measurements, changed files were noticed and no unmarked image was claimed."
-    yield Measure(number="3.2", name="reliable", state=State.DONE, by=by, command="make check-marks")
+    yield Measure(number="3.2", name="reliable", state=MeasureState.DONE, by=by, command="make check-marks")
     target = "manifest" if batch.is_published else "registration"
     recovered = sum(item.is_recovered for item in batch.images)
     state, by = _share(recovered, batch, f"lead back to their {target} from a JPEG copy without metadata")
@@ -203,35 +207,35 @@ def _quality(batch: Batch) -> Iterator[Measure]:
     yield Measure(
         number="3.4",
         name="interoperable",
-        state=State.DONE,
+        state=MeasureState.DONE,
         by=f"C2PA, IPTC's source type, ISO 24138, and the Soft Binding Resolution API at {batch.api}/v1.",
         command=f"curl {batch.api}/openapi.json",
         trial=_address_trial(batch),
     )
 
 
-def _organisation(batch: Batch) -> Iterator[Measure]:
+def _organisation(batch: ComplianceFacts) -> Iterator[Measure]:
     story = batch.story
     has_stages = bool(story.stages)
     yield Measure(
         number="4.1",
         name="a documented process",
-        state=State.DONE if has_stages else State.YOURS,
+        state=MeasureState.DONE if has_stages else MeasureState.YOURS,
         by="The batch has signed stages." if has_stages else "The batch names no stages.",
         command=f"facechain audit {story.record.pixel_hash.hex()}",
     )
     yield Measure(
         number="4.2",
         name="tests and monitoring",
-        state=State.YOURS,
+        state=MeasureState.YOURS,
         by="Run this command for each batch, and check its exit code.",
         command=f"facechain compliance {story.batch.hex()}",
     )
-    yield Measure(number="4.3", name="training of staff", state=State.YOURS, by="")
+    yield Measure(number="4.3", name="training of staff", state=MeasureState.YOURS, by="")
     yield Measure(
         number="4.4",
         name="cooperation with authorities",
-        state=State.NOT_DONE if batch.against else State.DONE,
+        state=MeasureState.NOT_DONE if batch.against else MeasureState.DONE,
         by=batch.against or "An authority can check a proof file without your help.",
         command=f"facechain audit {story.record.pixel_hash.hex()} --proof FILE",
     )

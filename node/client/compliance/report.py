@@ -8,18 +8,18 @@ from typing import TYPE_CHECKING, Any
 from ....consensus.payloads import ImageBatch
 from ....consensus.publication import Publication
 from ....consensus.statement import BatchHeader, Statement
-from ....media.marks.trustmark_reader import TrustMarkReader
+from ....media.watermark.trustmark_reader import TrustMarkReader
 from ..auditing.audit import Result, audit_hash
 from ..base.errors import NotFoundError, UsageError
-from .images import CopyTracer, look_at_images
-from .measures import Batch, Measure, State, judge_measures
+from .image_checks import CopyTracer, check_image_marks
+from .measures import ComplianceFacts, Measure, MeasureState, judge_measures
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from ....consensus.audit.provenance import Story
-    from ....media.marks.facts.trust import TrustLists
-    from ..auditing.trust_store import Keeper
+    from ....consensus.audit.provenance import Provenance
+    from ....media.marks.facts.trust_lists import TrustLists
+    from ..auditing.trust_store import TrustStore
     from ..base.api import NodeApi
 
 
@@ -34,19 +34,21 @@ class Compliance:
     def missing(self) -> tuple[Measure, ...]:
         """The required measures that facechain can check and that are not fully met."""
         return tuple(
-            row for row in self.measures if not row.is_optional and row.state not in {State.DONE, State.YOURS}
+            row
+            for row in self.measures
+            if not row.is_optional and row.state not in {MeasureState.DONE, MeasureState.YOURS}
         )
 
     @property
     def trial_only(self) -> tuple[Measure, ...]:
         """The measures that are met only with a self-made certificate, or at an address that is not public."""
-        return tuple(row for row in self.measures if row.trial and row.state is State.DONE)
+        return tuple(row for row in self.measures if row.trial and row.state is MeasureState.DONE)
 
     @property
     def verdict(self) -> str:
         """The overall result as a sentence for users."""
-        missing = [row.number for row in self.missing if row.state is not State.UNKNOWN]
-        unknown = [row.number for row in self.missing if row.state is State.UNKNOWN]
+        missing = [row.number for row in self.missing if row.state is not MeasureState.UNKNOWN]
+        unknown = [row.number for row in self.missing if row.state is MeasureState.UNKNOWN]
         trial = [row.number for row in self.trial_only]
         first = "Incomplete." if self.missing else "Complete for a trial only." if trial else "Complete."
         lists = (("Not met", missing), ("Not checked", unknown), ("Met only in a trial set-up", trial))
@@ -74,7 +76,7 @@ async def check_compliance(
     trust: TrustLists,
     trustmarks: TrustMarkReader | None,
     trusted: bytes | None,
-    keeper: Keeper | None,
+    keeper: TrustStore | None,
     originals: Path | None = None,
 ) -> Compliance:
     """Return the report of a batch; see `AsyncNodeClient.compliance`."""
@@ -98,7 +100,7 @@ async def check_compliance(
         keeper=keeper,
         trustmarks=reader,
     )
-    found = look_at_images(
+    found = check_image_marks(
         client,
         chosen,
         header,
@@ -108,7 +110,7 @@ async def check_compliance(
         originals=originals,
         tracer=None if is_published else tracer,
     )
-    facts = Batch(
+    facts = ComplianceFacts(
         story=story,
         against=against,
         images=[item async for item in found],
@@ -130,8 +132,8 @@ async def _open_batch(client: NodeApi, digest: bytes) -> tuple[ImageBatch, Batch
 
 
 async def _verify(
-    client: NodeApi, digest: bytes, payload: ImageBatch, trusted: bytes | None, keeper: Keeper | None
-) -> tuple[Story, str]:
+    client: NodeApi, digest: bytes, payload: ImageBatch, trusted: bytes | None, keeper: TrustStore | None
+) -> tuple[Provenance, str]:
     """Audit the batch's first image. Return its provenance, and the objections to it as text ("" if verified)."""
     found = await audit_hash(client, payload.records[0].pixel_hash, trusted=trusted, keeper=keeper)
     for claim in found.claims:

@@ -17,21 +17,21 @@ from typing import TYPE_CHECKING, Final, Self, TypeAlias, TypeVar
 
 from ....consensus.publication import Publication
 from ....media.errors import CertificateError, MarkError, SigningError
-from ....media.marks.model import Model
-from ....media.watermark_code import watermark_code
+from ....media.marks.generator_model import Model
+from ....media.watermark.registration_code import watermark_code
 from ...settings.data_dir import DataDir
-from ..auditing.asked import read_digest
+from ..auditing.inputs import read_digest
 from ..auditing.trust_store import read_network
-from ..base.access import api_token
 from ..base.address import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
-from ..base.answers import Receipt
 from ..base.api import POLL_SECONDS, NodeApi
+from ..base.api_tokens import api_token
 from ..base.checkpoints import MARGIN_BLOCKS
 from ..base.errors import CheckFailedError, NotFoundError, RefusedError, UnreachableError, UsageError
+from ..base.responses import Receipt
 from ..base.threads import in_thread
-from ..submitting.authoring import Author
-from .courier import Courier, now_ms
-from .queue import Entry, ImageQueue, Kind, Limits, queue_folder
+from ..submitting.statement_signing import Author
+from .queue import BacklogLimits, BatchKey, ImageQueue, QueuedImage, queue_folder
+from .queue_delivery import Courier, now_ms
 from .results import ImageReceipt, MarkedImage
 
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from PIL.Image import Image
 
     from ....consensus.base.signing import LedgerKey
-    from ....media.marks.marker import MarkedFile, Marker, MarkOptions
+    from ....media.marks.marker import MarkedImageData, Marker, MarkOptions
 
 BACKLOG_MAX: Final = 250_000
 BACKLOG_BYTES_MAX: Final = 8 * 2**30
@@ -137,14 +137,14 @@ class AsyncMarkingClient:
         self._token = token
         self._network = network
         self._keep_references = keep_references
-        self._limits = Limits(images=backlog_max, file_bytes=backlog_bytes_max)
+        self._limits = BacklogLimits(images=backlog_max, file_bytes=backlog_bytes_max)
         self._confirmations = confirmations
         self._stack = AsyncExitStack()
         self._parts: _Resources | None = None
         self._marking: set[asyncio.Task[MarkedImage]] = set()
 
     async def __aenter__(self) -> Self:
-        from ....media.marks.marker_files import open_marker
+        from ....media.marks.load_marker import open_marker
 
         async with AsyncExitStack() as stack:
             signing = open_marker(
@@ -241,7 +241,7 @@ class AsyncMarkingClient:
                 named = Model.of(model)
                 origin = Origin(network=parts.author.network_id, author=self._key.public, model=named)
                 size, make = _prepare(parts.marker.using(origin, options), image, format, quality)
-                kind = Kind(
+                kind = BatchKey(
                     model=named, publication=Publication.PUBLISHED if publish else publication, size=size
                 )
                 seed, number = parts.queue.take_number(kind, self._limits)
@@ -256,11 +256,11 @@ class AsyncMarkingClient:
         return await task
 
     def _register(
-        self, queue: ImageQueue, marked: MarkedFile, kind: Kind, seed: bytes, number: int
+        self, queue: ImageQueue, marked: MarkedImageData, kind: BatchKey, seed: bytes, number: int
     ) -> MarkedImage:
         from ....consensus.records import NO_CLUSTER, Record
-        from ....media.matching.reference import make_reference
-        from ....media.pixels.image import file_hash
+        from ....media.matching.reference_thumbnail import make_reference
+        from ....media.pixels.pixel_hashing import file_hash
 
         pixels = marked.pixels
         record = Record(
@@ -274,7 +274,7 @@ class AsyncMarkingClient:
         else:
             file = make_reference(pixels) if self._keep_references else None
         size = (pixels.width, pixels.height)
-        entry = Entry(kind=kind, seed=seed, record=record, look=marked.look, size=size, file=file)
+        entry = QueuedImage(kind=kind, seed=seed, record=record, look=marked.look, size=size, file=file)
         queue.add(entry, self._limits, now_ms=now_ms())
         return MarkedImage(
             data=marked.data,
@@ -392,9 +392,9 @@ class AsyncMarkingClient:
 
 def _prepare(
     marker: Marker, image: Markable, form: str | None, quality: int | None
-) -> tuple[tuple[int, int], Callable[[bytes | None, bytes], MarkedFile]]:
+) -> tuple[tuple[int, int], Callable[[bytes | None, bytes], MarkedImageData]]:
     """Validate an image. Return its size, and a function that marks it, given a watermark code and a seed."""
-    from ....media.marks.new_file import Encoding, plain_image
+    from ....media.marks.encode_image import Encoding, plain_image
     from ....media.pixels.frames import decoding, open_checked
     from ....media.pixels.limits import check_container
 
@@ -415,7 +415,7 @@ def _prepare(
 @contextmanager
 def _client_errors() -> Iterator[None]:
     """Convert marking errors: a failure of the signer to RefusedError, and invalid input to UsageError."""
-    from ....media.pixels.image import ImageRejected
+    from ....media.pixels.pixel_hashing import ImageRejected
 
     try:
         yield

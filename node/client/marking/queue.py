@@ -7,7 +7,7 @@ it, and a crash loses no image that `mark` returned. An image stays until its ba
     outbox/marking/KEY/groups, stages   the batches being delivered, in the format of `Outbox`
 
 To resolve a watermark, a node opens only a few of the batches whose number range includes it. So that ranges
-rarely overlap, each `Kind` of image takes its numbers from a reserved range (a "run"), and no batch spans two
+rarely overlap, each `BatchKey` of image takes its numbers from a reserved range (a "run"), and no batch spans two
 runs.
 """
 
@@ -24,10 +24,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self
 
 from ....consensus.publication import Publication
+from ....media.files.atomic_write import sync_folder
 from ....media.files.locks import file_lock
-from ....media.files.writing import sync_folder
-from ....media.marks.model import Model
-from ....media.watermark_code import NUMBERS
+from ....media.marks.generator_model import Model
+from ....media.watermark.registration_code import NUMBERS
 from ..base.errors import CheckFailedError, RefusedError
 from ..submitting.outbox import FOLDER, PRIVATE_MODE
 
@@ -70,7 +70,7 @@ class BacklogFullError(RefusedError):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Kind:
+class BatchKey:
     """The properties that all images of one batch must share: model, publication and size."""
 
     model: Model
@@ -92,10 +92,10 @@ class Kind:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Entry:
+class QueuedImage:
     """A marked image to be queued for registration. `look` is its perceptual hash."""
 
-    kind: Kind
+    kind: BatchKey
     seed: bytes
     record: Record
     look: bytes
@@ -105,11 +105,11 @@ class Entry:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Batch:
+class PendingBatch:
     """Queued images that are registered together. No images are added once the batch exists."""
 
     id: int
-    kind: Kind
+    kind: BatchKey
     seed: bytes
     size: tuple[int, int]
     statements: tuple[bytes, ...]
@@ -117,7 +117,7 @@ class Batch:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Limits:
+class BacklogLimits:
     """The backlog limits: how many images, and how many bytes of files, may be queued."""
 
     images: int
@@ -176,7 +176,7 @@ class ImageQueue:
             connection.execute("BEGIN IMMEDIATE" if writes else "BEGIN")
             yield connection
 
-    def take_number(self, kind: Kind, limits: Limits) -> tuple[bytes, int]:
+    def take_number(self, kind: BatchKey, limits: BacklogLimits) -> tuple[bytes, int]:
         """Reserve and return a seed and an unused watermark number. Raise BacklogFullError if the queue is full."""
         name = kind.encode()
         with self._transaction() as db:
@@ -186,7 +186,7 @@ class ImageQueue:
             db.execute("REPLACE INTO runs VALUES (?, ?, ?)", (name, seed, number + 1))
         return seed, number
 
-    def add(self, entry: Entry, limits: Limits, *, now_ms: int) -> None:
+    def add(self, entry: QueuedImage, limits: BacklogLimits, *, now_ms: int) -> None:
         """Add an image to the queue durably. Raise BacklogFullError if the queue is full."""
         record = entry.record
         row = (entry.kind.encode(), entry.seed, record.generator_index, *entry.size)
@@ -200,7 +200,7 @@ class ImageQueue:
                 db.execute("INSERT INTO files VALUES (?, ?)", (image, entry.file))
             _count(db, images=1, file_bytes=len(entry.file or b""))
 
-    def _check_limits(self, db: sqlite3.Connection, limits: Limits) -> None:
+    def _check_limits(self, db: sqlite3.Connection, limits: BacklogLimits) -> None:
         images, file_bytes = db.execute("SELECT images, file_bytes FROM counter").fetchone()
         if images >= limits.images:
             reached = f"{images} images wait for their registration, and the limit is {limits.images}"
@@ -225,7 +225,7 @@ class ImageQueue:
         with self._transaction(writes=False) as db:
             return db.execute("SELECT max(id) FROM images").fetchone()[0] or 0
 
-    def gather(self, *, age_ms: int, now_ms: int, up_to: int = 0) -> tuple[Batch, ...]:
+    def gather(self, *, age_ms: int, now_ms: int, up_to: int = 0) -> tuple[PendingBatch, ...]:
         """Group the queued images that are due into batches, and return all batches, oldest first.
 
         A group is due if its first image is `age_ms` old or has an id of at most `up_to`. No new batch of a
@@ -249,9 +249,9 @@ class ImageQueue:
                 "WHERE batch IS NOT NULL GROUP BY batch ORDER BY batch"
             ).fetchall()
         return tuple(
-            Batch(
+            PendingBatch(
                 id=first,
-                kind=Kind.decode(kind),
+                kind=BatchKey.decode(kind),
                 seed=seed,
                 size=(width, height),
                 statements=tuple(bytes.fromhex(text) for text in statements.split(",") if text),
@@ -267,7 +267,7 @@ class ImageQueue:
             ).fetchone()
         return row
 
-    def images_of(self, batch: Batch) -> list[tuple[Record, bytes]]:
+    def images_of(self, batch: PendingBatch) -> list[tuple[Record, bytes]]:
         """Return the record and the perceptual hash of each image of a batch, in order."""
         from ....consensus.records import NO_CLUSTER, Record
 
@@ -281,7 +281,7 @@ class ImageQueue:
             for pixels, file, number, look in rows
         ]
 
-    def keep_places(self, batch: Batch, places: Sequence[tuple[bytes | None, int]]) -> None:
+    def keep_places(self, batch: PendingBatch, places: Sequence[tuple[bytes | None, int]]) -> None:
         """Store the statement id and record number under which each image of a batch was registered, in order."""
         with self._transaction() as db:
             rows = db.execute(
@@ -303,7 +303,7 @@ class ImageQueue:
             ).fetchone()
         return row
 
-    def files_of(self, batch: Batch, *, after: int, size_bytes: int) -> list[tuple[int, bytes, bytes]]:
+    def files_of(self, batch: PendingBatch, *, after: int, size_bytes: int) -> list[tuple[int, bytes, bytes]]:
         """Return a batch's next files to upload, about `size_bytes` in total, as (image id, file hash, content).
 
         Only images with an id above `after` are included.
@@ -325,7 +325,7 @@ class ImageQueue:
         with self._transaction() as db:
             _remove_files(db, images)
 
-    def remove(self, batch: Batch) -> None:
+    def remove(self, batch: PendingBatch) -> None:
         """Delete a batch and its images from the queue."""
         with self._transaction() as db:
             images = [row[0] for row in db.execute("SELECT id FROM images WHERE batch = ?", (batch.id,))]

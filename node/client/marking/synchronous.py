@@ -13,8 +13,8 @@ from .asynchronous import BACKLOG_BYTES_MAX, BACKLOG_MAX, WAIT_SECONDS, AsyncMar
 
 if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
+    from ....media.marks.generator_model import Model
     from ....media.marks.marker import MarkOptions
-    from ....media.marks.model import Model
     from .results import ImageReceipt, MarkedImage
 
 _Found = TypeVar("_Found")

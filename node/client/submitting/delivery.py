@@ -14,12 +14,12 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.publication import Publication
-from ..base.answers import Receipt
 from ..base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from ..base.http import NodeRefused
+from ..base.responses import Receipt
 from ..base.threads import in_thread
-from .objects import send_objects
-from .submission import MISSING, Item, Part, SubmissionReceipt, part_header, split
+from .file_upload import send_objects
+from .parts_and_receipts import MISSING, Part, StatementProgress, SubmissionReceipt, part_header, split
 from .unpublished import ALREADY_PUBLIC, find_public, publication_of, send_references
 
 if TYPE_CHECKING:
@@ -29,20 +29,20 @@ if TYPE_CHECKING:
     from ....consensus.params import Genesis
     from ....consensus.payloads import AnyPayload
     from ....consensus.statement import BatchHeader, Statement
-    from ..base.answers import StatementStatus
     from ..base.api import NodeApi
+    from ..base.responses import StatementStatus
     from ..batch.folder import BatchFolder
     from ..batch.stages import StageDraft
-    from .outbox import Draft, Group, Outbox
+    from .outbox import Draft, Outbox, OutboxBatch
 
 POLL_SECONDS: Final = 0.25
 SIGNINGS_MAX: Final = 8
 """Maximum number of attempts to sign one statement when its sequence number keeps being taken."""
 
-TAKEN: Final = frozenset({"bad-sequence", "sequence-taken", "sequence-gap"})
+SEQUENCE_REFUSALS: Final = frozenset({"bad-sequence", "sequence-taken", "sequence-gap"})
 """The refusal codes after which signing again with a new sequence number helps."""
 
-KEPT: Final = "the batch is kept in the outbox; to send it, run `facechain submit --resume`"
+RESUME_ADVICE: Final = "the batch is kept in the outbox; to send it, run `facechain submit --resume`"
 
 pause = asyncio.sleep
 """The sleep function used between polls, which tests replace."""
@@ -51,14 +51,14 @@ Progress = Callable[[str, int, int], None]
 """A progress callback, called with the step's name, the count done and the total."""
 
 
-class Delivery:
+class BatchDelivery:
     """Sends one batch from the outbox to one node, and tracks its receipt."""
 
     def __init__(
         self,
         client: NodeApi,
         outbox: Outbox,
-        group: Group,
+        group: OutboxBatch,
         *,
         open_key: Callable[[], LedgerKey],
         timeout_seconds: float,
@@ -116,11 +116,11 @@ class Delivery:
         records = self._group.records()
         self.parts = split(self.draft, records, self._group.looks(), genesis.params)
         self._stage_items = tuple(
-            Item(slot=f"stage-{number:04d}", label=stage.label)
+            StatementProgress(slot=f"stage-{number:04d}", label=stage.label)
             for number, stage in enumerate(self.draft.stages)
         )
         self._part_items = tuple(
-            Item(
+            StatementProgress(
                 slot=f"part-{part.index:04d}",
                 label=f"part {part.index + 1} of {len(self.parts)}",
                 images=len(part.payload.records),
@@ -174,7 +174,7 @@ class Delivery:
             await self._submit_part(part, item, ids)
             self._on_progress("submit", len(self._stage_items) + part.index + 1, steps)
 
-    async def _submit_stage(self, stage: StageDraft, item: Item, ids: dict[str, bytes]) -> None:
+    async def _submit_stage(self, stage: StageDraft, item: StatementProgress, ids: dict[str, bytes]) -> None:
         network, author = self.genesis.network_id, self.draft.author
         payload = stage.payload(ids)
         encoded = payload.encode()
@@ -196,7 +196,7 @@ class Delivery:
             if known != item.id:
                 await in_thread(self._outbox.keep_stage, network, author, encoded, item.id)
 
-    async def _submit_part(self, part: Part, item: Item, ids: dict[str, bytes]) -> None:
+    async def _submit_part(self, part: Part, item: StatementProgress, ids: dict[str, bytes]) -> None:
         header = part_header(self.draft, self.parts, part, ids)
         kept = self._group.statement(item.slot)
         if kept is not None and kept.header.batch != header:
@@ -232,7 +232,7 @@ class Delivery:
 
     async def _ensure_submitted(
         self,
-        item: Item,
+        item: StatementProgress,
         payload: AnyPayload,
         header: BatchHeader | None,
         *,
@@ -261,7 +261,7 @@ class Delivery:
                 return _update(item, await self._send(statement))
             except NodeRefused as error:
                 item.level = Receipt.REFUSED
-                if error.code not in TAKEN:
+                if error.code not in SEQUENCE_REFUSALS:
                     raise
                 statement = None
         raise RefusedError(
@@ -279,7 +279,7 @@ class Delivery:
                 return False
         return True
 
-    async def _is_held(self, item: Item, statement_id: bytes) -> bool:
+    async def _is_held(self, item: StatementProgress, statement_id: bytes) -> bool:
         try:
             status = await self._client.statement(statement_id)
         except NotFoundError:
@@ -376,7 +376,7 @@ class Delivery:
         )
 
     def _content_key(self) -> bytes:
-        from ...keys.sealed_files import content_key
+        from ...keys.encrypted_files import content_key
 
         return content_key(self._author(), self.draft.manifest_hash)
 
@@ -397,7 +397,7 @@ class Delivery:
             self._on_progress("wait", wait, wait)
 
 
-def _update(item: Item, status: StatementStatus) -> None:
+def _update(item: StatementProgress, status: StatementStatus) -> None:
     item.id = status.id
     item.level = status.receipt
     item.height = status.height
@@ -406,5 +406,5 @@ def _update(item: Item, status: StatementStatus) -> None:
 
 def kept_in_outbox(error: ClientError) -> ClientError:
     """Extend an error's advice to say that the batch is still in the outbox and can be resumed."""
-    error.advice = KEPT if error.advice is None else f"{error.advice}; {KEPT}"
+    error.advice = RESUME_ADVICE if error.advice is None else f"{error.advice}; {RESUME_ADVICE}"
     return error

@@ -13,14 +13,20 @@ from typing import TYPE_CHECKING, Final
 from ....consensus.kinds import Kind
 from ....consensus.publication import Erasure
 from ..base.errors import NotFoundError, RefusedError, UsageError
-from .targets import Claim, Target, claims_of, is_administrator, oldest_claim
+from .withdrawal_targets import (
+    RegistrationRecord,
+    WithdrawalTarget,
+    claims_of,
+    is_administrator,
+    oldest_claim,
+)
 
 if TYPE_CHECKING:
-    from ..base.answers import StatementStatus
     from ..base.api import NodeApi
-    from ..base.registry import ImageStatus
-    from .authoring import Author
+    from ..base.listing_responses import ImageStatus
+    from ..base.responses import StatementStatus
     from .outbox import Outbox
+    from .statement_signing import Author
 
 OLD_NODE: Final = (
     "the node that was asked runs a release without erasure, and keeps its files until it is upgraded"
@@ -47,7 +53,13 @@ class _Plan:
 
 
 async def erase(
-    client: NodeApi, outbox: Outbox, author: Author, target: Target, *, wait: int, timeout_seconds: float
+    client: NodeApi,
+    outbox: Outbox,
+    author: Author,
+    target: WithdrawalTarget,
+    *,
+    wait: int,
+    timeout_seconds: float,
 ) -> ErasureReceipt:
     """Erase the files of an image, a batch or a multi-part submission, and wait for `wait` confirmations.
 
@@ -80,7 +92,9 @@ async def erase(
     return ErasureReceipt(statements=tuple(sent), files=sum(plan.files for plan in plans), warnings=warnings)
 
 
-async def _plan_image(client: NodeApi, target: Target, claims: list[Claim], key: bytes | None) -> _Plan:
+async def _plan_image(
+    client: NodeApi, target: WithdrawalTarget, claims: list[RegistrationRecord], key: bytes | None
+) -> _Plan:
     """Plan the erasure of an image: one request for each of its registered files that `key` registered first.
 
     If `key` is None, files are included regardless of who registered them.

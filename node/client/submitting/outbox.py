@@ -23,9 +23,9 @@ from types import MappingProxyType, NoneType
 from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.publication import Publication
+from ....media.files.atomic_write import Durability, sync_folder, write_file
 from ....media.files.locks import file_lock
 from ....media.files.temporary import temporary_folder
-from ....media.files.writing import Durability, sync_folder, write_file
 from ..base.errors import CheckFailedError, RefusedError
 
 if TYPE_CHECKING:
@@ -166,7 +166,7 @@ def _damaged(what: str, got: str) -> CheckFailedError:
 
 
 class Outbox:
-    """A folder that durably stores submitted batches, each as a `Group`, so that they can be resumed."""
+    """A folder that durably stores submitted batches, each as a `OutboxBatch`, so that they can be resumed."""
 
     def __init__(self, root: Path) -> None:
         """Use the folder `root`, which need not exist yet."""
@@ -177,14 +177,14 @@ class Outbox:
         """Return the outbox of a data directory."""
         return cls(data_dir.root / FOLDER)
 
-    def keep(self, draft: Draft, records: Records, looks: tuple[bytes, ...]) -> Group:
-        """Store a batch durably and return its `Group`. If the same batch is already stored, return that group."""
-        group = Group(self.root / "groups" / _name(draft, records))
+    def keep(self, draft: Draft, records: Records, looks: tuple[bytes, ...]) -> OutboxBatch:
+        """Store a batch durably and return its `OutboxBatch`. If the same batch is already stored, return that group."""
+        group = OutboxBatch(self.root / "groups" / _name(draft, records))
         seeds = _seeds_of(draft)
         if seeds and group.exists and _seeds_of(group.draft()) != seeds:
             # The earlier submission lacked a seed, so its watermarks do not resolve. Register the images
             # again.
-            group = Group(self.root / "groups" / _name(draft, records, seeds))
+            group = OutboxBatch(self.root / "groups" / _name(draft, records, seeds))
         if group.exists:
             return group
         group.path.parent.mkdir(parents=True, exist_ok=True)
@@ -197,9 +197,9 @@ class Outbox:
         sync_folder(group.path.parent)
         return group
 
-    def groups(self) -> tuple[Group, ...]:
+    def groups(self) -> tuple[OutboxBatch, ...]:
         """Return every stored batch, oldest first."""
-        found = [Group(path) for path in (self.root / "groups").glob("[0-9a-f]*") if path.is_dir()]
+        found = [OutboxBatch(path) for path in (self.root / "groups").glob("[0-9a-f]*") if path.is_dir()]
         return tuple(sorted(found, key=lambda group: (group.path.stat().st_mtime_ns, group.path.name)))
 
     def parts_of(self, group_id: bytes) -> tuple[bytes, ...]:
@@ -245,7 +245,7 @@ def _name(draft: Draft, records: Records, seeds: bytes = b"") -> str:
     return sha256(parts + seeds)[:NAME_BYTES].hex()
 
 
-class Group:
+class OutboxBatch:
     """The outbox folder of one batch, with its draft, records, signed statements and receipt."""
 
     def __init__(self, path: Path) -> None:
@@ -271,7 +271,7 @@ class Group:
 
     def looks(self) -> tuple[bytes, ...]:
         """Return the perceptual hash of each record; empty for a private batch."""
-        from ....media.pixels.perceptual import HASH_BYTES
+        from ....media.pixels.perceptual_hashing import HASH_BYTES
 
         try:
             packed = (self.path / "looks.bin").read_bytes()

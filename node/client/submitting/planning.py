@@ -6,13 +6,13 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypedDict
 
-from .submission import make_draft, records_per_part, split
+from .parts_and_receipts import make_draft, records_per_part, split
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from ....consensus.params import Genesis
-    from ....media.marks.model import Model
+    from ....media.marks.generator_model import Model
     from ..batch.folder import BatchFolder
     from .delivery import Progress
     from .outbox import Draft
@@ -100,12 +100,12 @@ def draft_batch(
 
     `author` is the public key, and `key_name` is stored for resuming. A dry run needs neither.
     """
-    from ....media.marks.model import Model
-    from ..batch.choices import choose
+    from ....media.marks.generator_model import Model
     from ..batch.named_model import with_model
+    from ..batch.publication import apply_publication
 
     folder = with_model(folder, None if model is None else Model.of(model))
-    folder = choose(folder, private=private or encrypt, unpublished=unpublished, upload=upload)
+    folder = apply_publication(folder, private=private or encrypt, unpublished=unpublished, upload=upload)
     return folder, make_draft(
         folder,
         author=author,

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from ....consensus.base.errors import DecodeError
 from ....consensus.payloads import Retract
 from ..base.errors import RefusedError, UsageError
-from .targets import Target, claims_of, is_administrator
+from .withdrawal_targets import WithdrawalTarget, claims_of, is_administrator
 
 if TYPE_CHECKING:
     from ..base.api import NodeApi
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 async def find_retracted(
-    client: NodeApi, target: Target, *, key: bytes, record: int | None
+    client: NodeApi, target: WithdrawalTarget, *, key: bytes, record: int | None
 ) -> tuple[bytes, int | None]:
     """Resolve a withdrawal's target to a statement id and an optional record number.
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.publication import FileState, Publication
-from ....media.files.finder import listed
+from ....media.files.image_finder import join_names
 from ..base.errors import ClientError, NotFoundError, RefusedError
 from ..base.threads import in_thread
 
@@ -45,7 +45,7 @@ async def find_public(client: NodeApi, folder: BatchFolder, chosen: Publication)
         earlier = None if item.file_state is None else shown.get(item.file_state)
         if earlier is not None and earlier.openness > chosen.openness:
             names.setdefault(earlier, []).append(_describe(folder, name))
-    return [ALREADY_PUBLIC[earlier].format(names=listed(some)) for earlier, some in names.items()]
+    return [ALREADY_PUBLIC[earlier].format(names=join_names(some)) for earlier, some in names.items()]
 
 
 def _describe(folder: BatchFolder, name: str) -> str:
@@ -82,8 +82,8 @@ async def send_references(
 
 
 def _references(folder: BatchFolder, wanted: frozenset[bytes]) -> Iterator[tuple[bytes, bytes]]:
-    from ....media.matching.reference import make_reference
-    from ....media.pixels.image import decode_image
+    from ....media.matching.reference_thumbnail import make_reference
+    from ....media.pixels.pixel_hashing import decode_image
     from ..batch.folder import read_objects
 
     return ((digest, make_reference(decode_image(data))) for digest, data in read_objects(folder, wanted))

@@ -13,13 +13,13 @@ from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from ..base.errors import ClientError
-from .vouching import Contradiction, Voucher
+from .checkpoint_signer import CheckpointSigner, Contradiction
 
 if TYPE_CHECKING:
     from ...settings.data_dir import DataDir
     from ..base.api import NodeApi
     from ..base.checkpoints import Checkpoints
-    from ..submitting.authoring import Author
+    from ..submitting.statement_signing import Author
 
 RETRY_SECONDS: Final = 1.0
 """The delay before reconnecting after the node's event stream ends or fails."""
@@ -27,7 +27,7 @@ HASH_DIGITS: Final = 16
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Report:
+class WitnessReport:
     """A status message of the witness: the block that it voted for, or why it is waiting or refusing."""
 
     state: str
@@ -51,7 +51,7 @@ class Witness:
         *,
         every: int,
         depth: int,
-        tell: Callable[[Report], None],
+        tell: Callable[[WitnessReport], None],
     ) -> None:
         """Vote for heights that are multiples of `every`, once `depth` blocks deep. `tell` receives each new status."""
         self._client = client
@@ -60,7 +60,7 @@ class Witness:
         self._every = every
         self._depth = depth
         self._on_report = tell
-        self._last_report: Report | None = None
+        self._last_report: WitnessReport | None = None
 
     async def run(self) -> None:
         """Check for due checkpoints at every new tip, until cancelled."""
@@ -84,7 +84,7 @@ class Witness:
             return self._report("waiting", f"{key.hex()} is not an administrator's key")
         if checkpoint_status.quorum > 1 and not status.content.get("peers"):
             return self._report("waiting", "the node has no peers, so the others may be on another chain")
-        voucher = Voucher.of(self._data_dir, self._author.key, status.network_id)
+        voucher = CheckpointSigner.of(self._data_dir, self._author.key, status.network_id)
         for height in checkpoint_status.due(key, every=self._every, depth=self._depth):
             try:
                 await voucher.vouch(self._client, height)
@@ -108,7 +108,7 @@ class Witness:
         )
 
     def _report(self, state: str, text: str, *, height: int | None = None, hash: str | None = None) -> None:  # noqa: A002 - named as the field
-        report = Report(state=state, text=text, height=height, hash=hash)
+        report = WitnessReport(state=state, text=text, height=height, hash=hash)
         if report != self._last_report:
             self._last_report = report
             self._on_report(report)

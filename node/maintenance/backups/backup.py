@@ -11,16 +11,16 @@ import shutil
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from ....media.files.writing import sync_folder
-from ...blocks.index import TIP_KEY
+from ....media.files.atomic_write import sync_folder
+from ...index.chain_index import TIP_KEY
 from ...settings.data_dir import DataDir
 from ...store.errors import INTACT
 from ...store.lmdb_file import DATA_NAME, find_damage
 from ...store.schema import Table, height_key
-from ..damage import MaintenanceRefused, StoreDamage
-from ..offline import ReadOnlyStore, require_store
+from ..errors import MaintenanceRefused, StoreDamage
 from ..progress import Progress, silent
-from ..replace import require_room, sync_file
+from ..read_only_store import ReadOnlyStore, require_store
+from ..replace_data_file import require_disk_space, sync_file
 from .saved_files import Copied, files_left_out, image_store_of, save_files, size_of_files
 
 
@@ -52,7 +52,7 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent) -> Backup:
     copy = DataDir(root=out)
     out.mkdir(mode=0o700, parents=True, exist_ok=True)
     size = source.stat().st_size
-    require_room(out, size + size_of_files(layout.root))
+    require_disk_space(out, size + size_of_files(layout.root))
     copy.store.mkdir(mode=0o700)
     try:
         progress("copy", 0, size)

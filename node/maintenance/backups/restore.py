@@ -11,11 +11,11 @@ from pathlib import Path
 
 from ...settings.data_dir import DataDir
 from ...settings.genesis_file import read_genesis
+from ...store.instance_lock import InstanceLock
 from ...store.lmdb_file import DATA_NAME
-from ...store.lock import InstanceLock
-from ..damage import MaintenanceRefused
-from ..offline import require_store
-from ..replace import new_file
+from ..errors import MaintenanceRefused
+from ..read_only_store import require_store
+from ..replace_data_file import new_file
 from .backup import Backup, check_copy
 from .saved_files import restore_files
 

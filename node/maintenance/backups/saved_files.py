@@ -14,13 +14,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from ....media.files.atomic_write import Durability, write_file
 from ....media.files.temporary import is_temporary, temporary_folder
-from ....media.files.writing import Durability, write_file
 from ...settings.data_dir import PRIVATE_MODE, DataDir
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Item:
+class BackupItem:
     """A file or folder of the data directory that backups include."""
 
     name: str
@@ -35,18 +35,20 @@ class Item:
 
 
 ITEMS: Final = (
-    Item(name="hidden", is_merged=True),
-    Item(name="objects", is_merged=True),
-    Item(name="references", is_merged=True),
-    Item(name="erasures"),
-    Item(name="images", is_merged=True),
-    Item(name="config.toml", saved_as="saved-config.toml"),  # a node started on the backup must not use it
-    Item(name="api-token"),
-    Item(name="admin-token"),
-    Item(name="tokens"),
-    Item(name="outbox"),
-    Item(name="votes"),
-    Item(name="audits"),
+    BackupItem(name="hidden", is_merged=True),
+    BackupItem(name="objects", is_merged=True),
+    BackupItem(name="references", is_merged=True),
+    BackupItem(name="erasures"),
+    BackupItem(name="images", is_merged=True),
+    BackupItem(
+        name="config.toml", saved_as="saved-config.toml"
+    ),  # a node started on the backup must not use it
+    BackupItem(name="api-token"),
+    BackupItem(name="admin-token"),
+    BackupItem(name="tokens"),
+    BackupItem(name="outbox"),
+    BackupItem(name="votes"),
+    BackupItem(name="audits"),
 )
 
 _DATABASE: Final = ".sqlite"
@@ -133,7 +135,7 @@ def _files(path: Path) -> Iterator[Path]:
         yield from (Path(folder, name) for name in names)
 
 
-def _copy(item: Item, source: Path, target: Path, *, in_use: bool = False) -> Copied:
+def _copy(item: BackupItem, source: Path, target: Path, *, in_use: bool = False) -> Copied:
     """Copy the files in `source` that `target` lacks, with their permissions and modification times.
 
     `in_use` means that a node may be writing to them, so SQLite databases are copied with the backup API.

@@ -16,8 +16,8 @@ from types import MappingProxyType
 from typing import Final
 
 from ....consensus.base.encoding import U64, as_array, as_bool, as_text, as_uint, pack, unpack
-from ...settings.kinds import PeerPattern
-from ...wire.faults import Reason
+from ...settings.value_types import PeerPattern
+from ...wire.errors import DisconnectReason
 from ...wire.limits import (
     BAN_SCORE,
     BAN_SECONDS,
@@ -48,12 +48,12 @@ _UNASKED: Final = Offence(points=BAN_SCORE // 2, ban_ms=PROTOCOL_BAN_SECONDS * 1
 
 OFFENCES: Final[Mapping[str, Offence]] = MappingProxyType(
     {
-        Reason.UNKNOWN_MESSAGE: _BAD_FRAME,
-        Reason.OVERSIZED_MESSAGE: _BAD_FRAME,
-        Reason.MALFORMED_MESSAGE: _BAD_FRAME,
-        Reason.UNEXPECTED_MESSAGE: _BAD_FRAME,
-        Reason.UNSOLICITED_REPLY: _UNASKED,
-        Reason.RATE_LIMIT: _UNASKED,
+        DisconnectReason.UNKNOWN_MESSAGE: _BAD_FRAME,
+        DisconnectReason.OVERSIZED_MESSAGE: _BAD_FRAME,
+        DisconnectReason.MALFORMED_MESSAGE: _BAD_FRAME,
+        DisconnectReason.UNEXPECTED_MESSAGE: _BAD_FRAME,
+        DisconnectReason.UNSOLICITED_REPLY: _UNASKED,
+        DisconnectReason.RATE_LIMIT: _UNASKED,
     }
 )
 """The penalty for each kind of wire protocol fault, by reason code.

@@ -1,6 +1,6 @@
 """Counters of peer offences, bans, evictions and feeler connections, which the HTTP API publishes as metrics.
 
-Reasons are this node's own codes (consensus rules and `wire.faults.Reason`), never text from a peer, so the
+Reasons are this node's own codes (consensus rules and `wire.errors.DisconnectReason`), never text from a peer, so the
 number of labels stays small.
 """
 

@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from ....consensus.base.hashing import tagged_hash
-from ...protocol.actions import PeerId
+from ...sync.actions import PeerId
 from ...wire.limits import (
     PROTECTED_BY_AGE_SHARE,
     PROTECTED_BY_BLOCKS_SHARE,

@@ -18,8 +18,8 @@ from functools import partial
 
 from ...wire.address_groups import Reach, network_group, reach_of
 from ...wire.limits import FEELER_SECONDS, MAX_ANCHORS, MAX_BLOCK_RELAY, MAX_OUTBOUND, OUTBOUND_PER_GROUP
-from .book import AddressBook
-from .entry import AddressEntry, Endpoint, RandomSource
+from .address_book import AddressBook
+from .address_entry import AddressEntry, Endpoint, RandomSource
 
 
 class DialKind(StrEnum):

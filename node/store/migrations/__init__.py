@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Final
 
-from ..port import Store
+from ..interface import Store
 from ..schema import RETIRED, SCHEMA_KEY, SCHEMA_VERSION, Table
 from .record_runs import build_runs, remove_retired
 

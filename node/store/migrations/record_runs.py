@@ -16,15 +16,15 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from ..port import Reader, Store, Writer
-from ..record_runs.directory import LIVE, Run, RunsDamaged, directory_of
-from ..record_runs.placed import ROW_BYTES
-from ..record_runs.rows import chunks, heights_of
+from ..interface import Reader, Store, Writer
+from ..record_runs.directory import LIVE, DirectoryRun, RunsDamaged, directory_of
+from ..record_runs.row_arrays import chunks, heights_of
+from ..record_runs.row_layout import ROW_BYTES
 from ..record_runs.table import RUN_TABLES
 from ..schema import RETIRED, SCHEMA_KEY, Table, height_key, prefix_stop
 
 if TYPE_CHECKING:
-    from ..record_runs.rows import Rows
+    from ..record_runs.row_arrays import RowArray
 
 PASS_ROWS: Final = 3 << 19
 """Rows that one pass over an old table keeps in memory, when a single run is not larger."""
@@ -47,7 +47,7 @@ def build_runs(store: Store) -> None:
     with store.read() as reader:
         leaves = _block_runs(reader)
     directory = directory_of(leaves)
-    live = [Run.decode(key, value) for key, value in directory if key.startswith(LIVE)]
+    live = [DirectoryRun.decode(key, value) for key, value in directory if key.startswith(LIVE)]
     total, done = sum(run.rows for run in live), 0
     for group in _passes(live):
         for table, _ in RUN_TABLES:
@@ -93,13 +93,13 @@ def _empty(store: Store, table: Table) -> None:
         pass
 
 
-def _block_runs(reader: Reader) -> list[Run]:
+def _block_runs(reader: Reader) -> list[DirectoryRun]:
     """Return a level-0 run for each block with records. Raises RunsDamaged if the two old tables disagree."""
     pixels, files = (_counts(reader, source) for source in _SOURCES.values())
     if not np.array_equal(pixels, files):
         height = int(np.argmax(pixels != files))
         raise _damaged(Table.FILES, f"{pixels[height]} rows at height {height}", str(files[height]))
-    return [Run.of_block(int(height), int(pixels[height])) for height in np.flatnonzero(pixels)]
+    return [DirectoryRun.of_block(int(height), int(pixels[height])) for height in np.flatnonzero(pixels)]
 
 
 def _counts(reader: Reader, source: Table) -> NDArray[np.int64]:
@@ -114,7 +114,7 @@ def _counts(reader: Reader, source: Table) -> NDArray[np.int64]:
     return counts
 
 
-def _old_rows(reader: Reader, source: Table) -> Iterator[Rows]:
+def _old_rows(reader: Reader, source: Table) -> Iterator[RowArray]:
     """Yield the keys of a schema 1 table as arrays of up to `STEP_ROWS` index rows."""
     for step in _steps(reader.scan(source)):
         text = b"".join(key for key, _ in step)
@@ -129,9 +129,9 @@ def _steps(rows: Iterable[tuple[bytes, bytes]]) -> Iterator[list[tuple[bytes, by
         yield step
 
 
-def _passes(live: list[Run]) -> Iterator[list[Run]]:
+def _passes(live: list[DirectoryRun]) -> Iterator[list[DirectoryRun]]:
     """Yield groups of adjacent runs with at most `PASS_ROWS` rows in total. A larger run forms its own group."""
-    group: list[Run] = []
+    group: list[DirectoryRun] = []
     for run in live:
         if group and sum(item.rows for item in group) + run.rows > PASS_ROWS:
             yield group
@@ -141,7 +141,7 @@ def _passes(live: list[Run]) -> Iterator[list[Run]]:
         yield group
 
 
-def _write_pass(store: Store, table: Table, group: list[Run]) -> None:
+def _write_pass(store: Store, table: Table, group: list[DirectoryRun]) -> None:
     """Write the runs of `group` that an earlier attempt has not already written."""
     with store.read() as reader:
         missing = [run for run in group if not _is_written(reader, table, run)]
@@ -156,12 +156,12 @@ def _write_pass(store: Store, table: Table, group: list[Run]) -> None:
         store.transact(lambda writer, run=run, mine=mine: writer.put_many(table, chunks(run.first, mine)))  # type: ignore[misc]
 
 
-def _is_written(reader: Reader, table: Table, run: Run) -> bool:
+def _is_written(reader: Reader, table: Table, run: DirectoryRun) -> bool:
     prefix = height_key(run.first)
     return next(reader.scan(table, start=prefix, stop=prefix_stop(prefix), limit=1), None) is not None
 
 
-def _select(reader: Reader, source: Table, runs: list[Run]) -> Rows:
+def _select(reader: Reader, source: Table, runs: list[DirectoryRun]) -> RowArray:
     """Return the rows of a schema 1 table that fall in the height range of the adjacent `runs`, sorted."""
     first, last = runs[0].first, runs[-1].last
     parts = [np.empty((0, ROW_BYTES), np.uint8)]

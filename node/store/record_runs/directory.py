@@ -15,12 +15,12 @@ from typing import Final
 
 from ....consensus import record_runs as rules
 from ..errors import StoreError, describe_damage
-from ..port import Reader, Writer
+from ..interface import Reader, Writer
 from ..schema import Table, height_key, prefix_stop
 
-FAN: Final = rules.FAN
+FAN: Final = rules.MERGE_FAN_IN
 MAX_RUN_ROWS: Final = rules.MAX_RUN_ROWS
-is_due = rules.is_due
+is_due = rules.is_merge_due
 """Alias of the consensus rule for when runs are merged, kept for programs written for release 0.1.0."""
 
 LIVE: Final = b"\x00"
@@ -44,7 +44,7 @@ class RunsDamaged(StoreError):
         )
 
 
-class Run(rules.Run):
+class DirectoryRun(rules.Run):
     """A directory entry for one sorted run, which has the same records in the pixel-hash and file-hash tables."""
 
     __slots__ = ()
@@ -64,7 +64,7 @@ class Run(rules.Run):
         return _VALUE.pack(self.level, self.last, self.rows)
 
     @classmethod
-    def decode(cls, key: bytes, value: bytes) -> Run:
+    def decode(cls, key: bytes, value: bytes) -> DirectoryRun:
         """Read a directory row; raises RunsDamaged."""
         if len(value) != _VALUE.size or len(key) not in {_LIVE_KEY_BYTES, _MERGED_KEY_BYTES}:
             raise RunsDamaged(
@@ -74,62 +74,64 @@ class Run(rules.Run):
         return cls(level=level, first=int.from_bytes(key[-8:], "big"), last=last, rows=rows)
 
 
-def directory_of(leaves: Iterable[Run]) -> list[tuple[bytes, bytes]]:
+def directory_of(leaves: Iterable[DirectoryRun]) -> list[tuple[bytes, bytes]]:
     """Return the sorted directory rows that result from appending these level-0 runs and merging as required."""
-    live: list[Run] = []
+    live: list[DirectoryRun] = []
     rows: dict[bytes, bytes] = {}
     for leaf in leaves:
         live.append(leaf)
-        while rules.is_due(group := live[-rules.FAN :]):
+        while rules.is_merge_due(group := live[-rules.MERGE_FAN_IN :]):
             rows.update((run.merged_key, run.encode()) for run in group)
-            live[-rules.FAN :] = [Run.over(group)]
+            live[-rules.MERGE_FAN_IN :] = [DirectoryRun.over(group)]
     rows.update((run.live_key, run.encode()) for run in live)
     return sorted(rows.items())
 
 
-def live_runs(reader: Reader) -> list[Run]:
+def live_runs(reader: Reader) -> list[DirectoryRun]:
     """Return the runs that have not been merged into larger ones, oldest first."""
-    return [Run.decode(key, value) for key, value in reader.scan(Table.RUNS, start=LIVE, stop=MERGED)]
+    return [
+        DirectoryRun.decode(key, value) for key, value in reader.scan(Table.RUNS, start=LIVE, stop=MERGED)
+    ]
 
 
-def newest_runs(reader: Reader, count: int) -> list[Run]:
+def newest_runs(reader: Reader, count: int) -> list[DirectoryRun]:
     """Return the last `count` live runs, oldest first."""
     rows = reader.scan(Table.RUNS, start=LIVE, stop=MERGED, reverse=True, limit=count)
-    return [Run.decode(key, value) for key, value in rows][::-1]
+    return [DirectoryRun.decode(key, value) for key, value in rows][::-1]
 
 
-def due_runs(reader: Reader) -> list[Run]:
+def due_runs(reader: Reader) -> list[DirectoryRun]:
     """Return the newest runs, oldest first, if they are due to be merged. Otherwise return an empty list."""
-    group = newest_runs(reader, rules.FAN)
-    return group if rules.is_due(group) else []
+    group = newest_runs(reader, rules.MERGE_FAN_IN)
+    return group if rules.is_merge_due(group) else []
 
 
-def put_live(writer: Writer, run: Run) -> None:
+def put_live(writer: Writer, run: DirectoryRun) -> None:
     """Add a sorted run to the record index's list of live (not yet merged) runs."""
     writer.put(Table.RUNS, run.live_key, run.encode())
 
 
-def put_merged(writer: Writer, group: Sequence[Run]) -> Run:
+def put_merged(writer: Writer, group: Sequence[DirectoryRun]) -> DirectoryRun:
     """Record in the directory that the runs of `group` were merged, and return the merged run."""
     for run in group:
         writer.delete(Table.RUNS, run.live_key)
         writer.put(Table.RUNS, run.merged_key, run.encode())
-    whole = Run.over(group)
+    whole = DirectoryRun.over(group)
     put_live(writer, whole)
     return whole
 
 
-def take_parts(writer: Writer, whole: Run) -> list[Run]:
+def take_parts(writer: Writer, whole: DirectoryRun) -> list[DirectoryRun]:
     """Undo the merge that made the run `whole`, in the list of runs only. Return its parts, oldest first.
 
     Raises RunsDamaged.
     """
     prefix = MERGED + bytes([whole.level - 1])
     rows = writer.scan(
-        Table.RUNS, start=prefix + height_key(whole.first), stop=prefix_stop(prefix), limit=rules.FAN
+        Table.RUNS, start=prefix + height_key(whole.first), stop=prefix_stop(prefix), limit=rules.MERGE_FAN_IN
     )
-    parts = [Run.decode(key, value) for key, value in rows]
-    if not parts or Run.over(parts) != whole:
+    parts = [DirectoryRun.decode(key, value) for key, value in rows]
+    if not parts or DirectoryRun.over(parts) != whole:
         raise RunsDamaged(f"parts of the {whole}", expected=str(whole), got=f"{len(parts)} others")
     writer.delete(Table.RUNS, whole.live_key)
     for part in parts:

@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Final
 
 from ....consensus import record_runs as rules
 from ....consensus.record_runs import Run as RunShape
-from ..port import Reader, Writer
+from ..interface import Reader, Writer
 from ..schema import Table, height_key, prefix_stop
 from .directory import (
-    Run,
+    DirectoryRun,
     RunsDamaged,
     due_runs,
     is_due,
@@ -25,10 +25,10 @@ from .directory import (
     put_merged,
     take_parts,
 )
-from .placed import CHUNK_ROWS, HASH_BYTES, ROW_BYTES, PlacedRecords, count_rows, plain_rows
+from .row_layout import CHUNK_ROWS, HASH_BYTES, ROW_BYTES, PlacedRecords, count_rows, plain_rows
 
 if TYPE_CHECKING:
-    from .rows import Rows
+    from .row_arrays import RowArray
 
 RUN_TABLES: Final[tuple[tuple[Table, int], ...]] = ((Table.PIXEL_RUNS, 0), (Table.FILE_RUNS, 32))
 """Each run table, with the byte offset in a record of the hash that it indexes."""
@@ -43,12 +43,12 @@ def add_block(writer: Writer, height: int, batches: Sequence[PlacedRecords]) -> 
     count = count_rows(batches)
     if not count:
         return
-    group = newest_runs(writer, rules.FAN - 1)
+    group = newest_runs(writer, rules.MERGE_FAN_IN - 1)
     if group and group[-1].last >= height:
         raise RunsDamaged("record index", expected=f"runs below height {height}", got=str(group[-1]))
     for table, column in RUN_TABLES:
         writer.put_many(table, _block_chunks(height, batches, column, count))
-    group.append(Run.of_block(height, count))
+    group.append(DirectoryRun.of_block(height, count))
     put_live(writer, group[-1])
     due = group if is_due(group) else []
     while due:
@@ -63,7 +63,7 @@ def _block_chunks(
     if count <= FEW_ROWS:
         rows = sorted(plain_rows(height, batches, column))
         return ((height_key(height) + rows[-1], b"".join(rows)),)
-    from .rows import block_rows, chunks  # noqa: PLC0415 - numpy
+    from .row_arrays import block_rows, chunks  # noqa: PLC0415 - numpy
 
     return chunks(height, block_rows(height, batches, column))
 
@@ -83,7 +83,7 @@ def remove_block(writer: Writer, height: int) -> None:
     writer.delete(Table.RUNS, run.live_key)
 
 
-def whole_runs(reader: Reader, table: Table) -> list[Run]:
+def checked_live_runs(reader: Reader, table: Table) -> list[DirectoryRun]:
     """Return the live runs, oldest first. Raises RunsDamaged if the table has the wrong number of chunks for them."""
     runs = live_runs(reader)
     chunks = sum(-(-run.rows // CHUNK_ROWS) for run in runs)
@@ -93,22 +93,22 @@ def whole_runs(reader: Reader, table: Table) -> list[Run]:
 
 
 def find(
-    reader: Reader, table: Table, digest: bytes, *, limit: int, runs: Sequence[Run] | None = None
+    reader: Reader, table: Table, digest: bytes, *, limit: int, runs: Sequence[DirectoryRun] | None = None
 ) -> list[bytes]:
     """Return the chain positions (16 bytes each) of at most `limit` records with this hash, oldest first.
 
-    `runs` must come from `whole_runs` in the same transaction, and are read if omitted. Raises RunsDamaged if
+    `runs` must come from `checked_live_runs` in the same transaction, and are read if omitted. Raises RunsDamaged if
     any chunk or run is missing, because it could have contained the hash.
     """
     places: list[bytes] = []
-    for run in whole_runs(reader, table) if runs is None else runs:
+    for run in checked_live_runs(reader, table) if runs is None else runs:
         if len(places) >= limit:
             break
         places.extend(_find_in(reader, table, run, digest, limit - len(places)))
     return places
 
 
-def read_run(reader: Reader, table: Table, run: Run) -> Rows:
+def read_run(reader: Reader, table: Table, run: DirectoryRun) -> RowArray:
     """Return all stored rows of a run. Raises RunsDamaged if their number is wrong."""
     import numpy as np  # noqa: PLC0415
 
@@ -119,7 +119,7 @@ def read_run(reader: Reader, table: Table, run: Run) -> Rows:
     return rows
 
 
-def _read_into(reader: Reader, table: Table, run: Run, target: Rows) -> list[bytes]:
+def _read_into(reader: Reader, table: Table, run: DirectoryRun, target: RowArray) -> list[bytes]:
     """Copy the rows of a sorted run into the array `target`, and return the store keys that they were under."""
     import numpy as np  # noqa: PLC0415
 
@@ -137,11 +137,11 @@ def _read_into(reader: Reader, table: Table, run: Run, target: Rows) -> list[byt
     return keys
 
 
-def _merge(writer: Writer, group: Sequence[Run]) -> None:
+def _merge(writer: Writer, group: Sequence[DirectoryRun]) -> None:
     """Merge adjacent runs into one. The tables are processed one at a time, to limit memory."""
     import numpy as np  # noqa: PLC0415
 
-    from .rows import chunks, order_of  # noqa: PLC0415
+    from .row_arrays import chunks, order_of  # noqa: PLC0415
 
     whole = put_merged(writer, group)
     for table, _ in RUN_TABLES:
@@ -154,9 +154,9 @@ def _merge(writer: Writer, group: Sequence[Run]) -> None:
         writer.put_many(table, chunks(whole.first, rows, order_of(rows)))
 
 
-def _split(writer: Writer, whole: Run) -> Run:
+def _split(writer: Writer, whole: DirectoryRun) -> DirectoryRun:
     """Split the merged run `whole` back into the runs that it was made of, and return the newest of them."""
-    from .rows import chunks, heights_of  # noqa: PLC0415
+    from .row_arrays import chunks, heights_of  # noqa: PLC0415
 
     parts = take_parts(writer, whole)
     for table, _ in RUN_TABLES:
@@ -172,14 +172,14 @@ def _split(writer: Writer, whole: Run) -> Run:
     return parts[-1]
 
 
-def pixel_hashes_from(reader: Reader, whole: Run, part: RunShape, start: bytes, count: int) -> bytes:
+def pixel_hashes_from(reader: Reader, whole: DirectoryRun, part: RunShape, start: bytes, count: int) -> bytes:
     """Return up to `count` concatenated pixel hashes of the stored run `whole`, beginning at the row `start`.
 
     Only rows in the height range of `part`, a run that was merged into `whole`, are included.
     """
     import numpy as np  # noqa: PLC0415
 
-    from .rows import heights_of  # noqa: PLC0415
+    from .row_arrays import heights_of  # noqa: PLC0415
 
     found: list[bytes] = []
     missing, prefix = count, height_key(whole.first)
@@ -200,17 +200,17 @@ def pixel_hashes_from(reader: Reader, whole: Run, part: RunShape, start: bytes, 
     return b"".join(found)
 
 
-def chunk_rows(reader: Reader, table: Table, run: Run) -> Iterator[tuple[bytes, bytes]]:
+def chunk_rows(reader: Reader, table: Table, run: DirectoryRun) -> Iterator[tuple[bytes, bytes]]:
     """Yield (key, value) of the chunks of a run as they are stored."""
     prefix = height_key(run.first)
     return reader.scan(table, start=prefix, stop=prefix_stop(prefix))
 
 
-def _chunk_keys(reader: Reader, table: Table, run: Run) -> list[bytes]:
+def _chunk_keys(reader: Reader, table: Table, run: DirectoryRun) -> list[bytes]:
     return [key for key, _ in chunk_rows(reader, table, run)]
 
 
-def _find_in(reader: Reader, table: Table, run: Run, digest: bytes, limit: int) -> Iterator[bytes]:
+def _find_in(reader: Reader, table: Table, run: DirectoryRun, digest: bytes, limit: int) -> Iterator[bytes]:
     prefix = height_key(run.first)
     start, stop = prefix + digest, prefix_stop(prefix)
     while limit > 0 and (found := next(reader.scan(table, start=start, stop=stop, limit=1), None)):
@@ -230,5 +230,5 @@ def _find_in(reader: Reader, table: Table, run: Run, digest: bytes, limit: int) 
         start = key + b"\x00"
 
 
-def _miscounted(table: Table, run: Run, got: str) -> RunsDamaged:
+def _miscounted(table: Table, run: DirectoryRun, got: str) -> RunsDamaged:
     return RunsDamaged(f"table '{table}', {run}", expected=f"{run.rows} rows in order", got=got)

@@ -139,7 +139,7 @@ def announcement_of(block: Block) -> wire.AnnounceBlock:
 
 def serving(blocks: Sequence[Block]) -> dict[type, Answer]:
     """Serve headers and bodies of these blocks."""
-    from facechain.node.protocol.serving import ServedBody
+    from facechain.node.sync.body_serving import ServedBody
 
     bodies = {block.hash: ServedBody.of(block) for block in blocks}
 

@@ -74,12 +74,12 @@ def test_error_becomes_one_line_and_a_code(
     [
         ("facechain.consensus.upgrade.UpgradeNeeded", 6),
         ("facechain.media.pixels.limits.ImageRejected", 3),
-        ("facechain.node.settings.config.ConfigError", 3),
+        ("facechain.node.settings.config.SettingsError", 3),
         ("facechain.node.store.errors.StoreLocked", 5),
         ("facechain.node.store.errors.StoreCorrupt", 2),
         ("facechain.node.chain.state.ChainMismatch", 5),
-        ("facechain.node.wire.faults.PeerTimeout", 4),
-        ("facechain.node.wire.faults.WrongNetwork", 5),
+        ("facechain.node.wire.errors.PeerTimeout", 4),
+        ("facechain.node.wire.errors.WrongNetwork", 5),
         ("facechain.node.keys.keystore.KeyNotFound", 1),
     ],
 )

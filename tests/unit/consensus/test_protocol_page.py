@@ -11,7 +11,7 @@ from facechain.consensus.base.errors import RULES
 from facechain.consensus.base.signing import Purpose
 from facechain.consensus.kinds import PERMISSIONS, Kind, Role, RoleAction, StageType
 from facechain.consensus.params import _RANGES, _WIDTHS, Params
-from facechain.media.pixels import frames, image, limits, picture, samples
+from facechain.media.pixels import frames, limits, open_image, pixel_hashing, samples
 
 PAGE = (Path(__file__).parents[3] / "docs" / "protocol.md").read_text(encoding="utf-8")
 
@@ -133,10 +133,10 @@ def test_limits_and_tags_are_named() -> None:
         params.MAX_GRANTS,
         params.MAX_NETWORK_NAME_BYTES,
         state.MAX_INTERVALS,
-        image.MAX_FILE_BYTES,
-        image.MAX_SIDE_PIXELS,
-        image.MAX_PIXELS,
-        image.MAX_CHUNKS,
+        pixel_hashing.MAX_FILE_BYTES,
+        pixel_hashing.MAX_SIDE_PIXELS,
+        pixel_hashing.MAX_PIXELS,
+        pixel_hashing.MAX_CHUNKS,
         limits.MAX_FRAMES,
         limits.MAX_ANIMATION_PIXELS,
         limits.MAX_JPEG_SCANS,
@@ -151,8 +151,8 @@ def test_limits_and_tags_are_named() -> None:
         statement.GROUP_TAG,
         block.BODY_TAG,
         params.GENESIS_TAG,
-        image.PIXEL_HASH_TAG,
-        image.FRAMES_HASH_TAG,
+        pixel_hashing.PIXEL_HASH_TAG,
+        pixel_hashing.FRAMES_HASH_TAG,
         "facechain/latent/v1",
     )
     for tag in tags:
@@ -164,6 +164,6 @@ def test_limits_and_tags_are_named() -> None:
 def test_image_codes() -> None:
     codes = {row[0] for row in tables("Images")[0]}
     source = "".join(
-        Path(item.__file__).read_text(encoding="utf-8") for item in (frames, limits, picture, samples)
+        Path(item.__file__).read_text(encoding="utf-8") for item in (frames, limits, open_image, samples)
     )
     assert codes == {part.split('"', 1)[0] for part in source.split('"')[1::2] if part.startswith("image-")}

@@ -11,14 +11,14 @@ from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.kv import MissingNode
 from facechain.consensus.record_runs import (
     EMPTY_ROOT,
-    FAN,
     MAX_RUN_ROWS,
+    MERGE_FAN_IN,
     NoRuns,
     RootedRun,
     Run,
     RunStack,
     index_root,
-    is_due,
+    is_merge_due,
     run_root,
     sorted_hashes,
 )
@@ -40,8 +40,8 @@ class Blocks:
         live = []
         for height, hashes in self.hashes.items():
             live.append(Run.of_block(height, len(hashes)))
-            while is_due(live[-FAN:]):
-                live[-FAN:] = [Run.over(live[-FAN:])]
+            while is_merge_due(live[-MERGE_FAN_IN:]):
+                live[-MERGE_FAN_IN:] = [Run.over(live[-MERGE_FAN_IN:])]
         return live
 
     def root(self, run):
@@ -74,18 +74,20 @@ def test_a_chain_without_records_has_the_empty_root():
 
 
 def test_eight_runs_of_a_level_become_one_when_the_next_block_has_records():
-    stack, _ = build([1] * FAN)
-    assert [rooted.run.level for rooted in stack.runs()] == [0] * FAN
-    stack, blocks = build([1] * (FAN + 1))
-    assert [(rooted.run.level, rooted.run.rows) for rooted in stack.runs()] == [(1, FAN), (0, 1)]
-    assert blocks.asked == [Run(level=1, first=1, last=FAN, rows=FAN)]
+    stack, _ = build([1] * MERGE_FAN_IN)
+    assert [rooted.run.level for rooted in stack.runs()] == [0] * MERGE_FAN_IN
+    stack, blocks = build([1] * (MERGE_FAN_IN + 1))
+    assert [(rooted.run.level, rooted.run.rows) for rooted in stack.runs()] == [(1, MERGE_FAN_IN), (0, 1)]
+    assert blocks.asked == [Run(level=1, first=1, last=MERGE_FAN_IN, rows=MERGE_FAN_IN)]
 
 
 def test_a_merge_that_completes_another_asks_for_the_last_one_only():
-    stack, blocks = build([1] * (FAN * FAN + 1))
+    stack, blocks = build([1] * (MERGE_FAN_IN * MERGE_FAN_IN + 1))
     assert [rooted.run.level for rooted in stack.runs()] == [2, 0]
-    assert blocks.asked[-1] == Run(level=2, first=1, last=FAN * FAN, rows=FAN * FAN)
-    assert len(blocks.asked) == FAN
+    assert blocks.asked[-1] == Run(
+        level=2, first=1, last=MERGE_FAN_IN * MERGE_FAN_IN, rows=MERGE_FAN_IN * MERGE_FAN_IN
+    )
+    assert len(blocks.asked) == MERGE_FAN_IN
 
 
 def test_the_stack_is_that_of_the_source_merged_one_block_later():
@@ -99,11 +101,13 @@ def test_the_stack_is_that_of_the_source_merged_one_block_later():
 
 
 def test_large_runs_stay_apart():
-    group = [Run(level=0, first=at, last=at, rows=MAX_RUN_ROWS // FAN) for at in range(FAN)]
-    assert is_due(group)
-    assert not is_due([*group[1:], Run(level=0, first=9, last=9, rows=MAX_RUN_ROWS // FAN + 1)])
-    assert not is_due([*group[1:], Run(level=1, first=9, last=9, rows=1)])
-    assert not is_due(group[1:])
+    group = [Run(level=0, first=at, last=at, rows=MAX_RUN_ROWS // MERGE_FAN_IN) for at in range(MERGE_FAN_IN)]
+    assert is_merge_due(group)
+    assert not is_merge_due(
+        [*group[1:], Run(level=0, first=9, last=9, rows=MAX_RUN_ROWS // MERGE_FAN_IN + 1)]
+    )
+    assert not is_merge_due([*group[1:], Run(level=1, first=9, last=9, rows=1)])
+    assert not is_merge_due(group[1:])
 
 
 def test_filled_from_a_source_a_stack_has_its_runs():
@@ -118,11 +122,11 @@ def test_filled_from_a_source_a_stack_has_its_runs():
 
 def test_who_keeps_no_records_cannot_merge():
     stack = RunStack(DictNodes())
-    for height in range(1, FAN + 1):
+    for height in range(1, MERGE_FAN_IN + 1):
         stack.add(height, sorted_hashes(digests(height)), NoRuns())
     assert NoRuns().runs() == ()
     with pytest.raises(MissingNode, match="records of the run of heights 1 to 8"):
-        stack.add(FAN + 1, sorted_hashes(digests(0)), NoRuns())
+        stack.add(MERGE_FAN_IN + 1, sorted_hashes(digests(0)), NoRuns())
 
 
 def test_a_damaged_stack_is_named():

@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from facechain.consensus.base.errors import DecodeError, RuleViolation
+from facechain.consensus.proof_of_work import bits_to_target, meets_target
 from facechain.consensus.retarget import asert_bits, fixed_bits
-from facechain.consensus.work import bits_to_target, meets_target
 from support import vectors
 
 PUBLISHED = vectors.load("asert")

@@ -16,7 +16,7 @@ from facechain.consensus.payloads import AnyPayload, Cancel, ProtocolUpgrade, Ro
 from facechain.consensus.quota import SPARE_BYTES, AuthorDay, count_statement
 from facechain.consensus.role_changes import REVOCATION_DAYS
 from facechain.consensus.statement import Statement
-from facechain.consensus.upgrade import Schedule, UpgradeNeeded, blocks_of_days, has_second_rules
+from facechain.consensus.upgrade import Schedule, UpgradeNeeded, blocks_of_days, has_v2_rules
 from facechain.consensus.validation import earliest_time
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder, keys, make_genesis
 from support.statements import grant, revoke, rotation, wanted_quorum
@@ -80,7 +80,7 @@ def test_such_a_network_has_a_producer_and_keys_of_prime_order() -> None:
 
 
 def test_the_predicate() -> None:
-    assert [has_second_rules(version) for version in (1, 2, 3)] == [False, True, True]
+    assert [has_v2_rules(version) for version in (1, 2, 3)] == [False, True, True]
     assert [blocks_of_days(1, spacing) for spacing in (DAY_MS, DAY_MS - 1, 10_000)] == [1, 2, 8_640]
 
 

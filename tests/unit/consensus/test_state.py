@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from facechain.consensus.base import merkle, sparse
+from facechain.consensus.base import merkle, sparse_merkle
 from facechain.consensus.base.encoding import pack
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.kv import Bucket
@@ -124,12 +124,12 @@ def test_entries_have_proofs_of_membership_and_absence() -> None:
     value = state.get(Bucket.ROLES, at)
     assert value is not None
     proof = prove_entry(state, Bucket.ROLES, at)
-    sparse.check_membership(roots["roles"], tree_key(at), value, proof)
+    sparse_merkle.check_membership(roots["roles"], tree_key(at), value, proof)
     nobody = role_key(Role.PRODUCER, seed("nobody"))
-    sparse.check_absence(roots["roles"], tree_key(nobody), prove_entry(state, Bucket.ROLES, nobody))
+    sparse_merkle.check_absence(roots["roles"], tree_key(nobody), prove_entry(state, Bucket.ROLES, nobody))
     sequence = state.get(Bucket.SEQUENCES, SUBMITTER.public)
     assert sequence == (2).to_bytes(8, "big")
-    sparse.check_membership(
+    sparse_merkle.check_membership(
         roots["sequences"],
         tree_key(SUBMITTER.public),
         sequence,

@@ -9,7 +9,6 @@ from dataclasses import replace
 import pytest
 
 from facechain.consensus import validation
-from facechain.consensus.apply import Checked
 from facechain.consensus.base.errors import RULES, RuleViolation, Temporary
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.block import Block, Body, SealedHeader
@@ -18,6 +17,7 @@ from facechain.consensus.kinds import Kind, Role
 from facechain.consensus.params import Params, Retarget
 from facechain.consensus.payloads import Cancel, ProtocolUpgrade, RoleApproval
 from facechain.consensus.retarget import asert_bits, fixed_bits
+from facechain.consensus.state_transition import CheckedStatement
 from facechain.consensus.statement import (
     ABSENT,
     Statement,
@@ -344,7 +344,7 @@ def test_rules_that_say_nothing_about_the_hash() -> None:
 def test_what_was_checked_before_stands_for_that_very_statement_only() -> None:
     chain = ChainBuilder()
     good = chain.batch()
-    before = {good.leaf: Checked(good, good.decode_payload())}
+    before = {good.leaf: CheckedStatement(good, good.decode_payload())}
     again = Statement.decode(good.encode())
     found = validation.check_statement(again, chain.params, chain.network_id, verified=before)
     assert found is before[good.leaf]

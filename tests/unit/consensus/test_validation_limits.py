@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
-from facechain.consensus.apply import Checked
 from facechain.consensus.base.errors import DecodeError, RuleViolation
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block, Body, Header, SealedHeader
 from facechain.consensus.kinds import Role
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.state import RoleEntry
+from facechain.consensus.state_transition import CheckedStatement
 from facechain.consensus.statement import ABSENT, Statement, seed_commitment
 from facechain.consensus.upgrade import UpgradeNeeded
 from facechain.consensus.validation import (
@@ -233,7 +233,7 @@ def test_swapped_payload_is_told() -> None:
 # -- statements
 
 
-def statement_check(chain: ChainBuilder, statement: Statement, **params: Any) -> Checked:
+def statement_check(chain: ChainBuilder, statement: Statement, **params: Any) -> CheckedStatement:
     return check_statement(statement, replace(chain.params, **params), chain.network_id)
 
 

@@ -15,9 +15,9 @@ from facechain.gan.device import CHOICES
 from facechain.gan.faces.embedded import open_generator
 from facechain.gan.model.checkpoints import newest_state
 from facechain.gan.model.presets import PRESETS
-from facechain.gan.training.run_lock import held
+from facechain.gan.training.run_lock import lock_run_folder
 from facechain.gan.training.runs import DEFAULT_CHECKPOINT_IMAGES, DEFAULT_HOLDOUT_SHARE
-from facechain.media.marks.reading import read_marks
+from facechain.media.marks.mark_summary import read_marks
 from support.deadline import wait_until
 from support.faces import made_faces, write_folder, write_zip
 
@@ -130,8 +130,8 @@ def test_a_first_trial_with_fewer_faces_than_a_batch_trains_and_says_so(tmp_path
 
 
 def test_a_folder_that_another_process_trains_into_is_refused(tmp_path: Path) -> None:
-    hold = "import sys, pathlib; from facechain.gan.training.run_lock import held\n"
-    hold += "with held(pathlib.Path(sys.argv[1])): print('held', flush=True); sys.stdin.read()"
+    hold = "import sys, pathlib; from facechain.gan.training.run_lock import lock_run_folder\n"
+    hold += "with lock_run_folder(pathlib.Path(sys.argv[1])): print('held', flush=True); sys.stdin.read()"
     with subprocess.Popen(
         [sys.executable, "-c", hold, str(tmp_path / "run")],
         env=os.environ | {"PYTHONPATH": str(LAYOUT)},
@@ -144,7 +144,7 @@ def test_a_folder_that_another_process_trains_into_is_refused(tmp_path: Path) ->
         refused = invoke("train", *options(data, tmp_path / "run"), "--images", "16")
         assert "is in use by another training process" in str(refused.exception)
         other.kill()
-    with held(tmp_path / "run"):
+    with lock_run_folder(tmp_path / "run"):
         pass
 
 

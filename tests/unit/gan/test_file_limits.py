@@ -9,7 +9,7 @@ from facechain.gan.errors import ProducerError
 from facechain.gan.model.checkpoints import load_generator
 from facechain.gan.privacy.report import data_of_run
 from facechain.gan.stages import read_stages
-from facechain.gan.training.own_settings import read_own_settings
+from facechain.gan.training.resumed_settings import read_resumed_settings
 from facechain.node.client.auditing.header_chain import HeaderChain
 from facechain.node.client.base.errors import UsageError
 
@@ -22,7 +22,7 @@ FAR_TOO_LARGE = 2**40
     [
         ("generator.safetensors", load_generator),
         ("stage.json", read_stages),
-        ("config.json", lambda path: read_own_settings(path.parent)),
+        ("config.json", lambda path: read_resumed_settings(path.parent)),
         ("dataset.json", lambda path: data_of_run(path.parent)),
     ],
 )

@@ -12,11 +12,11 @@ from facechain.gan.batch.imagestore import ImageStore
 from facechain.gan.batch.ray_engine import connected
 from facechain.gan.clusters.clustering import ClusteringOptions, cluster_images
 from facechain.gan.clusters.files import write_umap
-from facechain.gan.clusters.kmeans import Backend, find_centroids
+from facechain.gan.clusters.kmeans import KMeansBackend, find_centroids
 from facechain.gan.errors import MissingPackageError
 from facechain.gan.metrics.extractors import Dinov2Small, DlibFace, InceptionV3
 from facechain.gan.metrics.frechet import open_extractor
-from facechain.gan.model.perceptual import FrozenFeatures
+from facechain.gan.model.perceptual_discriminator import FrozenFeatures
 
 SEED = bytes(32)
 
@@ -28,7 +28,7 @@ def umap(folder: Path) -> None:
 
 
 def faiss(_: Path) -> None:
-    find_centroids(np.zeros((4, 2), np.float32), 2, backend=Backend.FAISS, random_state=0)
+    find_centroids(np.zeros((4, 2), np.float32), 2, backend=KMeansBackend.FAISS, random_state=0)
 
 
 def ray(_: Path) -> None:

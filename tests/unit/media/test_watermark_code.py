@@ -4,7 +4,7 @@ import pytest
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.statement import seed_commitment
-from facechain.media.watermark_code import Numbering, split_code, watermark_code
+from facechain.media.watermark.registration_code import Numbering, split_code, watermark_code
 
 
 def test_the_code_has_the_beginning_of_the_commitment_and_the_generator_index():

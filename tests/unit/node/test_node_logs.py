@@ -15,9 +15,9 @@ from aiohttp.http_exceptions import BadHttpMessage, LineTooLong
 from facechain.node.node_logs import (
     JsonFormatter,
     LineFormatter,
-    PatientFileHandler,
-    Repeats,
-    tells_of_this_node,
+    RepeatFilter,
+    TolerantFileHandler,
+    drop_malformed_requests,
 )
 
 
@@ -30,12 +30,14 @@ def record_of(error: Exception) -> logging.LogRecord:
 
 @pytest.mark.parametrize("error", [BadHttpMessage("no HTTP"), LineTooLong(b"x" * 5_000, 4_096)])
 def test_bytes_that_are_no_http_do_not_fill_the_log(error: Exception) -> None:
-    assert not tells_of_this_node(record_of(error))
+    assert not drop_malformed_requests(record_of(error))
 
 
 def test_faults_of_this_node_are_logged() -> None:
-    assert tells_of_this_node(record_of(KeyError("tip")))
-    assert tells_of_this_node(logging.LogRecord("aiohttp.server", logging.ERROR, "", 1, "failed", None, None))
+    assert drop_malformed_requests(record_of(KeyError("tip")))
+    assert drop_malformed_requests(
+        logging.LogRecord("aiohttp.server", logging.ERROR, "", 1, "failed", None, None)
+    )
 
 
 @pytest.mark.parametrize("zone", ["UTC", "America/New_York"])
@@ -53,7 +55,7 @@ def test_times_carry_their_offset(zone, monkeypatch) -> None:
 
 
 def test_a_log_that_was_moved_away_goes_on_in_a_new_file(tmp_path: Path) -> None:
-    handler = PatientFileHandler(tmp_path / "node.log")
+    handler = TolerantFileHandler(tmp_path / "node.log")
     record = logging.LogRecord("facechain", logging.INFO, "", 1, "before", None, None)
     handler.emit(record)
     (tmp_path / "node.log").rename(tmp_path / "node.log.1")
@@ -66,7 +68,7 @@ def test_a_log_that_was_moved_away_goes_on_in_a_new_file(tmp_path: Path) -> None
 
 def test_a_repeated_warning_is_written_once_a_minute_with_a_count() -> None:
     now = [0.0]
-    repeats = Repeats(lambda: now[0])
+    repeats = RepeatFilter(lambda: now[0])
 
     def said(text: str, level: int = logging.WARNING) -> str | None:
         record = logging.LogRecord("asyncio", level, "", 1, text, None, None)

@@ -8,7 +8,7 @@ import pytest
 from facechain.cli.common.output import emit, emit_report, facts, say
 from facechain.cli.common.producer_options import show
 from facechain.cli.errors import report
-from facechain.cli.escapes import WIDTH, wrapped
+from facechain.cli.terminal_text import WIDTH, wrapped
 
 
 def test_a_list_is_words_for_people_and_a_list_for_programs(capsys: pytest.CaptureFixture[str]) -> None:

@@ -8,23 +8,23 @@ import pytest
 from PIL import Image
 
 from facechain.cli.demo import commands as demo_module
-from facechain.cli.demo.faces import (
-    Registered,
+from facechain.cli.demo.sample_images import (
+    DemoBatch,
     change_one_pixel,
     files_by_pixel_hash,
     write_noise,
     write_sheet,
 )
-from facechain.cli.demo.story import EXIT_CODES, Demonstration, Outcome
+from facechain.cli.demo.steps import EXIT_CODES, Demonstration, DemoOutcome
 from facechain.cli.main import run
 from facechain.consensus.records import Record
-from facechain.media.pixels.image import decode_image, pixel_hash
-from facechain.media.pixels.perceptual import MATCH_DISTANCE, hamming, perceptual_hash
+from facechain.media.pixels.perceptual_hashing import MATCH_DISTANCE, hamming, perceptual_hash
+from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
 from support.faces import made_faces
 
 
-def good_outcome() -> Outcome:
-    return Outcome(
+def good_outcome() -> DemoOutcome:
+    return DemoOutcome(
         nodes=4,
         same_tip=True,
         height=9,
@@ -41,7 +41,7 @@ def good_outcome() -> Outcome:
 def test_only_the_whole_of_it_is_a_success() -> None:
     good = good_outcome()
     assert good.failures() == []
-    untouched = asdict(Outcome())
+    untouched = asdict(DemoOutcome())
     for name in untouched.keys() - {"height", "seconds"}:
         spoiled = good_outcome()
         setattr(spoiled, name, untouched[name])
@@ -49,7 +49,7 @@ def test_only_the_whole_of_it_is_a_success() -> None:
 
 
 def test_the_outcome_has_the_documented_fields_in_order() -> None:
-    assert list(asdict(Outcome())) == [
+    assert list(asdict(DemoOutcome())) == [
         "nodes",
         "same_tip",
         "height",
@@ -123,7 +123,7 @@ def test_noise_is_new_each_time_and_looks_like_no_face(batch: Path, tmp_path: Pa
 def test_the_sheet_shows_one_face_of_each_cluster(batch: Path, tmp_path: Path) -> None:
     files = files_by_pixel_hash(batch)
     clusters = (7, 3, 7, 3, 9, 7)
-    registered = Registered(
+    registered = DemoBatch(
         height=12,
         block_hash=bytes(32),
         records=tuple(

@@ -7,7 +7,7 @@ import pytest
 from PIL.PngImagePlugin import PngInfo
 
 from facechain.cli.main import run
-from facechain.media.files.chunks import png_chunk
+from facechain.media.formats.chunks import png_chunk
 from support.credentials import GENERATED, created, edited, maker
 from support.marking import picture
 

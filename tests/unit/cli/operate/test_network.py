@@ -9,10 +9,10 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.cli.operate.network import PRESET_NAMES
-from facechain.consensus.apply import genesis_block
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.kinds import Role
 from facechain.consensus.params import Params, Retarget, check_params
+from facechain.consensus.state_transition import genesis_block
 from facechain.node.settings.genesis_file import read_document, read_genesis
 from facechain.node.settings.network_presets import AUTHOR_DAY_BYTES, PRESETS
 from support.chain import PRODUCER

@@ -4,7 +4,7 @@ import math
 
 import pytest
 
-from facechain.cli.testnet.branches import Tip, fork_height
+from facechain.cli.testnet.branches import SharedTip, fork_height
 
 
 @pytest.mark.parametrize("top", [0, 1, 2, 3, 10, 1_000, 1_000_000])
@@ -22,7 +22,7 @@ async def test_the_fork_point_is_found_in_few_questions(top: int) -> None:
 
 
 def test_nodes_on_the_way_to_a_tip_are_behind() -> None:
-    branch = Tip(height=10, hash=b"b", nodes=("node-1",)).as_branch()
-    joined = branch.joined_by(Tip(height=7, hash=b"a", nodes=("node-2", "node-3")))
+    branch = SharedTip(height=10, hash=b"b", nodes=("node-1",)).as_branch()
+    joined = branch.joined_by(SharedTip(height=7, hash=b"a", nodes=("node-2", "node-3")))
     assert joined.nodes == {"node-1": 0, "node-2": 3, "node-3": 3}
     assert (joined.height, joined.tip, joined.depth) == (10, b"b", None)

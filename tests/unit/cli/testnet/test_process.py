@@ -13,11 +13,11 @@ import pytest
 from facechain.cli.testnet.process import (
     ProcessId,
     clean_environment,
-    otherwise,
-    own_command,
+    facechain_command,
+    interrupt_on_termination,
+    run_if_killed,
     send,
     spawn,
-    terminating,
     uninterrupted,
     wait_for_end,
 )
@@ -114,7 +114,7 @@ def test_waiting_tells_who_is_left(start: Start) -> None:
 
 def test_interruptions_wait_for_the_end_of_what_must_not_stop_half_way() -> None:
     reached = []
-    with terminating(), pytest.raises(KeyboardInterrupt), uninterrupted():
+    with interrupt_on_termination(), pytest.raises(KeyboardInterrupt), uninterrupted():
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
             signal.raise_signal(number)
         reached.append("end")
@@ -124,7 +124,7 @@ def test_interruptions_wait_for_the_end_of_what_must_not_stop_half_way() -> None
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP, signal.SIGINT])
 def test_being_terminated_is_like_ctrl_c_and_only_inside(number: signal.Signals) -> None:
     before = signal.getsignal(number)
-    with pytest.raises(KeyboardInterrupt), terminating():
+    with pytest.raises(KeyboardInterrupt), interrupt_on_termination():
         signal.raise_signal(number)
     assert signal.getsignal(number) is before
 
@@ -155,7 +155,7 @@ def test_the_command_is_this_installation_wherever_it_is_run(tmp_path: Path) -> 
     impostor.mkdir()
     (impostor / "__init__.py").write_text("raise SystemExit('impostor')")
     done = subprocess.run(
-        own_command("--version"),
+        facechain_command("--version"),
         env=clean_environment(),
         cwd=tmp_path,
         capture_output=True,
@@ -178,9 +178,9 @@ def test_a_guard_that_is_interrupted_while_it_starts_does_nothing(
         return guards[-1]
 
     subprocess_popen = subprocess.Popen
-    with pytest.raises(KeyboardInterrupt), monkeypatch.context() as patched, terminating():
+    with pytest.raises(KeyboardInterrupt), monkeypatch.context() as patched, interrupt_on_termination():
         patched.setattr(subprocess, "Popen", started_and_interrupted)
-        with otherwise(["touch", str(tmp_path / "ran")]):
+        with run_if_killed(["touch", str(tmp_path / "ran")]):
             pytest.fail("the interrupt came too late")
     assert [guard.wait(timeout=30) for guard in guards] == [0]
     assert not (tmp_path / "ran").exists()

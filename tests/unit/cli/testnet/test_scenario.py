@@ -5,7 +5,13 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.errors import UsageError
-from facechain.cli.testnet.scenario import MAX_STEPS, Deed, Step, check_groups, read_scenario
+from facechain.cli.testnet.scenario import (
+    MAX_STEPS,
+    ScenarioAction,
+    ScenarioStep,
+    check_groups,
+    read_scenario,
+)
 
 NODES = ("node-1", "node-2", "node-3", "node-4")
 
@@ -34,7 +40,7 @@ within = 30
 """
 
 
-def read(tmp_path: Path, text: str) -> tuple[Step, ...]:
+def read(tmp_path: Path, text: str) -> tuple[ScenarioStep, ...]:
     path = tmp_path / "scenario.toml"
     path.write_text(text)
     return read_scenario(path, NODES)
@@ -43,15 +49,15 @@ def read(tmp_path: Path, text: str) -> tuple[Step, ...]:
 def test_every_kind_of_step(tmp_path: Path) -> None:
     steps = read(tmp_path, ALL)
     assert [step.deed for step in steps] == [
-        Deed.PARTITION,
-        Deed.KILL,
-        Deed.RESTART,
-        Deed.FREEZE,
-        Deed.THAW,
-        Deed.HEAL,
-        Deed.ONE_TIP,
+        ScenarioAction.PARTITION,
+        ScenarioAction.KILL,
+        ScenarioAction.RESTART,
+        ScenarioAction.FREEZE,
+        ScenarioAction.THAW,
+        ScenarioAction.HEAL,
+        ScenarioAction.ONE_TIP,
     ]
-    assert {step.deed for step in steps} == set(Deed)
+    assert {step.deed for step in steps} == set(ScenarioAction)
     assert steps[0].groups == (("node-1", "node-2"), ("node-3",), ("node-4",))
     assert str(steps[0]) == "partition node-1,node-2 | node-3 | node-4"
     assert (steps[1].after_seconds, steps[1].nodes) == (1.5, ("node-3",))

@@ -10,21 +10,21 @@ import pytest
 
 from facechain.consensus.audit.absence_file import MAGIC, AbsenceFile, is_absence_file
 from facechain.consensus.audit.checkpoint_chain import SeenLink
-from facechain.consensus.audit.judged_absence import JudgedAbsence, judge_absence
-from facechain.consensus.audit.judgement import Own, Result, Voucher
-from facechain.consensus.audit.light import LightClient
+from facechain.consensus.audit.judgement import Result, TrustAnchorKind, TrustAnchors
+from facechain.consensus.audit.light_client import LightClient
+from facechain.consensus.audit.verify_absence import JudgedAbsence, judge_absence
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import SealedHeader, seal_header
 from facechain.node.proofs.absence import AbsenceProver
-from facechain.node.proofs.links import LinkProver
+from facechain.node.proofs.checkpoint_chain import LinkProver
 from support.chain import PRODUCER, STRANGER, make_genesis, seed, solve
 from support.light import active_blocks, proven
 from support.registry import Registered, make_png, register
 
 PIXELS = seed("pixels that nobody registered")
 GENESIS = make_genesis(version=2)
-OWN = Own(network_id=GENESIS.network_id)
+OWN = TrustAnchors(network_id=GENESIS.network_id)
 
 
 @cache
@@ -48,11 +48,11 @@ def plain() -> AbsenceFile:
     return prove(register([make_png(0)], genesis=GENESIS, with_stages=False, blocks_after=0))
 
 
-def judge(file: AbsenceFile, own: Own = OWN, pixel_hash: bytes | None = PIXELS) -> JudgedAbsence:
+def judge(file: AbsenceFile, own: TrustAnchors = OWN, pixel_hash: bytes | None = PIXELS) -> JudgedAbsence:
     return judge_absence(AbsenceFile.decode(file.encode()), own, pixel_hash=pixel_hash)
 
 
-def refusal(file: AbsenceFile, own: Own = OWN, pixel_hash: bytes | None = PIXELS) -> tuple[str, str]:
+def refusal(file: AbsenceFile, own: TrustAnchors = OWN, pixel_hash: bytes | None = PIXELS) -> tuple[str, str]:
     found = judge(file, own, pixel_hash)
     assert (found.result, found.voucher, found.seen) == (Result.FAILED, None, own.seen)
     assert found.verdict.failure is not None
@@ -68,7 +68,7 @@ def resealed(
 
 def test_administrators_vouch_for_a_proof_with_links() -> None:
     found = judge(linked())
-    assert (found.result, found.voucher, found.height) == (Result.NOT_FOUND, Voucher.LINKS, 1)
+    assert (found.result, found.voucher, found.height) == (Result.NOT_FOUND, TrustAnchorKind.LINKS, 1)
     assert found.headline == "proven: these pixels are not registered up to block 1"
     assert found.seen == SeenLink.of(GENESIS, linked().links[-1])
     assert [layer.detail for layer in found.verdict.layers][-1] == "1 records, none with these pixels"
@@ -77,20 +77,20 @@ def test_administrators_vouch_for_a_proof_with_links() -> None:
 
 
 def test_without_anything_of_ones_own_it_is_unvouched() -> None:
-    for file, own in ((plain(), OWN), (linked(), Own())):
+    for file, own in ((plain(), OWN), (linked(), TrustAnchors())):
         found = judge(file, own)
         assert (found.result, found.voucher, found.seen) == (Result.UNVOUCHED, None, None)
 
 
 def test_headers_or_a_node_of_ones_own_vouch_for_its_tip() -> None:
     found = judge(plain(), replace(OWN, block=plain().anchor.hash))
-    assert (found.result, found.voucher) == (Result.NOT_FOUND, Voucher.BLOCK)
+    assert (found.result, found.voucher) == (Result.NOT_FOUND, TrustAnchorKind.BLOCK)
     headers = LightClient.from_genesis(GENESIS)
     assert judge(plain(), replace(OWN, headers=headers)).result is Result.UNVOUCHED
     chain = register([make_png(0)], genesis=GENESIS, with_stages=False, blocks_after=0)
     for item in proven(chain.builder, active_blocks(chain.builder)):
         headers.accept(item, now_ms=10**14)
-    assert judge(plain(), replace(OWN, headers=headers)).voucher is Voucher.HEADERS
+    assert judge(plain(), replace(OWN, headers=headers)).voucher is TrustAnchorKind.HEADERS
 
 
 def test_the_pixels_in_hand_count() -> None:
@@ -133,7 +133,7 @@ def test_the_block_was_worked_for() -> None:
 
 
 def test_the_chain_is_the_one_that_counts() -> None:
-    assert refusal(linked(), Own(network_id=bytes(32)))[0] == "chain"
+    assert refusal(linked(), TrustAnchors(network_id=bytes(32)))[0] == "chain"
     assert refusal(replace(linked(), genesis_path=(bytes(32),)))[0] == "chain"
     other = resealed(linked().anchor, time_ms=linked().anchor.header.time_ms + 1)
     layer, detail = refusal(replace(linked(), anchor=other))

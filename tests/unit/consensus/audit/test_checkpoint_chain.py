@@ -11,14 +11,14 @@ import pytest
 from facechain.consensus.audit.checkpoint_chain import (
     MAX_LINK_BYTES,
     MAX_SEEN_BYTES,
-    Link,
+    CheckpointLink,
     MissingLinks,
     SeenLink,
     check_links,
 )
 from facechain.consensus.audit.evidence import Evidence
-from facechain.consensus.audit.proofs import Status, Subject, verify_evidence
-from facechain.consensus.audit.provenance import tell_story
+from facechain.consensus.audit.evidence_verification import Status, Subject, verify_evidence
+from facechain.consensus.audit.provenance import read_provenance
 from facechain.consensus.base.errors import ConsensusError, DecodeError, ProofError
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import SealedHeader
@@ -36,15 +36,15 @@ def story() -> Governed:
     return governed_story()
 
 
-def links() -> tuple[Link, ...]:
-    return tuple(Link.decode(link.encode()) for link in story().links)
+def links() -> tuple[CheckpointLink, ...]:
+    return tuple(CheckpointLink.decode(link.encode()) for link in story().links)
 
 
 def publics(*keys: LedgerKey) -> frozenset[bytes]:
     return frozenset(key.public for key in keys)
 
 
-def refusal(*changed: Link) -> str:
+def refusal(*changed: CheckpointLink) -> str:
     """Return why a walk over links is refused."""
     with pytest.raises(ConsensusError) as caught:
         check_links(story().builder.genesis, changed)
@@ -80,7 +80,7 @@ def test_links_ascend() -> None:
     )
 
 
-def with_votes(votes: Sequence[Statement]) -> Link:
+def with_votes(votes: Sequence[Statement]) -> CheckpointLink:
     return replace(links()[0], votes=tuple(votes))
 
 
@@ -144,7 +144,7 @@ def test_other_bytes_are_no_link() -> None:
     data = links()[0].encode()
     for wrong in (b"", data[:-1], data + b"\x00", bytes(MAX_LINK_BYTES + 1)):
         with pytest.raises(DecodeError):
-            Link.decode(wrong)
+            CheckpointLink.decode(wrong)
 
 
 def test_a_changed_quorum_counts_after_the_link_that_shows_it() -> None:
@@ -234,7 +234,7 @@ def test_other_files_hold_no_link() -> None:
 def test_golden_links() -> None:
     vector = load("links")
     genesis = Genesis.decode(bytes.fromhex(vector["genesis"]))
-    read = [Link.decode(bytes.fromhex(row["link"])) for row in vector["links"]]
+    read = [CheckpointLink.decode(bytes.fromhex(row["link"])) for row in vector["links"]]
     assert [link.sealed.hash.hex() for link in read] == [row["hash"] for row in vector["links"]]
     for number, row in enumerate(vector["links"], start=1):
         assert check_links(genesis, read[:number]) == {bytes.fromhex(key) for key in row["administrators"]}
@@ -250,4 +250,4 @@ def test_golden_proof_file_with_links() -> None:
     )
     verdict = verify_evidence(evidence, network_id=bytes.fromhex(vector["network_id"]), subject=subject)
     assert {layer.status for layer in verdict.layers} == {Status.PASSED}
-    assert [reason for _, reason in tell_story(evidence).record_retractions] == ["test"]
+    assert [reason for _, reason in read_provenance(evidence).record_retractions] == ["test"]

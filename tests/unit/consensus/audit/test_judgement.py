@@ -12,17 +12,17 @@ from PIL import Image
 
 from facechain.consensus.audit.checkpoint_chain import SeenLink
 from facechain.consensus.audit.evidence import Evidence
-from facechain.consensus.audit.judgement import Judgement, Own, Result, Voucher, judge
-from facechain.consensus.audit.light import LightClient
-from facechain.consensus.audit.proofs import Subject
+from facechain.consensus.audit.evidence_verification import Subject
+from facechain.consensus.audit.judgement import Judgement, Result, TrustAnchorKind, TrustAnchors, judge
+from facechain.consensus.audit.light_client import LightClient
 from facechain.consensus.audit.revocation import Cause, Severity
-from facechain.consensus.audit.search import Search
+from facechain.consensus.audit.search_coverage import Search
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.kinds import Role, StageType
 from facechain.consensus.payloads import AnyPayload, Attestation, Checkpoint, Retract
-from facechain.media.pixels.image import decode_image, file_hash, pixel_hash
+from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash
+from facechain.node.proofs.checkpoint_chain import LinkProver
 from facechain.node.proofs.evidence import build_evidence
-from facechain.node.proofs.links import LinkProver
 from support.chain import ADMIN, PRODUCER, SUBMITTER, keys, make_genesis, make_stage, seed
 from support.light import active_blocks, proven
 from support.registry import Registered, make_image_batch, make_png, register
@@ -33,7 +33,7 @@ PICTURE = decode_image(FILES[1])
 SUBJECT = Subject(pixel_hash=pixel_hash(PICTURE), file_hash=file_hash(FILES[1]))
 (COPYIST,) = keys(1, start=90)
 GENESIS = make_genesis(submitters=(SUBMITTER, COPYIST))
-NETWORK = Own(network_id=GENESIS.network_id)
+NETWORK = TrustAnchors(network_id=GENESIS.network_id)
 NOW_MS = 10**14
 
 
@@ -76,13 +76,13 @@ def test_links_from_the_named_network_vouch() -> None:
     assert (found.result, found.severity, found.reasons) == (Result.VERIFIED, Severity.GOOD, ())
     assert found.headline == "claimed synthetic: registered, verified"
     assert found.primary is found.claims[0]
-    assert found.primary.voucher is Voucher.LINKS
+    assert found.primary.voucher is TrustAnchorKind.LINKS
     assert found.primary.story is not None
     assert found.primary.as_of_ms == plain().builder.blocks[found.primary.story.tip_hash].header.time_ms
 
 
 def test_a_network_that_nobody_named_vouches_for_nothing() -> None:
-    found = judge(claims(plain()), SUBJECT, Own())
+    found = judge(claims(plain()), SUBJECT, TrustAnchors())
     assert (found.result, found.severity) == (Result.UNVOUCHED, Severity.CAUTION)
     assert found.headline == "you have no trust anchor for this chain"
     assert [reason.text for reason in found.reasons] == ["you did not say which network you trust"]
@@ -103,7 +103,7 @@ def test_a_proof_without_links_needs_headers() -> None:
     blocks = active_blocks(plain().builder)
     headers = headers_of(plain(), len(blocks))
     assert judge(old, SUBJECT, replace(NETWORK, headers=headers)).result is Result.VERIFIED
-    assert judge(old, SUBJECT, Own(headers=headers)).claims[0].voucher is Voucher.HEADERS
+    assert judge(old, SUBJECT, TrustAnchors(headers=headers)).claims[0].voucher is TrustAnchorKind.HEADERS
     short = judge(old, SUBJECT, replace(NETWORK, headers=headers_of(plain(), 2)))
     assert short.reasons[0].text.endswith("your headers end at block 2, the proof's tip is block 4")
     assert short.reasons[0].remedy == "update your headers with `facechain headers sync`"
@@ -118,16 +118,19 @@ def headers_of(registered: Registered, count: int) -> LightClient:
 
 def test_headers_of_ones_own_outweigh_the_evidence() -> None:
     other = start(make_png(9))
-    found = judge(claims(plain(), linked=False), SUBJECT, Own(headers=headers_of(other, 4)))
+    found = judge(claims(plain(), linked=False), SUBJECT, TrustAnchors(headers=headers_of(other, 4)))
     assert found.result is Result.FAILED
     assert causes(found) == [Cause.LAYER_FAILED]
 
 
 def test_a_full_node_vouches_for_its_own_chain() -> None:
     tip = plain().builder.tip.hash
-    found = judge(claims(plain(), linked=False), SUBJECT, Own(block=tip))
-    assert (found.result, found.claims[0].voucher) == (Result.VERIFIED, Voucher.BLOCK)
-    assert judge(claims(plain(), linked=False), SUBJECT, Own(block=seed("x"))).result is Result.UNVOUCHED
+    found = judge(claims(plain(), linked=False), SUBJECT, TrustAnchors(block=tip))
+    assert (found.result, found.claims[0].voucher) == (Result.VERIFIED, TrustAnchorKind.BLOCK)
+    assert (
+        judge(claims(plain(), linked=False), SUBJECT, TrustAnchors(block=seed("x"))).result
+        is Result.UNVOUCHED
+    )
 
 
 def test_the_newest_link_is_handed_on_and_contradictions_are_refused() -> None:
@@ -223,7 +226,7 @@ def disputed(chain: Registered, key: LedgerKey = SUBMITTER) -> Registered:
 def test_an_unvouched_chain_may_still_say_that_an_image_was_withdrawn() -> None:
     chain = start()
     said = Retract(target=chain.batch.id, record=1, reason="a reason")
-    found = judge(claims(vouched(chain, (SUBMITTER, said))), SUBJECT, Own())
+    found = judge(claims(vouched(chain, (SUBMITTER, said))), SUBJECT, TrustAnchors())
     assert (found.result, found.severity) == (Result.UNVOUCHED, Severity.BAD)
     assert found.headline == (
         "you have no trust anchor for this chain; "

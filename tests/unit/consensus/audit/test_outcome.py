@@ -2,7 +2,7 @@
 
 import pytest
 
-from facechain.consensus.audit.outcome import Outcome, Registration, Result, outcome_of
+from facechain.consensus.audit.outcome import LocalRegistration, Outcome, Result, outcome_of
 from facechain.consensus.audit.provenance import StageFact
 from facechain.consensus.audit.revocation import (
     Cause,
@@ -35,7 +35,9 @@ MODEL = RevocationFacts(
 
 
 def outcome(*said: RevocationFacts, is_reproduced: bool = False) -> Outcome:
-    return outcome_of([Registration(reasons=reasons_of(item), is_reproduced=is_reproduced) for item in said])
+    return outcome_of(
+        [LocalRegistration(reasons=reasons_of(item), is_reproduced=is_reproduced) for item in said]
+    )
 
 
 @pytest.mark.parametrize(
@@ -71,7 +73,7 @@ def test_the_headline_names_the_gravest_reason() -> None:
 
 def test_the_headline_names_everybody_who_disagrees() -> None:
     first, second, third = (
-        Registration(reasons=reasons_of(facts), author=name)
+        LocalRegistration(reasons=reasons_of(facts), author=name)
         for facts, name in ((FINE, "Alice"), (IMAGE, "Bob"), (BATCH, "Carol"))
     )
     assert outcome_of([first, second, third]).headline == (

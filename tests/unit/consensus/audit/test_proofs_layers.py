@@ -6,7 +6,7 @@ from functools import cache
 import pytest
 
 from facechain.consensus.audit.evidence import CheckpointProof, Evidence, StatementProof
-from facechain.consensus.audit.proofs import (
+from facechain.consensus.audit.evidence_verification import (
     LAYERS,
     Status,
     Subject,
@@ -14,7 +14,7 @@ from facechain.consensus.audit.proofs import (
     read_checkpoint,
     verify_evidence,
 )
-from facechain.consensus.audit.provenance import tell_story
+from facechain.consensus.audit.provenance import read_provenance
 from facechain.consensus.audit.state_proof import EntryProof
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.kv import Bucket
@@ -22,11 +22,11 @@ from facechain.consensus.block import Header, SealedHeader, seal_header
 from facechain.consensus.kinds import PERMISSIONS, Kind, Role
 from facechain.consensus.params import Retarget
 from facechain.consensus.payloads import Attestation, Retract
+from facechain.consensus.proof_of_work import target_to_bits
 from facechain.consensus.retarget import fixed_bits
 from facechain.consensus.state import CHECKPOINT_KEY, prove_entry, prove_history, role_key
 from facechain.consensus.statement import Statement, sign_statement
-from facechain.consensus.work import target_to_bits
-from facechain.media.pixels.image import decode_image, file_hash, pixel_hash
+from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash
 from facechain.node.proofs.evidence import build_evidence
 from support.chain import ADMIN, PRODUCER, STRANGER, SUBMITTER, make_genesis, make_stage, seed, solve
 from support.registry import Registered, make_png, register
@@ -486,7 +486,7 @@ def test_what_the_state_counts_of_an_image_is_told() -> None:
     assert counted_verdict(evidence).failure is None
     assert evidence.counts is not None
     assert evidence.counts.withdrawn.value == (2).to_bytes(4, "big")
-    story = tell_story(evidence)
+    story = read_provenance(evidence)
     assert (len(story.record_retractions), story.attested_keys) == (2, 1)
 
 

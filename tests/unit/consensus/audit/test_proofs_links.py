@@ -8,15 +8,15 @@ from functools import cache
 import pytest
 
 from facechain.consensus.audit.evidence import MAGIC, Evidence
-from facechain.consensus.audit.proofs import Subject, Verdict, verify_evidence
-from facechain.consensus.audit.provenance import tell_story
+from facechain.consensus.audit.evidence_verification import Subject, Verdict, verify_evidence
+from facechain.consensus.audit.provenance import read_provenance
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import SealedHeader, seal_header
 from facechain.consensus.payloads import AnyPayload, Attestation, Retract
 from facechain.consensus.statement import Statement
-from facechain.media.pixels.image import decode_image, file_hash, pixel_hash
-from facechain.node.proofs.links import LinkProver
+from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash
+from facechain.node.proofs.checkpoint_chain import LinkProver
 from support.chain import ADMIN, GENESIS_TIME_MS, PRODUCER, STRANGER, SUBMITTER, make_genesis, seed, solve
 from support.links import make_link, vouch
 from support.registry import Registered, make_png, register
@@ -131,10 +131,10 @@ def test_only_who_may_withdraw_is_quoted_on_a_signature() -> None:
 
 
 def test_a_batch_that_was_withdrawn_later_is_withdrawn_above_the_tip() -> None:
-    story = tell_story(said(ADMIN, retraction(None)))
+    story = read_provenance(said(ADMIN, retraction(None)))
     assert story.retracted_height == story.tip_height + 1
     assert story.batch_retractions == ((ADMIN.public, "a test"),)
-    assert tell_story(good()).retracted_height == 0
+    assert read_provenance(good()).retracted_height == 0
 
 
 def test_later_statements_are_signed() -> None:

@@ -6,8 +6,8 @@ from functools import cache
 import pytest
 
 from facechain.consensus.audit.evidence import Evidence
-from facechain.consensus.audit.proofs import verify_evidence
-from facechain.consensus.audit.provenance import Story, tell_story
+from facechain.consensus.audit.evidence_verification import verify_evidence
+from facechain.consensus.audit.provenance import Provenance, read_provenance
 from facechain.consensus.kinds import Role, StageType
 from facechain.consensus.payloads import Attestation, Retract, Stage
 from facechain.consensus.records import Record
@@ -61,8 +61,8 @@ def eventful() -> Registered:
 
 
 @cache
-def story() -> Story:
-    return tell_story(evidence_of(eventful()))
+def story() -> Provenance:
+    return read_provenance(evidence_of(eventful()))
 
 
 def test_story_names_place_and_people() -> None:
@@ -121,8 +121,8 @@ def test_stages_of_other_models_are_passed_over() -> None:
             good, statements=(*good.statements, *added), blocks=tuple(collector.blocks.values())
         )
     assert verify_evidence(evidence, network_id=registered.chain.network_id).is_verified
-    told = tell_story(evidence)
-    assert told.stages == tell_story(good).stages
+    told = read_provenance(evidence)
+    assert told.stages == read_provenance(good).stages
     (privacy,) = told.of_type(StageType.PRIVACY)
     assert (privacy.stage.name, privacy.author) == ("this model's privacy", PRODUCER.public)
 
@@ -131,7 +131,7 @@ def test_what_stands_twice_in_evidence_is_told_once() -> None:
     evidence = evidence_of(eventful())
     twice = replace(evidence, statements=evidence.statements * 2)
     assert verify_evidence(twice, network_id=eventful().chain.network_id).is_verified
-    assert tell_story(twice) == story()
+    assert read_provenance(twice) == story()
 
 
 def test_withdrawn_stages_are_told_with_the_reason() -> None:
@@ -146,7 +146,7 @@ def test_withdrawn_stages_are_told_with_the_reason() -> None:
             for number, target in enumerate(withdrawn)
         ]
     )
-    told = tell_story(evidence_of(registered))
+    told = read_provenance(evidence_of(registered))
     assert {fact.id: fact.retractions for fact in told.stages if fact.retractions} == {
         target: ((ADMIN.public, f"reason {number}"),) for number, target in enumerate(withdrawn)
     }
@@ -167,17 +167,17 @@ def test_an_attestation_by_the_batchs_own_author_is_no_auditors() -> None:
     registered = register(FILES)
     said = Attestation(batch=registered.batch.id, record=RECORD, pixel_hash=pixels_of(registered), note="")
     registered.mine([registered.builder.statement(SUBMITTER, said)])
-    told = tell_story(evidence_of(registered))
+    told = read_provenance(evidence_of(registered))
     assert (told.attestations, told.attested_by_own_author) == ((), True)
     registered.mine([registered.builder.statement(key, said) for key in (PRODUCER, ADMIN, PRODUCER)])
-    told = tell_story(evidence_of(registered))
+    told = read_provenance(evidence_of(registered))
     assert (told.attestations, told.attested_by_own_author) == ((PRODUCER.public, ADMIN.public), True)
 
 
 def test_image_older_than_the_dispute_is_not_disputed() -> None:
     registered = register(FILES)
     registered.mine([registered.builder.statement(ADMIN, revoke(Role.SUBMITTER, SUBMITTER, suspect_since=3))])
-    assert tell_story(evidence_of(registered)).disputed_since is None
+    assert read_provenance(evidence_of(registered)).disputed_since is None
 
 
 def test_withdrawn_batch_is_told_with_its_height() -> None:
@@ -186,13 +186,13 @@ def test_withdrawn_batch_is_told_with_its_height() -> None:
     block = registered.mine(
         [builder.statement(SUBMITTER, Retract(target=registered.batch.id, record=None, reason="all of it"))]
     )
-    told = tell_story(evidence_of(registered))
+    told = read_provenance(evidence_of(registered))
     assert told.retracted_height == block.header.height
     assert told.record_retractions == ()
 
 
 def test_batch_that_names_no_stage() -> None:
-    told = tell_story(evidence_of(register(FILES, with_stages=False, blocks_after=0)))
+    told = read_provenance(evidence_of(register(FILES, with_stages=False, blocks_after=0)))
     assert told.stages == ()
     assert told.model is None
     assert told.filter is None
@@ -205,4 +205,4 @@ def test_evidence_about_no_batch_has_no_story() -> None:
     stage = next(iter(eventful().stages.values()))
     assert isinstance(stage.decode_payload(), Stage)
     with pytest.raises(ValueError, match="expected one that was verified"):
-        tell_story(replace(evidence, batch=replace(evidence.batch, statement=stage)))
+        read_provenance(replace(evidence, batch=replace(evidence.batch, statement=stage)))

@@ -7,12 +7,12 @@ from collections.abc import Callable, Mapping
 
 import pytest
 
-from facechain.consensus.base import merkle, sparse
+from facechain.consensus.base import merkle, sparse_merkle
 from facechain.consensus.base.encoding import pack
 from facechain.consensus.base.errors import ConsensusError, DecodeError, ProofError
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.base.kv import MissingNode
-from facechain.consensus.base.sparse import EMPTY, SparseProof, check_absence, check_membership
+from facechain.consensus.base.sparse_merkle import EMPTY, SparseProof, check_absence, check_membership
 from support.nodes import DictNodes
 
 CROWDED = [
@@ -53,12 +53,12 @@ def test_tree_is_as_defined_after_every_batch(run: int) -> None:
     for step in range(16):
         batch = source.sample(keys, source.randint(1, 6 if step % 5 else len(keys)))
         changes = {key: source.choice((None, None, b"a", b"b", bytes([step]))) for key in batch}
-        root = sparse.update(nodes, changes)
+        root = sparse_merkle.update(nodes, changes)
         entries = {key: value for key, value in (entries | changes).items() if value is not None}
         assert (root, nodes.stored) == defined_nodes(entries)
-        assert sparse.root(nodes) == root
+        assert sparse_merkle.root(nodes) == root
         for key in keys:
-            proof = sparse.prove(nodes, key)
+            proof = sparse_merkle.prove(nodes, key)
             if key in entries:
                 check_membership(root, key, entries[key], proof)
             else:
@@ -69,12 +69,12 @@ def test_untouched_nodes_are_neither_read_nor_written() -> None:
     """One change below a root with two subtrees reads its own path alone, and writes it once."""
     left, right = b"\x00" + bytes(31), b"\x80" + bytes(31)
     nodes = DictNodes()
-    sparse.update(nodes, {left: b"l", right: b"r"})
+    sparse_merkle.update(nodes, {left: b"l", right: b"r"})
     nodes.forget_counts()
-    sparse.update(nodes, {left: b"L"})
+    sparse_merkle.update(nodes, {left: b"L"})
     assert (nodes.reads, nodes.writes) == (2, 2)
     nodes.forget_counts()
-    sparse.update(nodes, {left: b"L"})
+    sparse_merkle.update(nodes, {left: b"L"})
     assert (nodes.reads, nodes.writes) == (2, 0)
 
 
@@ -82,7 +82,7 @@ def one_and_two() -> tuple[DictNodes, bytes, bytes, bytes]:
     """Return a tree of two keys that part at the root, its root and the keys."""
     left, right = b"\x01" * 32, b"\xf1" * 32
     nodes = DictNodes()
-    return nodes, sparse.update(nodes, {left: b"one", right: b"two"}), left, right
+    return nodes, sparse_merkle.update(nodes, {left: b"one", right: b"two"}), left, right
 
 
 def refusal(check: Callable[[], object]) -> tuple[object, object, object]:
@@ -94,7 +94,7 @@ def refusal(check: Callable[[], object]) -> tuple[object, object, object]:
 
 def test_refused_proofs_are_told_in_words() -> None:
     nodes, root, left, right = one_and_two()
-    proof = sparse.prove(nodes, left)
+    proof = sparse_merkle.prove(nodes, left)
     terminal = ("sparse proof terminal", "the key with this value's hash")
     assert refusal(lambda: check_membership(root, left, b"other", proof)) == (
         *terminal,
@@ -122,7 +122,7 @@ def test_refused_proofs_are_told_in_words() -> None:
 
 def test_proofs_of_wrong_sizes_are_told_in_words() -> None:
     nodes, root, left, _ = one_and_two()
-    proof = sparse.prove(nodes, left)
+    proof = sparse_merkle.prove(nodes, left)
     deep = SparseProof(siblings=(bytes(32),) * 257, terminal=None)
     assert refusal(lambda: check_absence(root, left, deep)) == ("sparse proof depth", "at most 256", 257)
     for changed in (
@@ -140,11 +140,11 @@ def test_proofs_of_wrong_sizes_are_told_in_words() -> None:
 def test_leaf_with_all_but_the_last_bit_in_common_proves_absence() -> None:
     """The deepest place there is: 256 siblings, and a key that differs in the last bit has its own."""
     nodes = DictNodes()
-    root = sparse.update(nodes, {bytes(32): b"0", bytes(31) + b"\x01": b"1"})
-    proof = sparse.prove(nodes, bytes(32))
+    root = sparse_merkle.update(nodes, {bytes(32): b"0", bytes(31) + b"\x01": b"1"})
+    proof = sparse_merkle.prove(nodes, bytes(32))
     assert len(proof.siblings) == 256
     check_membership(root, bytes(32), b"0", proof)
-    lonely = sparse.prove(nodes, bytes(31) + b"\x02")
+    lonely = sparse_merkle.prove(nodes, bytes(31) + b"\x02")
     assert (len(lonely.siblings), lonely.terminal) == (255, None)
     check_absence(root, bytes(31) + b"\x02", lonely)
 
@@ -165,9 +165,9 @@ def test_malformed_proofs_are_told_in_words() -> None:
 def test_wrong_keys_are_told_in_words() -> None:
     nodes, _, left, _ = one_and_two()
     with pytest.raises(ValueError, match=r"^sparse tree key: expected 32 bytes, got 31$"):
-        sparse.update(nodes, {left: b"new", bytes(31): b"x"})
+        sparse_merkle.update(nodes, {left: b"new", bytes(31): b"x"})
     with pytest.raises(ValueError, match=r"^sparse tree key: expected 32 bytes, got 33$"):
-        sparse.prove(nodes, bytes(33))
+        sparse_merkle.prove(nodes, bytes(33))
 
 
 def test_damage_is_told_in_words() -> None:
@@ -175,20 +175,20 @@ def test_damage_is_told_in_words() -> None:
     place = b"\x00\x01\x00"
     leaf = nodes.stored.pop(place)
     with pytest.raises(MissingNode) as missing:
-        sparse.update(nodes, {left: None})
+        sparse_merkle.update(nodes, {left: None})
     assert missing.value.args == (f"sparse node: expected one at depth 1, path {'0' * 64}, got nothing",)
     nodes.stored[place] = leaf[:-1]
     with pytest.raises(MissingNode) as short:
-        sparse.prove(nodes, left)
+        sparse_merkle.prove(nodes, left)
     assert short.value.args == (f"sparse node: expected 65 bytes of a node, got {leaf[:8].hex()}…",)
     nodes.stored[place] = b"\x02" + leaf[1:]
     with pytest.raises(MissingNode) as kind:
-        sparse.prove(nodes, left)
+        sparse_merkle.prove(nodes, left)
     assert kind.value.args == (f"sparse node: expected 65 bytes of a node, got 02{leaf[1:8].hex()}…",)
     changed = leaf[:-1] + bytes([leaf[-1] ^ 1])
     nodes.stored[place] = changed
     with pytest.raises(MissingNode) as other:
-        sparse.prove(nodes, left)
+        sparse_merkle.prove(nodes, left)
     assert other.value.args == (
         f"sparse node: expected hash {sha256(leaf).hex()}, got {sha256(changed).hex()}",
     )
@@ -199,7 +199,7 @@ def test_missing_node_is_not_taken_for_an_empty_subtree(side: int) -> None:
     nodes, _, *keys = one_and_two()
     del nodes.stored[b"\x00\x01\x80" if side else b"\x00\x01\x00"]
     with pytest.raises(MissingNode, match="depth 1"):
-        sparse.update(nodes, {keys[side]: b"new"})
+        sparse_merkle.update(nodes, {keys[side]: b"new"})
 
 
 def test_damage_beside_a_removed_leaf_is_noticed() -> None:
@@ -207,4 +207,4 @@ def test_damage_beside_a_removed_leaf_is_noticed() -> None:
     nodes, _, left, _ = one_and_two()
     del nodes.stored[b"\x00\x01\x80"]
     with pytest.raises(MissingNode, match="depth 1, path 8000"):
-        sparse.update(nodes, {left: None})
+        sparse_merkle.update(nodes, {left: None})

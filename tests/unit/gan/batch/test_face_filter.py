@@ -8,7 +8,7 @@ from click.testing import CliRunner
 
 from facechain.cli.production.produce import produce
 from facechain.gan.batch.face_filter import choose_framing
-from facechain.gan.batch.references import calibrate_filter
+from facechain.gan.batch.open_filter import calibrate_filter
 from facechain.gan.data.datasets import split_by_identity
 from facechain.gan.errors import FilterError
 from facechain.gan.faces.embedded import open_generator

@@ -8,7 +8,7 @@ from fsspec.implementations.memory import MemoryFileSystem
 
 from facechain.gan.batch import imagestore
 from facechain.gan.batch.imagestore import ImageStore
-from facechain.gan.errors import StoreError
+from facechain.gan.errors import ImageStoreError
 
 
 def test_objects_lie_under_their_hash(tmp_path: Path) -> None:
@@ -25,7 +25,7 @@ def test_altered_objects_are_never_returned(tmp_path: Path) -> None:
     store = ImageStore(str(tmp_path))
     name = store.put(b"face")
     Path(store.path(name)).write_bytes(b"fake")
-    with pytest.raises(StoreError, match="altered"):
+    with pytest.raises(ImageStoreError, match="altered"):
         store.get(name)
 
 
@@ -39,9 +39,9 @@ def test_a_torn_object_is_replaced(tmp_path: Path) -> None:
 
 def test_missing_objects_are_not_available(tmp_path: Path) -> None:
     store = ImageStore(str(tmp_path))
-    with pytest.raises(StoreError, match="not available"):
+    with pytest.raises(ImageStoreError, match="not available"):
         store.get(bytes(32))
-    with pytest.raises(StoreError, match="32 bytes"):
+    with pytest.raises(ImageStoreError, match="32 bytes"):
         store.get(b"short")
 
 
@@ -80,9 +80,9 @@ def test_a_bucket_is_never_created_and_an_object_uploaded_once() -> None:
     assert [path.lstrip("/") for path in Buckets.uploads] == [f"faces/batch/{name.hex()[:2]}/{name.hex()}"]
     assert store.get(name) == b"face"
     mistyped = ImageStore("oci://fases/batch")
-    with pytest.raises(StoreError, match="has no bucket"):
+    with pytest.raises(ImageStoreError, match="has no bucket"):
         mistyped.check()
-    with pytest.raises(StoreError, match="cannot write"):
+    with pytest.raises(ImageStoreError, match="cannot write"):
         mistyped.put(b"face")
     assert [entry["name"] for entry in files.ls("")] == ["/faces"]
 
@@ -107,7 +107,7 @@ def test_a_bucket_that_may_not_be_listed_takes_uploads() -> None:
 
 
 def test_unknown_schemes_end_in_one_line() -> None:
-    with pytest.raises(StoreError, match="URL"):
+    with pytest.raises(ImageStoreError, match="URL"):
         ImageStore("nosuchscheme://x")
 
 
@@ -118,7 +118,7 @@ def test_a_disk_that_takes_nothing_is_named_and_left_as_it_was(tmp_path: Path, m
         raise OSError(28, "No space left on device")
 
     monkeypatch.setattr(imagestore.os, "write", refuse)
-    with pytest.raises(StoreError, match="No space left"):
+    with pytest.raises(ImageStoreError, match="No space left"):
         store.put(b"face")
     assert not [path for path in tmp_path.rglob("*") if path.is_file()]
 
@@ -135,6 +135,6 @@ def test_a_bucket_out_of_reach_is_no_fault_of_the_program(monkeypatch: pytest.Mo
     for call in ("info", "cat_file"):
         monkeypatch.setattr(Buckets, call, refuse)
     for use in (store.check, lambda: store.put(b"face"), lambda: store.get(bytes(32))):
-        with pytest.raises(StoreError) as raised:
+        with pytest.raises(ImageStoreError) as raised:
             use()
         assert "Unable to locate credentials" in raised.value.diagnostics()

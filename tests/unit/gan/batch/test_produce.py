@@ -8,10 +8,10 @@ import pytest
 
 from facechain.consensus.records import Records
 from facechain.gan.batch.engine import LocalEngine
-from facechain.gan.batch.filter import Verdict
 from facechain.gan.batch.imagestore import ImageStore
 from facechain.gan.batch.produce import ProducedBatch, produce
 from facechain.gan.batch.provenance import ProduceOptions
+from facechain.gan.batch.release_filter import FilterDecision
 from facechain.gan.batch.selection import select_images
 from facechain.gan.clusters.clustering import ClusteringOptions, SmallClusters
 from facechain.gan.data.datasets import Pixels
@@ -25,12 +25,12 @@ from facechain.gan.model.networks import make_generator
 from facechain.gan.model.presets import TINY
 from facechain.gan.stages import read_stages
 from facechain.media.errors import MarkError
-from facechain.media.marks.reading import read_marks
-from facechain.media.marks.watermarking import OWN
-from facechain.media.pixels.image import decode_image, pixel_hash
-from facechain.media.pixels.perceptual import perceptual_hash
+from facechain.media.marks.mark_summary import read_marks
+from facechain.media.pixels.perceptual_hashing import perceptual_hash
+from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
+from facechain.media.watermark.interface import BUILT_IN_WATERMARKS
 from facechain.media.watermark.reading import read_whole
-from facechain.media.watermark_code import watermark_code
+from facechain.media.watermark.registration_code import watermark_code
 from facechain.node.client.batch.folder import read_batch
 from support.marking import marker
 
@@ -45,8 +45,8 @@ class DarkFilter:
     def __init__(self, level: float) -> None:
         self.level = level
 
-    def check(self, images: Pixels) -> Verdict:
-        return Verdict(accepted=images.mean(axis=(1, 2, 3)) <= self.level)
+    def check(self, images: Pixels) -> FilterDecision:
+        return FilterDecision(accepted=images.mean(axis=(1, 2, 3)) <= self.level)
 
     def facts(self) -> dict[str, object]:
         return {"level": self.level}
@@ -250,7 +250,7 @@ def test_watermarks_lead_to_the_records(cpu, tmp_path):
         model_stages=(),
         options=options(count=2, clustering=ClusteringOptions(clusters=1, components=1), micro_batch=2),
         device=cpu,
-        watermarks=OWN,
+        watermarks=BUILT_IN_WATERMARKS,
     )
     assert batch.without_watermark == 0
     folder = read_batch(batch.path)
@@ -261,7 +261,7 @@ def test_watermarks_lead_to_the_records(cpu, tmp_path):
 
 def test_small_images_carry_no_watermark_and_nothing_is_rendered(run_folder, cpu, tmp_path):
     with pytest.raises(MarkError, match="it is 16 x 16"):
-        make(run_folder, tmp_path / "batch", cpu, watermarks=OWN)
+        make(run_folder, tmp_path / "batch", cpu, watermarks=BUILT_IN_WATERMARKS)
 
 
 def test_withheld_images_reach_neither_folder_nor_store(run_folder, cpu, tmp_path):

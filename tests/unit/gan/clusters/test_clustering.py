@@ -18,7 +18,7 @@ from facechain.gan.clusters.clustering import (
 )
 from facechain.gan.clusters.feature_space import principal_components, project
 from facechain.gan.clusters.files import write_clustering, write_umap
-from facechain.gan.clusters.kmeans import CHOICES, Backend, choose_clusters
+from facechain.gan.clusters.kmeans import CHOICES, KMeansBackend, choose_clusters
 from facechain.gan.clusters.quality import measure_quality
 from facechain.gan.data.datasets import open_array
 from facechain.gan.errors import ConfigError, DatasetError
@@ -183,11 +183,13 @@ def test_points_beyond_the_limit_live_in_a_file(monkeypatch: pytest.MonkeyPatch)
 
 
 def test_faiss_finds_the_clusters_that_scikit_learn_finds() -> None:
-    options = ClusteringOptions(clusters=10, components=16, backend=Backend.FAISS)
+    options = ClusteringOptions(clusters=10, components=16, backend=KMeansBackend.FAISS)
     found = cluster_images(FACES.images, options=options, seed=SEED)
     again = cluster_images(FACES.images, options=options, seed=SEED)
     assert found.encode() == again.encode()
-    reference = cluster_images(FACES.images, options=replace(options, backend=Backend.SKLEARN), seed=SEED)
+    reference = cluster_images(
+        FACES.images, options=replace(options, backend=KMeansBackend.SKLEARN), seed=SEED
+    )
     assert adjusted_rand_score(reference.labels, found.labels) > 0.5
 
 

@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from facechain.gan.data.census import Census
 from facechain.gan.data.files import list_files
+from facechain.gan.data.ingest_statistics import IngestStatistics
 from facechain.gan.errors import DatasetError
-from facechain.media.files import containers, source
+from facechain.media.files import file_sources, nested_archives
 
 
-def listed(root: Path) -> tuple[list[str], Census]:
-    census = Census()
+def listed(root: Path) -> tuple[list[str], IngestStatistics]:
+    census = IngestStatistics()
     return [file.path for file in list_files(root, census)], census
 
 
@@ -56,8 +56,8 @@ def test_names_of_old_systems_are_read(tmp_path: Path) -> None:
 def test_names_in_utf_8_are_read_whatever_the_locale(tmp_path):
     (tmp_path / "café.png").write_bytes(b"x")
     program = (
-        "import pathlib; from facechain.gan.data.census import Census; from facechain.gan.data.files import list_files;"
-        "print(ascii([file.path for file in list_files(pathlib.Path(), Census())]))"
+        "import pathlib; from facechain.gan.data.ingest_statistics import IngestStatistics; from facechain.gan.data.files import list_files;"
+        "print(ascii([file.path for file in list_files(pathlib.Path(), IngestStatistics())]))"
     )
     plain = os.environ | {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
     told = subprocess.check_output([sys.executable, "-c", program], cwd=tmp_path, env=plain, text=True)
@@ -72,17 +72,17 @@ def test_a_damaged_member_is_named_also_in_an_archive_inside(tmp_path: Path) -> 
     with zipfile.ZipFile(tmp_path / "outer.zip", "w") as archive:
         archive.write(inner, "deep/inner.zip")
     for root, name in ((inner, "a/1.png"), (tmp_path / "outer.zip", "deep/inner.zip/a/1.png")):
-        (file,) = list_files(root, Census())
+        (file,) = list_files(root, IngestStatistics())
         with pytest.raises(DatasetError, match=f"{name}.*Bad CRC"):
-            [each.read() for each in list_files(root, Census())]
+            [each.read() for each in list_files(root, IngestStatistics())]
         assert file.path == name
 
 
 def test_too_many_files_are_refused_before_they_are_listed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(containers, "FILES_MAX", 2)
-    monkeypatch.setattr(source, "FILES_MAX", 2)
+    monkeypatch.setattr(nested_archives, "FILES_MAX", 2)
+    monkeypatch.setattr(file_sources, "FILES_MAX", 2)
     with zipfile.ZipFile(tmp_path / "a.zip", "w") as archive:
         for number in range(3):
             archive.writestr(f"{number}.png", b"x")
@@ -110,7 +110,7 @@ def test_a_member_is_not_unpacked_beyond_the_size_that_it_states(tmp_path):
     with zipfile.ZipFile(tmp_path / "a.zip", "w", zipfile.ZIP_DEFLATED) as archive:
         archive.writestr("a.png", bytes(2**24))
         archive.getinfo("a.png").file_size = 100
-    listing = list_files(tmp_path / "a.zip", Census())
+    listing = list_files(tmp_path / "a.zip", IngestStatistics())
     file = next(listing)
     tracemalloc.start()
     try:
@@ -128,7 +128,7 @@ def test_a_damaged_member_is_named_however_it_was_packed(method, tmp_path):
     data = (tmp_path / "a.zip").read_bytes()
     (tmp_path / "a.zip").write_bytes(data[:44] + b"\xff" * 40 + data[84:])
     with pytest.raises(DatasetError, match=r"a\.zip/a\.png.*again"):
-        [file.read() for file in list_files(tmp_path / "a.zip", Census())]
+        [file.read() for file in list_files(tmp_path / "a.zip", IngestStatistics())]
 
 
 def test_the_order_and_names_on_which_digests_depend(tmp_path):
@@ -138,7 +138,7 @@ def test_the_order_and_names_on_which_digests_depend(tmp_path):
     with zipfile.ZipFile(tmp_path / "a.zip", "w") as archive:
         for name in ("d\\e.png", "d/f.png", "d.png"):
             archive.writestr(name, b"x")
-    assert [file.name for file in list_files(tmp_path, Census())] == [
+    assert [file.name for file in list_files(tmp_path, IngestStatistics())] == [
         *("B.png", "a/b.png", "a-b/c.png", "a.png"),
         *("a.zip/d.png", "a.zip/d/f.png", "a.zip/d\\e.png"),
     ]
@@ -150,7 +150,7 @@ def test_members_that_a_batch_may_not_have_are_read(tmp_path):
         archive.writestr("b.png", b"2")
         with pytest.warns(UserWarning, match="Duplicate name"):
             archive.writestr("b.png", b"3")
-    read = [(file.path, file.read()) for file in list_files(tmp_path / "a.zip", Census())]
+    read = [(file.path, file.read()) for file in list_files(tmp_path / "a.zip", IngestStatistics())]
     assert read == [("../a.png", b"1"), ("b.png", b"2"), ("b.png", b"3")]
 
 
@@ -161,5 +161,6 @@ def test_one_archive_of_a_folder_is_open_at_a_time(tmp_path):
             archive.writestr("a.png", b"x")
     before = len(list(Path("/proc/self/fd").iterdir()))
     assert (
-        max(len(list(Path("/proc/self/fd").iterdir())) for _ in list_files(tmp_path, Census())) < before + 5
+        max(len(list(Path("/proc/self/fd").iterdir())) for _ in list_files(tmp_path, IngestStatistics()))
+        < before + 5
     )

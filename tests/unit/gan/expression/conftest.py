@@ -7,7 +7,7 @@ import pytest
 from facechain.gan.device import Device
 from facechain.gan.expression.checkpoints import LoadedClassifier, load_classifier
 from facechain.gan.expression.config import TINY
-from facechain.gan.expression.faces import LabelledFaces, open_faces
+from facechain.gan.expression.dataset import LabelledFaces, open_faces
 from facechain.gan.expression.runs import ExpressionRun
 from support.expressions import expression_files, zipped
 

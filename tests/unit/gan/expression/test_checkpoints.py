@@ -9,7 +9,7 @@ from safetensors.torch import load_file, save_file
 from facechain.gan.device import Device
 from facechain.gan.errors import CheckpointError, ConfigError
 from facechain.gan.expression.checkpoints import LoadedClassifier, load_classifier, save_classifier
-from facechain.gan.expression.faces import LabelledFaces
+from facechain.gan.expression.dataset import LabelledFaces
 from facechain.gan.expression.inference import predict
 from facechain.gan.model.checkpoints import METADATA_KEY
 

@@ -7,7 +7,7 @@ from facechain.cli.main import run
 from facechain.gan.errors import ProducerError
 from facechain.gan.expression.checkpoints import load_classifier
 from facechain.gan.expression.config import TINY
-from facechain.gan.expression.joining import join_classifiers
+from facechain.gan.expression.ensemble import join_classifiers
 from facechain.gan.expression.runs import ExpressionRun
 
 

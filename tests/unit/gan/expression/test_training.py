@@ -12,7 +12,7 @@ from facechain.gan.errors import CheckpointError, ConfigError, DatasetError, Tra
 from facechain.gan.expression.augment import augment, centre_crop, standardize
 from facechain.gan.expression.checkpoints import load_classifier
 from facechain.gan.expression.config import FER_COMPACT, PRESETS, TINY, from_json, to_json
-from facechain.gan.expression.faces import LabelledFaces
+from facechain.gan.expression.dataset import LabelledFaces
 from facechain.gan.expression.inference import predict, views
 from facechain.gan.expression.network import ExpressionClassifier
 from facechain.gan.expression.runs import ExpressionRun, read_stats

@@ -7,13 +7,13 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from facechain.consensus.latent import latent_integers
+from facechain.consensus.latent_vectors import latent_integers
 from facechain.gan.device import Device
 from facechain.gan.errors import ConfigError
 from facechain.gan.faces.generation import Renderer, encode_png, write_images
 from facechain.gan.model.checkpoints import LoadedGenerator
 from facechain.gan.model.latents import derive_seed, latent_batch, parse_seed
-from facechain.media.pixels.image import decode_image
+from facechain.media.pixels.pixel_hashing import decode_image
 
 SEED = bytes(range(32))
 SCRIPT = """

@@ -6,8 +6,8 @@ from typing import Any
 
 from facechain.consensus.kinds import StageType
 from facechain.gan.faces.embedded import ASSETS
-from facechain.gan.metrics.judgement import Judgement
-from facechain.gan.metrics.measure import Measure
+from facechain.gan.metrics.discriminator import DiscriminatorMetrics
+from facechain.gan.metrics.measure import MetricResult
 from facechain.gan.stages import read_stages
 
 DOCUMENT = ASSETS / "evaluation.json"
@@ -23,7 +23,7 @@ def test_the_record_bears_the_documents_hash_and_the_document_the_generators() -
 
 
 def test_the_card_has_the_measured_distances() -> None:
-    measures = [Measure.from_json(item) for item in TOLD["measures"]]
+    measures = [MetricResult.from_json(item) for item in TOLD["measures"]]
     distances = [measure for measure in measures if measure.space and measure.left.startswith("generated")]
     assert {"fd_efficientnet_lite0", "fd_dlib_face"} <= {measure.name for measure in distances}
     for measure in distances:
@@ -37,7 +37,7 @@ def test_the_card_has_the_measured_distances() -> None:
 
 
 def test_the_card_has_the_discriminators_matrix_and_says_that_its_state_is_kept() -> None:
-    told = Judgement.from_json(TOLD["discriminator"])
+    told = DiscriminatorMetrics.from_json(TOLD["discriminator"])
     assert f"| {told.true_real:,} | {told.false_fake:,} |" in CARD
     assert f"| {told.false_real:,} | {told.true_fake:,} |" in CARD
     assert f"**{told.auc:.3f}** ({told.auc_interval[0]:.3f} to {told.auc_interval[1]:.3f};" in CARD

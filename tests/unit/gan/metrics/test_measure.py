@@ -3,7 +3,7 @@ import math
 import numpy as np
 import pytest
 
-from facechain.gan.metrics.measure import Measure, around, bootstrap_deviation, wilson
+from facechain.gan.metrics.measure import MetricResult, bootstrap_deviation, normal_interval, wilson
 
 
 def test_wilson_is_the_published_interval() -> None:
@@ -24,8 +24,10 @@ def test_bootstrap_of_a_mean_is_its_standard_error() -> None:
 
 
 def test_a_measure_leaves_out_what_is_empty_and_rounds() -> None:
-    low, high = around(2.0, 0.5)
-    measure = Measure(name="x", value=1 / 3, low=low, high=high, method="normal", left="a (3)", stamp="few")
+    low, high = normal_interval(2.0, 0.5)
+    measure = MetricResult(
+        name="x", value=1 / 3, low=low, high=high, method="normal", left="a (3)", stamp="few"
+    )
     assert measure.to_json() == {
         "name": "x",
         "value": 0.333333,
@@ -34,4 +36,4 @@ def test_a_measure_leaves_out_what_is_empty_and_rounds() -> None:
         "left": "a (3)",
         "stamp": "few",
     }
-    assert "interval" not in Measure(name="x", value=1.0, left="a (1)").to_json()
+    assert "interval" not in MetricResult(name="x", value=1.0, left="a (1)").to_json()

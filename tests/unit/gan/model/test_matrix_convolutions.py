@@ -5,7 +5,11 @@ import torch
 from torch import nn
 
 from facechain.gan.model.losses import gradient_penalty
-from facechain.gan.model.matrix_convolutions import DoublingConvolution, HalvingConvolution, quicken
+from facechain.gan.model.matrix_convolutions import (
+    DoublingConvolution,
+    HalvingConvolution,
+    use_fast_cpu_layers,
+)
 from facechain.gan.model.networks import make_discriminator, make_generator
 from facechain.gan.model.presets import PPSA_PLUS, TINY
 
@@ -25,7 +29,7 @@ def test_gradients_are_those_of_the_plain_layers(kind: str) -> None:
     else:
         plain, inputs = make_discriminator(PPSA_PLUS.discriminator), torch.randn(3, 3, 32, 32)
     quick = copy.deepcopy(plain)
-    quicken(quick)
+    use_fast_cpu_layers(quick)
     assert any(isinstance(layer, HalvingConvolution | DoublingConvolution) for layer in quick.modules())
     assert list(quick.state_dict()) == list(plain.state_dict())
     for mine, expected in zip(gradients(quick, inputs), gradients(plain, inputs), strict=True):
@@ -36,7 +40,7 @@ def test_penalties_differentiate_the_faster_layers_twice() -> None:
     torch.manual_seed(0)
     plain = make_discriminator(TINY.discriminator)
     quick = copy.deepcopy(plain)
-    quicken(quick)
+    use_fast_cpu_layers(quick)
     images = torch.randn(4, 3, 16, 16)
     for network in (plain, quick):
         gradient_penalty(network, images).backward()
@@ -51,7 +55,7 @@ def test_penalties_differentiate_the_faster_layers_twice() -> None:
 def test_every_slope_can_be_differentiated_again(kind: type[nn.Module]) -> None:
     torch.manual_seed(0)
     layer = kind(3, 2, 4, stride=2, padding=1).double()
-    quicken(layer)
+    use_fast_cpu_layers(layer)
     images = torch.randn(2, 3, 4, 4, dtype=torch.float64, requires_grad=True)
 
     def run(images: torch.Tensor, *weights: torch.Tensor) -> torch.Tensor:

@@ -7,7 +7,7 @@ from torch.nn import functional
 from torch.utils.flop_counter import FlopCounterMode
 
 from facechain.gan.model import winograd
-from facechain.gan.model.matrix_convolutions import quicken
+from facechain.gan.model.matrix_convolutions import use_fast_cpu_layers
 
 
 def with_slopes(convolve, images, weight):
@@ -54,7 +54,7 @@ def test_a_layer_multiplies_less_where_that_pays(*, kind, count, channels, side,
     torch.manual_seed(0)
     plain = kind(channels, channels, 4, stride=2, padding=1)
     quick = copy.deepcopy(plain)
-    quicken(quick, tiled=tiled)
+    use_fast_cpu_layers(quick, tiled=tiled)
     images = torch.randn(count, channels, side, side)
     (found, work), (expected, all_work) = counted(quick, images), counted(plain, images)
     torch.testing.assert_close(found, expected, rtol=0, atol=5e-5)

@@ -24,7 +24,7 @@ from facechain.gan.privacy.attacks import (
     people_of,
     run_attacks,
 )
-from facechain.gan.privacy.membership import Attack, Scored, judge, most_found
+from facechain.gan.privacy.membership import Attack, AttackScores, evaluate_attack, max_true_positive_rate
 from support.faces import made_faces
 
 FACES = made_faces(people=90, per_person=3)
@@ -32,8 +32,8 @@ MEMBERS, OTHERS = split_by_identity(FACES, holdout_share=0.5)
 CALIBRATION = calibrate(OTHERS, heldout_share=0.5, images=10**6)
 
 
-def scored(values: np.ndarray[tuple[int], np.dtype[np.float64]], *, per_person: int = 1) -> Scored:
-    return Scored(scores=values, people=np.arange(len(values)) // per_person)
+def scored(values: np.ndarray[tuple[int], np.dtype[np.float64]], *, per_person: int = 1) -> AttackScores:
+    return AttackScores(scores=values, people=np.arange(len(values)) // per_person)
 
 
 def found(results: tuple[Attack, ...], name: str, unit: str) -> Attack:
@@ -44,7 +44,7 @@ def found(results: tuple[Attack, ...], name: str, unit: str) -> Attack:
 def test_figures_are_those_of_scikit_learn() -> None:
     draw = np.random.default_rng(3)
     inside, outside = draw.normal(0.4, 1, 1_500).round(1), draw.normal(0, 1, 2_000).round(1)
-    attack = judge("made", scored(inside), scored(outside))
+    attack = evaluate_attack("made", scored(inside), scored(outside))
     truth, scores = np.repeat([1, 0], [1_500, 2_000]), np.concatenate([inside, outside])
     assert attack.auc == pytest.approx(roc_auc_score(truth, scores), abs=1e-4)
     false, true, _ = roc_curve(truth, scores, drop_intermediate=False)
@@ -62,7 +62,7 @@ def test_figures_are_those_of_scikit_learn() -> None:
 
 def test_guessing_is_not_called_a_success() -> None:
     draw = np.random.default_rng(4)
-    attack = judge("made", scored(draw.normal(size=800)), scored(draw.normal(size=800)))
+    attack = evaluate_attack("made", scored(draw.normal(size=800)), scored(draw.normal(size=800)))
     assert attack.low < 0.5 < attack.high
     assert not attack.succeeds
 
@@ -70,8 +70,8 @@ def test_guessing_is_not_called_a_success() -> None:
 def test_images_of_one_person_do_not_count_as_so_many_people() -> None:
     draw = np.random.default_rng(5)
     inside, outside = (np.repeat(draw.normal(size=60), 20) for _ in range(2))
-    alone = judge("made", scored(inside), scored(outside))
-    together = judge("made", scored(inside, per_person=20), scored(outside, per_person=20))
+    alone = evaluate_attack("made", scored(inside), scored(outside))
+    together = evaluate_attack("made", scored(inside, per_person=20), scored(outside, per_person=20))
     assert together.high - together.low > 3 * (alone.high - alone.low)
     assert scored(inside, per_person=20).by_person().scores == pytest.approx(inside[::20])
 
@@ -79,7 +79,8 @@ def test_images_of_one_person_do_not_count_as_so_many_people() -> None:
 def test_operating_points_that_the_numbers_cannot_show_are_refused_or_stamped() -> None:
     draw = np.random.default_rng(6)
     few, many = (
-        judge("made", scored(draw.normal(size=n)), scored(draw.normal(size=n))) for n in (400, 2_500)
+        evaluate_attack("made", scored(draw.normal(size=n)), scored(draw.normal(size=n)))
+        for n in (400, 2_500)
     )
     strict, loose = few.points
     assert (strict.true_positive_rate, strict.low) == (None, None)
@@ -88,7 +89,7 @@ def test_operating_points_that_the_numbers_cannot_show_are_refused_or_stamped() 
     assert many.points[0].note == "coarse: 2 false positives of 2,500"
     assert many.points[1].note == ""
     with pytest.raises(PrivacyError, match="too few non-members"):
-        judge("made", scored(draw.normal(size=50)), scored(draw.normal(size=50), per_person=10))
+        evaluate_attack("made", scored(draw.normal(size=50)), scored(draw.normal(size=50), per_person=10))
 
 
 def test_nearest_images_are_those_of_comparing_all(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -164,9 +165,9 @@ def test_who_calibrates_is_neither_a_member_nor_a_non_member() -> None:
 
 
 def test_the_guarantee_bounds_what_any_attack_finds() -> None:
-    assert most_found(0.01, epsilon=1.0, delta=1e-5) == pytest.approx(0.0271928, abs=1e-6)
-    assert most_found(0.01, epsilon=10.0, delta=1e-5) == 1.0
-    assert most_found(0.0, epsilon=1.0, delta=1e-3) == 1e-3
+    assert max_true_positive_rate(0.01, epsilon=1.0, delta=1e-5) == pytest.approx(0.0271928, abs=1e-6)
+    assert max_true_positive_rate(0.01, epsilon=10.0, delta=1e-5) == 1.0
+    assert max_true_positive_rate(0.0, epsilon=1.0, delta=1e-3) == 1e-3
 
 
 def test_a_generator_that_learned_people_in_general_is_not_accused(cpu: Device) -> None:

@@ -23,11 +23,16 @@ from facechain.gan.model.config import (
 )
 from facechain.gan.model.presets import PPSA_PLUS, R3_ATTN_32, TINY
 from facechain.gan.stages import read_stages
-from facechain.gan.training.distributed import Group
-from facechain.gan.training.private.accounting import Mechanism, spending, steps_within
-from facechain.gan.training.private.recipe import changes, private_recipe
-from facechain.gan.training.private.secret import Secret, SecretFolder
-from facechain.gan.training.private.step import PrivateTrainer, open_private_trainer, records_of, settle
+from facechain.gan.training.distributed import ProcessGroup
+from facechain.gan.training.dp.accounting import Mechanism, spending, steps_within
+from facechain.gan.training.dp.recipe import changes, private_recipe
+from facechain.gan.training.dp.secret_noise import Secret, SecretFolder
+from facechain.gan.training.dp.step import (
+    PrivateTrainer,
+    open_private_trainer,
+    records_of,
+    with_noise_multiplier,
+)
 from facechain.gan.training.runs import TrainingRun, read_stats
 from support.faces import made_faces
 
@@ -81,7 +86,7 @@ def test_gradients_are_the_same_in_pieces(make: Make, monkeypatch: pytest.Monkey
     trainer = make(private())
     real = trainer._real_batch(torch.Generator())
     whole = trainer._private_gradient(real.clone())
-    monkeypatch.setattr("facechain.gan.training.private.step.CHUNK", 3)
+    monkeypatch.setattr("facechain.gan.training.dp.step.CHUNK", 3)
     for left, right in zip(whole, trainer._private_gradient(real.clone()), strict=True):
         assert torch.allclose(left, right, atol=1e-6)
 
@@ -179,7 +184,7 @@ def test_the_budget_ends_training_at_the_last_step_it_pays_for(cpu: Device, tmp_
 
 
 def test_noise_is_chosen_so_that_the_run_just_fits() -> None:
-    config = settle(private(epsilon=4.0, noise_multiplier=0.0), FACES)
+    config = with_noise_multiplier(private(epsilon=4.0, noise_multiplier=0.0), FACES)
     mechanism = Mechanism(
         noise_multiplier=config.privacy.noise_multiplier, sample_rate=TINY.batch / len(FACES), delta=1e-3
     )
@@ -194,7 +199,7 @@ def test_the_accountants_agree(noise: float, rate: float, steps: int) -> None:
 
 def test_accountants_that_disagree_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
-        "facechain.gan.training.private.accounting.RDPAccountant.get_epsilon", lambda *_, **__: 0.1
+        "facechain.gan.training.dp.accounting.RDPAccountant.get_epsilon", lambda *_, **__: 0.1
     )
     with pytest.raises(PrivacyError, match="disagree"):
         spending(Mechanism(noise_multiplier=1.0, sample_rate=0.1, delta=1e-5), 10)
@@ -280,12 +285,12 @@ def test_what_cannot_be_private_is_refused(cpu: Device, make: Make, tmp_path: Pa
         make(replace(private(), bf16=True))
     with pytest.raises(ConfigError, match="one process"):
         open_private_trainer(
-            tmp_path, config=private(), training=FACES, device=cpu, group=Group(size=2), compiled=False
+            tmp_path, config=private(), training=FACES, device=cpu, group=ProcessGroup(size=2), compiled=False
         )
     with pytest.raises(PrivacyError, match="too few records"):
-        settle(replace(private(), batch=64), FACES)
+        with_noise_multiplier(replace(private(), batch=64), FACES)
     with pytest.raises(PrivacyError, match=r"must be below 1/\d+ for \d+ records"):
-        settle(private(delta=1e-3), made_faces(people=1_000, per_person=1))
+        with_noise_multiplier(private(delta=1e-3), made_faces(people=1_000, per_person=1))
     with pytest.raises(PrivacyError, match="one step"):
         make(private(epsilon=0.1, noise_multiplier=0.5))
     with pytest.raises(PrivacyError, match="nobody"):

@@ -17,8 +17,8 @@ from PIL import Image
 from facechain.cli import producer
 from facechain.cli.main import run
 from facechain.consensus.kinds import StageType
-from facechain.gan.data.census import COPY, Census
 from facechain.gan.data.datasets import FaceSet, Pixels, open_dataset
+from facechain.gan.data.ingest_statistics import COPY, IngestStatistics
 from facechain.gan.device import Device
 from facechain.gan.errors import PrivacyError
 from facechain.gan.faces.embedded import open_generator
@@ -181,7 +181,7 @@ def test_runs_that_misread_their_data_are_told_and_not_judged(
     ):
         report_on(folder, faces, device=cpu, options=OPTIONS)
     (folder / "dataset.json").write_text(json.dumps({**known, "digest": "22" * 32}))
-    twice = replace(faces, former_digest="22" * 32, census=Census(left_out=Counter({COPY: 270})))
+    twice = replace(faces, former_digest="22" * 32, census=IngestStatistics(left_out=Counter({COPY: 270})))
     with pytest.raises(PrivacyError, match="counted 270 copies as separate images") as caught:
         report_on(folder, twice, device=cpu, options=OPTIONS)
     assert "is too low" not in str(caught.value)

@@ -9,8 +9,8 @@ import torch
 from click.testing import CliRunner
 from opacus.accountants import PRVAccountant
 
-from facechain.cli.printed.audit_privacy import privacy_line
 from facechain.cli.production.train import train
+from facechain.cli.reports.audit_privacy import privacy_line
 from facechain.consensus.audit.privacy_claims import epsilon_warning
 from facechain.gan.data.datasets import open_dataset
 from facechain.gan.errors import ConfigError, PrivacyError
@@ -20,11 +20,11 @@ from facechain.gan.model.presets import TINY
 from facechain.gan.privacy.report import ReportOptions, report_on
 from facechain.gan.stages import read_stages
 from facechain.gan.training.adaptation import AdaptingTrainer
-from facechain.gan.training.private.accounting import single_release_epsilon, single_release_noise
-from facechain.gan.training.private.adaptation import PrivateAdaptingTrainer
-from facechain.gan.training.private.secret import Secret
+from facechain.gan.training.dp.accounting import single_release_epsilon, single_release_noise
+from facechain.gan.training.dp.adaptation import PrivateAdaptingTrainer
+from facechain.gan.training.dp.secret_noise import Secret
 from facechain.gan.training.runs import TrainingRun
-from facechain.gan.training.start import open_start
+from facechain.gan.training.starting_weights import open_start
 from support.faces import made_faces, write_zip
 
 FACES = made_faces(people=12, per_person=3)

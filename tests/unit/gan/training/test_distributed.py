@@ -13,7 +13,7 @@ import torch
 from facechain.cli.main import run
 from facechain.gan.errors import ConfigError
 from facechain.gan.model.checkpoints import load_state, newest_state, state_tensors
-from facechain.gan.training.distributed import ALONE, Group, open_group
+from facechain.gan.training.distributed import ALONE, ProcessGroup, open_group
 from facechain.gan.training.runs import read_stats
 from support.faces import made_faces, write_zip
 
@@ -85,11 +85,11 @@ def test_two_processes_match_the_moments_that_one_matches(tmp_path: Path) -> Non
 
 
 def test_a_share_is_its_part_of_the_batch() -> None:
-    parts = [Group(rank=rank, size=4).share(12) for rank in range(4)]
+    parts = [ProcessGroup(rank=rank, size=4).share(12) for rank in range(4)]
     assert [list(range(12))[part] for part in parts] == [[0, 1, 2], [3, 4, 5], [6, 7, 8], [9, 10, 11]]
     assert ALONE.share(5) == slice(0, 5)
     with pytest.raises(ConfigError, match="multiple of 4"):
-        Group(rank=0, size=4).share(10)
+        ProcessGroup(rank=0, size=4).share(10)
 
 
 def test_an_incomplete_launch_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:

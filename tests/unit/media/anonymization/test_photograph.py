@@ -11,8 +11,8 @@ import pytest
 from PIL import Image, ImageCms, PngImagePlugin, features
 
 from facechain.media.anonymization import anonymize_image
-from facechain.media.anonymization.bare_image import PROFILE_UNUSABLE, REDUCED
-from facechain.media.files.formats import format_of
+from facechain.media.anonymization.strip_metadata import PROFILE_UNUSABLE, REDUCED
+from facechain.media.formats.identification import format_of
 from facechain.media.pixels.limits import ImageRejected
 from support.image_files import png_of
 from support.photographs import DETECTOR, SKIN, file_of, opened, scene

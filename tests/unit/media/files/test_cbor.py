@@ -3,7 +3,7 @@
 import pytest
 
 from facechain.consensus.base.errors import DecodeError
-from facechain.media.files.cbor import DEPTH_MAX, read_cbor
+from facechain.media.formats.cbor import DEPTH_MAX, read_cbor
 
 
 @pytest.mark.parametrize(

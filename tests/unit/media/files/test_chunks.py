@@ -7,8 +7,8 @@ import pytest
 from PIL import Image, PngImagePlugin
 
 from facechain.consensus.base.errors import DecodeError
-from facechain.media.files import chunks
-from facechain.media.files.png_text import INFLATED_BYTES_MAX, png_texts
+from facechain.media.formats import chunks
+from facechain.media.formats.png_text import INFLATED_BYTES_MAX, png_texts
 
 
 def saved(form, **options):

@@ -6,7 +6,7 @@ import zlib
 
 import pytest
 
-from facechain.media.files.file_names import is_litter, member_paths, same_name
+from facechain.media.files.file_names import comparable_path, is_system_file, member_paths
 
 
 def members(names: list[bytes], *, extra: bytes = b"") -> list[zipfile.ZipInfo]:
@@ -59,10 +59,10 @@ def test_litter_of_systems_is_known_in_any_letters() -> None:
         "@eaDir/x.jpg",
         "Picasa.ini",
     )
-    assert all(map(is_litter, litter))
-    assert not any(map(is_litter, ("a/b.png", "thumbs/x.png", "recycle/x.png")))
+    assert all(map(is_system_file, litter))
+    assert not any(map(is_system_file, ("a/b.png", "thumbs/x.png", "recycle/x.png")))
 
 
 def test_spellings_of_one_path_are_the_same() -> None:
-    assert same_name("Faces\\Jose\u0301 .PNG") == same_name("./faces/Jos\u00e9 .png")
-    assert same_name("a/b.png") != same_name("b.png")
+    assert comparable_path("Faces\\Jose\u0301 .PNG") == comparable_path("./faces/Jos\u00e9 .png")
+    assert comparable_path("a/b.png") != comparable_path("b.png")

@@ -10,15 +10,15 @@ import pytest
 from facechain.consensus.base.errors import DecodeError
 from facechain.media.marks.iscc import fingerprint
 from facechain.media.marks.manifest_store import (
-    SAID_BYTES_MAX,
+    ASSERTION_BYTES_MAX,
     TIFF_TAG,
     find_store,
-    newest_alone,
     read_image_codes,
     read_manifest,
+    store_with_newest_manifest,
 )
-from facechain.media.marks.source_field import TRAINED
-from facechain.media.pixels.image import decode_image
+from facechain.media.marks.source_type_writer import TRAINED
+from facechain.media.pixels.pixel_hashing import decode_image
 from support.manifests import CODE, UNIT, binding, box, named, store, text
 from support.marking import marker, picture
 
@@ -47,7 +47,7 @@ def test_a_marked_picture_tells_its_name_origin_and_fingerprint(form: str) -> No
     told = read_manifest(found)
     assert told.sources == (TRAINED,)
     assert told.image_codes == (fingerprint(decode_image(data))[2:],)
-    alone = newest_alone(found)
+    alone = store_with_newest_manifest(found)
     assert len(alone) < len(found)
     assert read_manifest(alone) == told
     with c2pa.Reader("application/c2pa", io.BytesIO(found)) as reader:
@@ -104,7 +104,7 @@ def test_what_says_nothing_of_use_is_passed_over() -> None:
         named("c2pa"),
         named("c2pa", box(b"jumb", b"\0\0\0\4abcd")),
         box(b"jumb", box(b"free")),
-        store(named("c2pa.actions", box(b"cbor", b"\x01" + bytes(SAID_BYTES_MAX)))),
+        store(named("c2pa.actions", box(b"cbor", b"\x01" + bytes(ASSERTION_BYTES_MAX)))),
     ],
     ids=["nothing", "no manifest", "a damaged one", "no label", "too much"],
 )

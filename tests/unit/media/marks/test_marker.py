@@ -10,13 +10,13 @@ import pytest
 from PIL.PngImagePlugin import PngInfo
 
 from facechain.media.errors import MarkError
-from facechain.media.files.formats import format_of
-from facechain.media.marks.reading import read_marks
-from facechain.media.marks.source_field import TRAINED
-from facechain.media.marks.source_type import read_source
-from facechain.media.marks.stores import open_context
-from facechain.media.pixels.image import decode_image, pixel_hash
-from facechain.media.pixels.picture import open_picture
+from facechain.media.formats.identification import format_of
+from facechain.media.marks.c2pa_reader import open_context
+from facechain.media.marks.mark_summary import read_marks
+from facechain.media.marks.source_type_reader import read_source
+from facechain.media.marks.source_type_writer import TRAINED
+from facechain.media.pixels.open_image import open_with_pillow
+from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
 from support.marking import ORIGIN, Listener, chain, marker, picture, time_stamps
 
 FORMATS = {
@@ -98,7 +98,7 @@ def test_the_manifest_of_somebody_else_is_kept() -> None:
 def test_what_the_metadata_said_stays(form: str) -> None:
     with marker() as mark:
         marked = mark(with_packet('i:Event="a fair"', form))
-    with open_picture(marked) as found:
+    with open_with_pillow(marked) as found:
         packet = found.info["xmp"]
     assert b'i:Event="a fair"' in (packet.encode() if isinstance(packet, str) else packet)
     assert read_source(marked) == TRAINED

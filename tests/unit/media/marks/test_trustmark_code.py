@@ -1,6 +1,6 @@
 """A TrustMark says the 8 bytes of a watermark, and other people's say something else."""
 
-from facechain.media.marks.trustmark_code import binding_of, code_in, code_of_binding, payload_of
+from facechain.media.watermark.trustmark_payload import binding_of, code_in, code_of_binding, payload_of
 
 CODE = bytes.fromhex("0123456789abcdef")
 

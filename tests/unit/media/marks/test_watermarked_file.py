@@ -10,20 +10,20 @@ from PIL import Image, ImageCms, ImageOps, JpegImagePlugin
 from PIL.PngImagePlugin import PngInfo
 
 from facechain.media.errors import MarkError
-from facechain.media.files import chunks
-from facechain.media.files.chunks import jpeg_segment, png_chunk
-from facechain.media.files.formats import PNG_SIGNATURE, format_of
+from facechain.media.formats import chunks
+from facechain.media.formats.chunks import jpeg_segment, png_chunk
+from facechain.media.formats.identification import PNG_SIGNATURE, format_of
+from facechain.media.marks.mark_summary import read_marks
 from facechain.media.marks.marker import MARKABLE
-from facechain.media.marks.packets import put_packet
-from facechain.media.marks.reading import read_marks
-from facechain.media.marks.source_type import read_packet
-from facechain.media.marks.watermarked_file import SAVING, add_watermark, watermark_file
-from facechain.media.marks.watermarking import OWN
-from facechain.media.metadata.multi_picture import find_index, first_image_end
+from facechain.media.marks.source_type_reader import read_packet
+from facechain.media.marks.xmp_writer import put_packet
+from facechain.media.metadata.jpeg_mpf_index import find_index, first_image_end
 from facechain.media.pixels.frames import flatten, read_frames
-from facechain.media.pixels.image import Pixels, decode_for_look, decode_image, is_lossy
-from facechain.media.pixels.picture import ORIENTATION, open_picture
+from facechain.media.pixels.open_image import ORIENTATION, open_with_pillow
+from facechain.media.pixels.pixel_hashing import Pixels, decode_as_displayed, decode_image, is_lossy
+from facechain.media.watermark.interface import BUILT_IN_WATERMARKS
 from facechain.media.watermark.reading import read_in_file
+from facechain.media.watermark.watermark_file import SAVING, add_watermark, watermark_file
 from support.marking import marker
 from support.metadata import packet, portrait, saved, with_chunks, with_extended_xmp, with_segments
 
@@ -51,7 +51,9 @@ def frames(data):
 
 def code_in(samples):
     rgb = flatten(np.asarray(samples))
-    return OWN.read(Pixels(width=rgb.shape[1], height=rgb.shape[0], rgb=rgb.tobytes(), media_type=""))
+    return BUILT_IN_WATERMARKS.read(
+        Pixels(width=rgb.shape[1], height=rgb.shape[0], rgb=rgb.tobytes(), media_type="")
+    )
 
 
 def distance(one, other):
@@ -85,13 +87,13 @@ def test_every_format_keeps_its_metadata_and_stands_as_it_did(form, options):
         xmp,
     )
     assert len(after) < 1.6 * len(before) or not is_lossy(before)
-    with open_picture(after) as picture:
+    with open_with_pillow(after) as picture:
         assert picture.info["icc_profile"] == PROFILE
         assert (picture.getexif()[SOFTWARE], picture.getexif()[ORIENTATION]) == ("a program", 6)
         assert picture.getexif().get_ifd(EXIF_DIRECTORY)[TAKEN] == "2026:05:03 12:00:00"
         upright = ImageOps.exif_transpose(picture).convert("RGB")
     assert distance(upright, FACE) < 4
-    assert code_in(upright) == read_in_file(after, decode_image(after), OWN.read) == CODE
+    assert code_in(upright) == read_in_file(after, decode_image(after), BUILT_IN_WATERMARKS.read) == CODE
 
 
 @pytest.mark.parametrize("orientation", [2, 3, 4, 5, 7, 8])
@@ -103,7 +105,7 @@ def test_every_orientation_is_read_as_it_is_displayed(orientation):
 
 def test_a_watermark_that_was_set_as_stored_is_still_read():
     data = saved("PNG", opened(watermark_file(saved("PNG", FACE), CODE)), exif=exif_with(6))
-    assert read_in_file(data, decode_image(data), OWN.read) == CODE
+    assert read_in_file(data, decode_image(data), BUILT_IN_WATERMARKS.read) == CODE
 
 
 def test_all_formats_that_are_marked_can_be_saved():
@@ -157,14 +159,14 @@ def test_grey_stays_grey_and_inks_stay_inks(form, mode):
     after = add_watermark(saved(form, image, icc_profile=PROFILE, compression="tiff_lzw"), CODE)
     assert (opened(after.data).mode, opened(after.data).info["icc_profile"]) == (mode, PROFILE)
     assert distance(opened(after.data), image) < 3
-    assert OWN.read(decode_image(after.data)) == CODE
+    assert BUILT_IN_WATERMARKS.read(decode_image(after.data)) == CODE
 
 
 @pytest.mark.parametrize("form, options", FORMATS[:1] + FORMATS[2:5])
 def test_transparency_stays_exactly(form, options):
     after = watermark_file(saved(form, cut_out(), **options), CODE)
     assert opened(after).getchannel("A").tobytes() == cut_out().getchannel("A").tobytes()
-    assert OWN.read(decode_for_look(after)) == CODE
+    assert BUILT_IN_WATERMARKS.read(decode_as_displayed(after)) == CODE
 
 
 def test_a_transparent_colour_becomes_an_alpha_channel():
@@ -228,7 +230,7 @@ def test_a_jpeg_keeps_its_quality(options):
 
 def test_a_coarse_jpeg_gets_the_finer_steps_that_the_watermark_needs():
     after = add_watermark(saved("JPEG", FACE, quality=10), CODE)
-    assert OWN.read(decode_image(after.data)) == CODE
+    assert BUILT_IN_WATERMARKS.read(decode_image(after.data)) == CODE
     assert "higher quality" in after.notes[0]
 
 

@@ -7,10 +7,10 @@ import numpy as np
 import pytest
 from PIL import Image, ImageDraw, ImageEnhance, ImageFont, ImageOps
 
-from facechain.media.matching.candidates import choose
-from facechain.media.matching.chance import describe_false_match_chance, false_match_chance
-from facechain.media.matching.comparison import Box, Comparison, Outcome, compare, compare_file
-from facechain.media.pixels.image import Pixels
+from facechain.media.matching.candidates import choose_best_match
+from facechain.media.matching.comparison import Box, Comparison, ComparisonOutcome, compare, compare_file
+from facechain.media.matching.false_match_rate import describe_false_match_chance, false_match_chance
+from facechain.media.pixels.pixel_hashing import Pixels
 from support.pictures import make_picture
 
 
@@ -63,22 +63,26 @@ COPIES = {
 @pytest.mark.parametrize("change", COPIES)
 def test_a_copy_is_the_same_image(change: str) -> None:
     found = compared(COPIES[change](scene(1)), scene(1))
-    assert (found.outcome, found.regions, found.is_mirrored) == (Outcome.SAME, (), "mirrored" in change)
+    assert (found.outcome, found.regions, found.is_mirrored) == (
+        ComparisonOutcome.SAME,
+        (),
+        "mirrored" in change,
+    )
     assert found.rotation_degrees == pytest.approx({"turned": -90, "tilted": -6}.get(change, 0), abs=0.5)
 
 
 def test_images_of_32_pixels_are_told_apart() -> None:
     small, other = (Image.open(io.BytesIO(make_picture(number).data)) for number in (1, 2))
     copy = small.resize((256, 256), Image.Resampling.BICUBIC).crop((24, 16, 240, 230))
-    assert compared(copy, small).outcome is Outcome.SAME
-    assert compared(copy, other).outcome is Outcome.DIFFERENT
+    assert compared(copy, small).outcome is ComparisonOutcome.SAME
+    assert compared(copy, other).outcome is ComparisonOutcome.DIFFERENT
 
 
 def test_an_edit_is_boxed_in_the_coordinates_of_both_images() -> None:
     edited = scene(1)
     edited.paste(ImageOps.invert(scene(1)).crop((200, 60, 260, 110)), (200, 60))
     found = compared(ImageOps.mirror(edited.crop((20, 10, 320, 240))).resize((600, 460)), scene(1))
-    assert found.outcome is Outcome.CHANGED
+    assert found.outcome is ComparisonOutcome.CHANGED
     (region,) = found.regions
     assert edges(region.reference) == pytest.approx((200, 60, 260, 110), abs=6)
     assert edges(region.image) == pytest.approx((120, 100, 240, 200), abs=12)
@@ -90,12 +94,12 @@ def test_cards_that_differ_in_one_letter_are_not_the_same() -> None:
     for card, name in zip(cards, ("Hans", "Hens"), strict=True):
         card.paste("white", (0, 170, 320, 240))
         ImageDraw.Draw(card).text((20, 190), name, "black", ImageFont.load_default(24))
-    assert compared(*cards).outcome is Outcome.CHANGED
+    assert compared(*cards).outcome is ComparisonOutcome.CHANGED
 
 
 def test_a_photograph_is_not_the_same_as_a_part_of_it() -> None:
     found = compared(scene(1), scene(1).crop((0, 0, 200, 240)))
-    assert found.outcome is Outcome.CHANGED
+    assert found.outcome is ComparisonOutcome.CHANGED
     assert edges(found.regions[0].image) == pytest.approx((200, 0, 320, 240), abs=3)
 
 
@@ -111,15 +115,15 @@ def test_a_photograph_is_not_the_same_as_a_part_of_it() -> None:
     ids=["another", "plain", "one pixel", "a row", "a column"],
 )
 def test_another_image_is_different(other: Image.Image) -> None:
-    assert compared(other, scene(1)).outcome is Outcome.DIFFERENT
-    assert compared(scene(1), other).outcome is Outcome.DIFFERENT
+    assert compared(other, scene(1)).outcome is ComparisonOutcome.DIFFERENT
+    assert compared(scene(1), other).outcome is ComparisonOutcome.DIFFERENT
 
 
 def test_only_the_registered_file_is_a_reference() -> None:
     one, two = make_picture(1), make_picture(2)
     image = pixels(Image.open(io.BytesIO(one.data)))
     hashes = {"file_hash": one.file_hash, "pixel_hash": one.pixel_hash}
-    assert compare_file(image, one.data, **hashes).outcome is Outcome.SAME
+    assert compare_file(image, one.data, **hashes).outcome is ComparisonOutcome.SAME
     assert compare_file(image, None, **hashes) is None
     assert compare_file(image, two.data, **hashes) is None
     assert compare_file(image, one.data, **hashes | {"pixel_hash": two.pixel_hash}) is None
@@ -133,7 +137,7 @@ class Nominee:
 
 
 async def test_a_nearer_stranger_and_a_later_copy_do_not_hide_the_original() -> None:
-    def nominee(name: bytes, height: int, outcome: Outcome | None) -> Nominee:
+    def nominee(name: bytes, height: int, outcome: ComparisonOutcome | None) -> Nominee:
         return Nominee(
             name, height, outcome and Comparison(outcome=outcome, image_size=(1, 1), reference_size=(1, 1))
         )
@@ -141,13 +145,16 @@ async def test_a_nearer_stranger_and_a_later_copy_do_not_hide_the_original() -> 
     async def examine(item: Nominee) -> Nominee:
         return item
 
-    strangers = [nominee(b"stranger", 1, Outcome.DIFFERENT)] * 20
-    unseen, edited = nominee(b"unseen", 2, None), nominee(b"edited", 3, Outcome.CHANGED)
-    later, original = nominee(b"later", 9, Outcome.SAME), nominee(b"original", 5, Outcome.SAME)
-    assert await choose([*strangers, unseen, edited, later, original], examine) is original
-    assert await choose([*strangers, unseen, edited], examine) is edited
-    assert await choose([*strangers, unseen], examine) is unseen
-    assert await choose(strangers, examine) is None
+    strangers = [nominee(b"stranger", 1, ComparisonOutcome.DIFFERENT)] * 20
+    unseen, edited = nominee(b"unseen", 2, None), nominee(b"edited", 3, ComparisonOutcome.CHANGED)
+    later, original = (
+        nominee(b"later", 9, ComparisonOutcome.SAME),
+        nominee(b"original", 5, ComparisonOutcome.SAME),
+    )
+    assert await choose_best_match([*strangers, unseen, edited, later, original], examine) is original
+    assert await choose_best_match([*strangers, unseen, edited], examine) is edited
+    assert await choose_best_match([*strangers, unseen], examine) is unseen
+    assert await choose_best_match(strangers, examine) is None
 
 
 def test_the_chance_of_a_false_match_grows_with_the_chain() -> None:

@@ -7,11 +7,11 @@ import io
 import pytest
 from PIL import Image, ImageDraw, ImageFilter
 
-from facechain.media.matching.comparison import Outcome, compare
+from facechain.media.matching.comparison import ComparisonOutcome, compare
 from facechain.media.pixels.backgrounds import on_background_of
-from facechain.media.pixels.image import Pixels, decode_image
-from facechain.media.pixels.perceptual import hamming, perceptual_hash
-from facechain.media.pixels.query_transforms import read_again
+from facechain.media.pixels.perceptual_hashing import hamming, perceptual_hash
+from facechain.media.pixels.pixel_hashing import Pixels, decode_image
+from facechain.media.pixels.query_transforms import query_hashes
 
 
 def cut_out() -> Image.Image:
@@ -38,13 +38,13 @@ def flattened(colour: str) -> Image.Image:
 @pytest.mark.parametrize("colour", ["white", "black"])
 def test_a_flattened_jpeg_is_found_by_its_perceptual_hash(colour: str) -> None:
     registered = perceptual_hash(decoded(cut_out()))
-    readings = read_again(decoded(flattened(colour), "JPEG"))
+    readings = query_hashes(decoded(flattened(colour), "JPEG"))
     assert any(hamming(item.look, registered) <= item.match_distance for item in readings)
 
 
 @pytest.mark.parametrize("colour", ["white", "black", "#3070c0"])
 def test_a_flattened_jpeg_is_the_same_image(colour: str) -> None:
-    assert compare(decoded(flattened(colour), "JPEG"), decoded(cut_out())).outcome is Outcome.SAME
+    assert compare(decoded(flattened(colour), "JPEG"), decoded(cut_out())).outcome is ComparisonOutcome.SAME
 
 
 def test_another_background_is_as_exact_as_rounding_allows() -> None:

@@ -10,10 +10,10 @@ from PIL import Image
 
 from facechain.media.pixels import samples as samples_module
 from facechain.media.pixels.frames import read_frames
-from facechain.media.pixels.image import (
+from facechain.media.pixels.pixel_hashing import (
     ImageRejected,
-    decode_for_look,
-    decode_if_turned,
+    decode_as_displayed,
+    decode_if_rotated,
     decode_image,
     is_lossy,
     pixel_hash,
@@ -99,7 +99,7 @@ def test_rgb_is_the_image_on_white_but_the_hash_is_not() -> None:
     on_white = Image.new("RGB", (22, 10), "white")
     on_white.paste(Image.fromarray(noise(4)), mask=Image.fromarray(noise(4)))
     data = png_of(noise(4))
-    assert decode_image(data).rgb == decode_for_look(data).rgb == on_white.tobytes()
+    assert decode_image(data).rgb == decode_as_displayed(data).rgb == on_white.tobytes()
     assert hash_of(data) != hash_of(png_of(np.asarray(on_white)))
 
 
@@ -191,6 +191,6 @@ def test_every_orientation_is_turned_as_pillow_turns_it(orientation: int, coding
     exif = Image.Exif()
     exif[0x0112] = orientation
     data = saved(coding, noise(3), exif=exif)
-    shown = decode_for_look(data)
+    shown = decode_as_displayed(data)
     assert shown.rgb == exif_transpose(Image.open(io.BytesIO(data))).tobytes()
-    assert decode_if_turned(data) == (None if orientation == 1 else shown)
+    assert decode_if_rotated(data) == (None if orientation == 1 else shown)

@@ -12,12 +12,12 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from facechain.media.files.chunks import jpeg_segment, png_chunk, webp_chunk, webp_file
-from facechain.media.pixels import limits, perceptual
+from facechain.media.formats.chunks import jpeg_segment, png_chunk, webp_chunk, webp_file
+from facechain.media.pixels import limits, perceptual_hashing
 from facechain.media.pixels.frames import check_image, is_large
-from facechain.media.pixels.image import ImageRejected, Pixels, decode_image, pixel_hash
-from facechain.media.pixels.perceptual import perceptual_hash
-from facechain.media.pixels.query_transforms import read_again
+from facechain.media.pixels.perceptual_hashing import perceptual_hash
+from facechain.media.pixels.pixel_hashing import ImageRejected, Pixels, decode_image, pixel_hash
+from facechain.media.pixels.query_transforms import query_hashes
 from facechain.media.pixels.scaling import reduced
 from support.image_files import apng_of, png_of
 
@@ -113,13 +113,13 @@ def test_a_photograph_of_24_megapixels_is_hashed_without_a_second_copy() -> None
     assert is_large(data)
     assert peak_bytes(lambda: check_image(data)) < 2_000_000
     pixels = decode_image(data)
-    assert peak_bytes(lambda: (pixel_hash(pixels), read_again(pixels))) < len(pixels.rgb) / 3
+    assert peak_bytes(lambda: (pixel_hash(pixels), query_hashes(pixels))) < len(pixels.rgb) / 3
 
 
 def test_the_perceptual_hash_does_not_depend_on_strips(monkeypatch: pytest.MonkeyPatch) -> None:
     pixels = noise(301, 203)
     whole = perceptual_hash(pixels)
-    monkeypatch.setattr(perceptual, "PIXELS_AT_ONCE", 1_000)
+    monkeypatch.setattr(perceptual_hashing, "PIXELS_AT_ONCE", 1_000)
     assert perceptual_hash(pixels) == whole
 
 

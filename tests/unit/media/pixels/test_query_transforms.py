@@ -6,10 +6,10 @@ import numpy as np
 import pytest
 from PIL import Image, ImageDraw, ImageFilter, ImageOps
 
-from facechain.media.pixels.framed import find_framed
-from facechain.media.pixels.image import Pixels, decode_image
-from facechain.media.pixels.perceptual import hamming, is_telling, perceptual_hash
-from facechain.media.pixels.query_transforms import Change, read_again
+from facechain.media.pixels.inner_image import find_inner_images
+from facechain.media.pixels.perceptual_hashing import hamming, is_distinctive, perceptual_hash
+from facechain.media.pixels.pixel_hashing import Pixels, decode_image
+from facechain.media.pixels.query_transforms import QueryTransform, query_hashes
 from support.pictures import make_picture
 
 SIDE = 128
@@ -42,25 +42,28 @@ def on_a_page(picture: Image.Image, size: tuple[int, int] = (640, 900), ground: 
 @pytest.mark.parametrize(
     "change, expected",
     [
-        (lambda picture: picture, Change.NONE),
-        (ImageOps.mirror, Change.MIRRORED),
-        (lambda picture: picture.transpose(Image.Transpose.ROTATE_90), Change.TURNED),
-        (lambda picture: picture.transpose(Image.Transpose.ROTATE_180), Change.TURNED),
-        (lambda picture: picture.transpose(Image.Transpose.ROTATE_270), Change.TURNED),
-        (lambda picture: picture.crop((4, 4, SIDE - 4, SIDE - 4)), Change.CROPPED),
-        (lambda picture: picture.crop((6, 0, SIDE, SIDE - 2)), Change.CROPPED),
-        (lambda picture: ImageOps.expand(picture, 20, "white"), Change.FRAMED),
-        (lambda picture: ImageOps.expand(ImageOps.mirror(picture), (0, 50), "black"), Change.FRAMED_MIRRORED),
-        (on_a_page, Change.FRAMED),
-        (lambda picture: on_a_page(picture, (1100, 700), "#15202b"), Change.FRAMED),
+        (lambda picture: picture, QueryTransform.NONE),
+        (ImageOps.mirror, QueryTransform.MIRRORED),
+        (lambda picture: picture.transpose(Image.Transpose.ROTATE_90), QueryTransform.TURNED),
+        (lambda picture: picture.transpose(Image.Transpose.ROTATE_180), QueryTransform.TURNED),
+        (lambda picture: picture.transpose(Image.Transpose.ROTATE_270), QueryTransform.TURNED),
+        (lambda picture: picture.crop((4, 4, SIDE - 4, SIDE - 4)), QueryTransform.CROPPED),
+        (lambda picture: picture.crop((6, 0, SIDE, SIDE - 2)), QueryTransform.CROPPED),
+        (lambda picture: ImageOps.expand(picture, 20, "white"), QueryTransform.FRAMED),
+        (
+            lambda picture: ImageOps.expand(ImageOps.mirror(picture), (0, 50), "black"),
+            QueryTransform.FRAMED_MIRRORED,
+        ),
+        (on_a_page, QueryTransform.FRAMED),
+        (lambda picture: on_a_page(picture, (1100, 700), "#15202b"), QueryTransform.FRAMED),
     ],
 )
 def test_the_reading_that_undoes_a_change_is_the_nearest(
-    change: Callable[[Image.Image], Image.Image], expected: Change
+    change: Callable[[Image.Image], Image.Image], expected: QueryTransform
 ) -> None:
     for number in range(2):
         registered = perceptual_hash(pixels(enlarged(number)))
-        found = read_again(pixels(change(enlarged(number))))
+        found = query_hashes(pixels(change(enlarged(number))))
         nearest = min(found, key=lambda reading: hamming(reading.look, registered))
         assert nearest.change is expected
         assert hamming(nearest.look, registered) <= nearest.match_distance
@@ -68,31 +71,31 @@ def test_the_reading_that_undoes_a_change_is_the_nearest(
 
 def test_no_reading_of_another_picture_is_near() -> None:
     strangers = [make_picture(number).look for number in range(20, 60)]
-    for reading in read_again(pixels(on_a_page(enlarged(1)))):
+    for reading in query_hashes(pixels(on_a_page(enlarged(1)))):
         assert min(hamming(reading.look, look) for look in strangers) > reading.match_distance
 
 
 def test_the_first_reading_is_the_look() -> None:
     picture = pixels(enlarged(2))
-    assert read_again(picture)[0].look == perceptual_hash(picture)
+    assert query_hashes(picture)[0].look == perceptual_hash(picture)
 
 
 @pytest.mark.parametrize("size", [(1, 1), (1, 400), (3_000, 2), (40, 40)])
 def test_pictures_without_structure_have_no_readings(size: tuple[int, int]) -> None:
-    assert read_again(pixels(Image.new("RGB", size, "#305070"))) == ()
+    assert query_hashes(pixels(Image.new("RGB", size, "#305070"))) == ()
 
 
 def test_a_page_without_a_picture_has_no_framed_reading_that_counts() -> None:
     page = on_a_page(Image.new("RGB", (SIDE, SIDE), "white"))
-    assert all(is_telling(reading.look) for reading in read_again(pixels(page)))
+    assert all(is_distinctive(reading.look) for reading in query_hashes(pixels(page)))
 
 
 @pytest.mark.parametrize("size", [(640, 900), (1_700, 1_100)])
 def test_the_place_on_a_page_is_found_to_the_pixel(size: tuple[int, int]) -> None:
     page = np.asarray(on_a_page(enlarged(0), size))
-    assert (200, 200 + SIDE, 100, 100 + SIDE) in find_framed(page)
+    assert (200, 200 + SIDE, 100, 100 + SIDE) in find_inner_images(page)
 
 
 def test_a_picture_that_fills_everything_is_in_no_frame() -> None:
     random = np.random.default_rng(1)
-    assert find_framed(random.integers(0, 256, (90, 70, 3), dtype=np.uint8)) == ()
+    assert find_inner_images(random.integers(0, 256, (90, 70, 3), dtype=np.uint8)) == ()

@@ -7,10 +7,10 @@ import pytest
 
 from facechain.consensus.audit.outcome import Result
 from facechain.media.marks.facts.reader import read_facts
-from facechain.media.marks.facts.trust import TrustLists
+from facechain.media.marks.facts.trust_lists import TrustLists
 from facechain.media.verdict import rules
+from facechain.media.verdict.compatibility import hear_manifest
 from facechain.media.verdict.registry_signals import registry_results, registry_skipped, watermark_result
-from facechain.media.verdict.released import hear_manifest
 from facechain.media.verdict.results import Confidence, Finding, Signal, SignalResult
 from facechain.media.verdict.rules import NoLookup, conclude, make_verdict
 from support.credentials import CAMERA, GENERATED, created, maker

@@ -8,11 +8,11 @@ import pytest
 
 from facechain.consensus.base.errors import RuleViolation, Temporary
 from facechain.consensus.block import Block
-from facechain.consensus.header_node import PastNode
+from facechain.consensus.header_node import StoredHeaderNode
 from facechain.node.chain import header_load, past_headers
 from facechain.node.chain.state import ChainState
 from facechain.node.chain.update import InvalidBlock
-from facechain.node.maintenance.verify import Level, Verification, verify_reader
+from facechain.node.maintenance.verify import Level, VerifyReport, verify_reader
 from facechain.node.store.memory import MemoryStore
 from facechain.node.store.meta_keys import WORK_PREFIX
 from facechain.node.store.schema import Table
@@ -101,7 +101,7 @@ def test_old_headers_leave_the_memory_and_are_still_known(
         chain.accept_block(block, now_ms=NOW_MS)
         assert len(chain.tree.nodes) <= 2 * KEPT + 4
     old = chain.tree.get(blocks[2].hash)
-    assert isinstance(old, PastNode)
+    assert isinstance(old, StoredHeaderNode)
     assert chain.tree.get(side.hash) is None
     assert chain.tree.get(b"") is None, "the tip of a peer that named none yet"
     assert chain.block(side.hash) == side, "its body is in the store"
@@ -120,7 +120,7 @@ def test_a_store_with_marks_is_sound(builder: ChainBuilder, monkeypatch: pytest.
         chain.accept_block(block, now_ms=NOW_MS)
     with store.read() as reader:
         assert next(reader.scan(Table.META, start=WORK_PREFIX))[0].startswith(WORK_PREFIX)
-        report = Verification(level=Level.STATE)
+        report = VerifyReport(level=Level.STATE)
         verify_reader(reader, report, lambda *_: None, name="memory")
     assert report.height == 30
 
@@ -175,6 +175,6 @@ def test_a_tree_goes_back_below_what_it_holds(builder: ChainBuilder, monkeypatch
     assert not tree.is_ancestor(tree.tip, beside)
     assert not hasattr(old, "colour")
     with pytest.raises(KeyError):
-        tree.set_tip(PastNode(tree.active.past, height=1, block_hash=bytes(32)))
+        tree.set_tip(StoredHeaderNode(tree.active.past, height=1, block_hash=bytes(32)))
     tree.set_tip(old)
     assert (tree.tip.hash, tree.tip.height) == (old.hash, 1)

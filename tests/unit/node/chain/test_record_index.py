@@ -8,18 +8,18 @@ import pytest
 
 from facechain.consensus import record_runs as rules
 from facechain.consensus.audit.absence_file import AbsenceFile
-from facechain.consensus.audit.judged_absence import judge_absence
-from facechain.consensus.audit.judgement import Own, Result
+from facechain.consensus.audit.judgement import Result, TrustAnchors
+from facechain.consensus.audit.verify_absence import judge_absence
 from facechain.consensus.base.kv import Bucket
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import ProtocolUpgrade
 from facechain.consensus.state import record_index
-from facechain.node.blocks import index
 from facechain.node.chain.state import ChainState
+from facechain.node.index import chain_index
 from facechain.node.proofs.absence import AbsenceProver, AbsenceUnprovable
-from facechain.node.proofs.links import LinkProver
+from facechain.node.proofs.checkpoint_chain import LinkProver
 from facechain.node.store.memory import MemoryStore
-from facechain.node.store.record_runs.trees import RunTrees
+from facechain.node.store.record_runs.merkle_trees import RunTrees
 from support.chain import ADMIN, SUBMITTER, ChainBuilder, make_batch, make_genesis, make_records, seed
 from support.links import vouch
 from support.registry import follow
@@ -30,7 +30,7 @@ COUNTS = (1, 20, 3, 1, 1, 40, 2, 1, 1, 1, 5)
 @pytest.fixture(autouse=True)
 def _small(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let runs merge after three blocks, as long as they have at most 60 records together."""
-    monkeypatch.setattr(rules, "FAN", 3)
+    monkeypatch.setattr(rules, "MERGE_FAN_IN", 3)
     monkeypatch.setattr(rules, "MAX_RUN_ROWS", 60)
 
 
@@ -75,7 +75,7 @@ def prove(chain: ChainState, pixel_hash: bytes, trees: RunTrees | None = None) -
 
 
 def verdict(chain: ChainState, file: AbsenceFile) -> Result:
-    own = Own(network_id=chain.network_id, block=file.anchor.hash)
+    own = TrustAnchors(network_id=chain.network_id, block=file.anchor.hash)
     return judge_absence(file, own, pixel_hash=file.pixel_hash).result
 
 
@@ -118,9 +118,9 @@ def test_what_is_not_registered_is_proven_absent_and_what_is_has_no_proof() -> N
 def test_look_ups_pass_over_runs_without_the_hash(monkeypatch: pytest.MonkeyPatch) -> None:
     builder, chain = start()
     extend(builder, chain, COUNTS)
-    visited, find = [], index.find
+    visited, find = [], chain_index.find
     monkeypatch.setattr(
-        index,
+        chain_index,
         "find",
         lambda *given, runs, limit: visited.append(len(runs)) or find(*given, runs=runs, limit=limit),
     )
@@ -138,7 +138,7 @@ def test_the_newest_link_is_proven_when_its_runs_were_merged_since() -> None:
     extend(builder, chain, COUNTS[5:], name="b")
     file = prove(chain, seed("nothing"), RunTrees())
     assert file.anchor.hash == blocks[-1].hash
-    assert judge_absence(file, Own(network_id=chain.network_id)).result is Result.NOT_FOUND
+    assert judge_absence(file, TrustAnchors(network_id=chain.network_id)).result is Result.NOT_FOUND
     assert file.proof.records == sum(COUNTS[:5])
     later = next(make_records(1, name="b 0").pixel_hashes())
     assert prove(chain, later).anchor.hash == blocks[-1].hash

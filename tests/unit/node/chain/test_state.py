@@ -12,12 +12,12 @@ import pytest
 from facechain.consensus.base.errors import ConsensusError, RuleViolation, Temporary
 from facechain.consensus.block import Block, Body
 from facechain.consensus.payloads import Cancel, Checkpoint, Retract
-from facechain.node.blocks.index import Place, RecordPlace
 from facechain.node.chain import state as state_module
 from facechain.node.chain.state import ChainMismatch, ChainPolicy, ChainState
+from facechain.node.index.chain_index import Place, RecordPlace
+from facechain.node.store.interface import Store
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.memory import MemoryStore
-from facechain.node.store.port import Store
 from facechain.node.store.schema import BUCKETS, SCHEMA_KEY, Table
 from support.chain import ADMIN, PRODUCER, STRANGER, SUBMITTER, ChainBuilder, make_genesis, make_stage
 

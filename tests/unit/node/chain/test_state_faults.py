@@ -9,12 +9,12 @@ import pytest
 
 from facechain.consensus.block import Block, SealedHeader
 from facechain.consensus.payloads import Cancel
-from facechain.node.blocks.damage import StoreDamaged
-from facechain.node.blocks.index import HEADER_FLAG_INVALID
 from facechain.node.chain import state as chainstate
-from facechain.node.chain.at_once import at_once
 from facechain.node.chain.state import ChainState
+from facechain.node.chain.synchronous import run_synchronously
 from facechain.node.chain.update import InvalidBlock
+from facechain.node.index.chain_index import HEADER_FLAG_INVALID
+from facechain.node.index.errors import StoreDamaged
 from facechain.node.store.errors import StoreFull
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.memory import MemoryStore
@@ -217,4 +217,4 @@ def test_what_is_done_at_once_may_not_wait() -> None:
         await asyncio.sleep(0)
 
     with pytest.raises(RuntimeError, match="needs an event loop"):
-        at_once(change())
+        run_synchronously(change())

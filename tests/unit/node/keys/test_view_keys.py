@@ -14,10 +14,10 @@ from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 
 from facechain.node.keys import pkcs8
 from facechain.node.keys.keystore import KeyFileInvalid, KeyRefused
-from facechain.node.keys.private_files import TooOpen, create_private_file
+from facechain.node.keys.private_files import UnsafePermissions, create_private_file
 from facechain.node.keys.view_keys import (
     WRAPPED_BYTES,
-    Grant,
+    KeyWrapContext,
     WrappedKeyInvalid,
     public_bytes,
     read_view_key,
@@ -28,7 +28,7 @@ from facechain.node.keys.view_keys import (
 from support.chain import seed
 
 KEY = X25519PrivateKey.from_private_bytes(seed("view key"))
-GRANT = Grant(network_id=seed("network"), batch=seed("batch"), viewer=seed("viewer"))
+GRANT = KeyWrapContext(network_id=seed("network"), batch=seed("batch"), viewer=seed("viewer"))
 SECRET = seed("content key")
 
 
@@ -109,5 +109,5 @@ def test_what_is_no_view_key_is_refused(tmp_path: Path) -> None:
     with pytest.raises(KeyFileInvalid, match="no private key"):
         read_view_key(text, nobody)
     text.chmod(0o644)
-    with pytest.raises(TooOpen):
+    with pytest.raises(UnsafePermissions):
         read_view_key(text, nobody)

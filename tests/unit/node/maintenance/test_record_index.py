@@ -17,7 +17,7 @@ from support.chain import SUBMITTER, ChainBuilder, make_batch, make_genesis
 def test_a_snapshot_start_takes_the_record_index_over(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(rules, "FAN", 3)
+    monkeypatch.setattr(rules, "MERGE_FAN_IN", 3)
     builder = ChainBuilder(make_genesis(version=2))
     with LmdbStore.open(tmp_path / "a") as store:
         chain = ChainState.open(store, builder.genesis)

@@ -12,7 +12,7 @@ from facechain.consensus.payloads import AnyPayload, Cancel, ProtocolUpgrade
 from facechain.consensus.statement import sign_statement
 from facechain.node.chain.runner import ChainRunner
 from facechain.node.chain.state import ChainState
-from facechain.node.maintenance.damage import MaintenanceRefused
+from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.maintenance.rollback import Rollback, roll_back_store
 from facechain.node.store.memory import MemoryStore
 from support.chain import ADMIN, PRODUCER, ChainBuilder, make_genesis, seed, solve

@@ -12,10 +12,10 @@ from facechain.node.maintenance import rollback as rollback_module
 from facechain.node.maintenance.progress import silent
 from facechain.node.maintenance.prune import prune_store
 from facechain.node.maintenance.rollback import roll_back_store
-from facechain.node.maintenance.verify import Level, Verification, verify_reader
+from facechain.node.maintenance.verify import Level, VerifyReport, verify_reader
+from facechain.node.store.interface import Store, Writer
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.memory import MemoryStore, Operation
-from facechain.node.store.port import Store, Writer
 from facechain.node.store.schema import BUCKETS
 from support.stored_chain import fill_store
 
@@ -29,7 +29,7 @@ def filled(tmp_path_factory: pytest.TempPathFactory) -> MemoryStore:
     """A store in memory with the rows of a filled one."""
     folder = tmp_path_factory.mktemp("store")
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(rules, "FAN", 2)
+        patch.setattr(rules, "MERGE_FAN_IN", 2)
         fill_store(folder, blocks=6, records=1)
     memory = MemoryStore.open()
     with LmdbStore.open(folder) as store, store.read() as reader:
@@ -70,7 +70,7 @@ def dying_at(number: int) -> Callable[[Operation], None]:
 def test_a_tool_that_dies_anywhere_leaves_a_sound_store_and_can_be_run_again(
     filled: MemoryStore, tool: Callable[[Store], object], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(rules, "FAN", 2)  # so that blocks merge runs, and going back splits them
+    monkeypatch.setattr(rules, "MERGE_FAN_IN", 2)  # so that blocks merge runs, and going back splits them
     for module in (rollback_module, prune_module):
         monkeypatch.setattr(module, "GROUP_BLOCKS_MAX", 2)
     clean = filled.reopen()
@@ -87,7 +87,7 @@ def test_a_tool_that_dies_anywhere_leaves_a_sound_store_and_can_be_run_again(
             if key not in seen:  # the same rows as after an earlier death need no second look
                 seen.add(key)
                 with left.read() as reader:
-                    verify_reader(reader, Verification(level=Level.INDEXES), silent, name="memory")
+                    verify_reader(reader, VerifyReport(level=Level.INDEXES), silent, name="memory")
                 tool(left)
                 assert rows_of(left) == expected
         else:

@@ -7,26 +7,26 @@ from pathlib import Path
 import pytest
 
 from facechain.consensus.base.encoding import pack
-from facechain.node.blocks.index import ChainReader, Place
-from facechain.node.blocks.pruned_body import PrunedBody
 from facechain.node.chain.runner import open_tip
 from facechain.node.chain.state import ChainState
+from facechain.node.index.chain_index import ChainReader, Place
+from facechain.node.index.pruned_body import PrunedBody
 from facechain.node.maintenance.backups.backup import back_up
 from facechain.node.maintenance.backups.restore import restore
-from facechain.node.maintenance.damage import MaintenanceRefused, SnapshotDamage, StoreDamage
+from facechain.node.maintenance.errors import MaintenanceRefused, SnapshotDamage, StoreDamage
 from facechain.node.maintenance.prune import prune
 from facechain.node.maintenance.reindex import reindex
 from facechain.node.maintenance.rollback import roll_back
 from facechain.node.maintenance.snapshot import export_snapshot, import_snapshot
-from facechain.node.maintenance.snapshot_file import Frame, SnapshotWriter, read_frames
+from facechain.node.maintenance.snapshot_file import SnapshotFrame, SnapshotWriter, read_frames
 from facechain.node.maintenance.stats import read_stats
 from facechain.node.maintenance.verify import Level, verify_store
 from facechain.node.mempool import DurableMempool
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.store.errors import StoreLocked
+from facechain.node.store.interface import Writer
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.meta_keys import BASE_KEY
-from facechain.node.store.port import Writer
 from facechain.node.store.schema import Table
 from support.stored_chain import NOW_MS, StoredChain, busy_block, fill_store, stored_rows
 
@@ -302,17 +302,20 @@ def test_what_stands_for_dropped_bodies_is_checked(tmp_path: Path, folder: Path,
     with file.open("rb") as source:
         frames = list(read_frames(source))
     kinds = [kind for kind, _ in frames]
-    first, last = kinds.index(Frame.DROPPED), len(kinds) - 1 - kinds[::-1].index(Frame.DROPPED)
+    first, last = (
+        kinds.index(SnapshotFrame.DROPPED),
+        len(kinds) - 1 - kinds[::-1].index(SnapshotFrame.DROPPED),
+    )
     run = next(at for at, (_, content) in enumerate(frames) if b"pixel-runs" in content)
     other_body = stored.side[0].body.encode()
     for changed in (
         [*frames[:first], *frames[first + 1 :]],
-        [*frames[:first], (Frame.DROPPED, PrunedBody(()).encode()), *frames[first + 1 :]],
+        [*frames[:first], (SnapshotFrame.DROPPED, PrunedBody(()).encode()), *frames[first + 1 :]],
         [*frames[: last + 1], frames[last], *frames[last + 1 :]],
         [*frames[:run], *frames[run + 1 :]],
-        [*frames[:run], (Frame.ROW, pack(["bans", b"a", b"b"])), *frames[run:]],
-        [*frames[:run], (Frame.ROW, frames[run][1].replace(b"\x00", b"\x01")), *frames[run + 1 :]],
-        [*frames[:-1], (Frame.BODY, other_body)],
+        [*frames[:run], (SnapshotFrame.ROW, pack(["bans", b"a", b"b"])), *frames[run:]],
+        [*frames[:run], (SnapshotFrame.ROW, frames[run][1].replace(b"\x00", b"\x01")), *frames[run + 1 :]],
+        [*frames[:-1], (SnapshotFrame.BODY, other_body)],
     ):
         with file.open("wb") as target:
             writer = SnapshotWriter(target)

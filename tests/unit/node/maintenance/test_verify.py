@@ -9,15 +9,15 @@ from pathlib import Path
 import pytest
 
 from facechain.consensus.base.kv import Bucket, Delta
-from facechain.node.blocks.index import TIP_KEY
 from facechain.node.chain.state import ChainState
-from facechain.node.maintenance.damage import MaintenanceRefused, StoreDamage
+from facechain.node.index.chain_index import TIP_KEY
+from facechain.node.maintenance.errors import MaintenanceRefused, StoreDamage
 from facechain.node.maintenance.prune import prune_store
-from facechain.node.maintenance.verify import Level, Verification, verify_store
+from facechain.node.maintenance.verify import Level, VerifyReport, verify_store
 from facechain.node.store.errors import StoreCorrupt, StoreLocked
+from facechain.node.store.interface import Writer
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.meta_keys import CHECKPOINT_KEY, GENESIS_KEY, NETWORK_KEY
-from facechain.node.store.port import Writer
 from facechain.node.store.schema import PROBE_KEY, Table, height_key
 from support.chain import ChainBuilder, make_genesis
 from support.long_chain import connect_all
@@ -36,7 +36,7 @@ def stored(tmp_path: Path, template: tuple[Path, StoredChain]) -> StoredChain:
     return template[1]
 
 
-def check(folder: Path, level: Level = Level.STATE) -> Verification:
+def check(folder: Path, level: Level = Level.STATE) -> VerifyReport:
     return verify_store(folder, level)
 
 

@@ -16,13 +16,13 @@ from facechain.node.mempool import (
     MempoolLimits,
     OpenTip,
     SequenceGap,
-    Tip,
-    allowance,
+    TipState,
+    throttle,
 )
 from facechain.node.mempool.limits import KEEP_ROWS_BLOCKS, SPARE_ROWS_BLOCKS
+from facechain.node.store.interface import Store
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.memory import MemoryStore, Operation
-from facechain.node.store.port import Store
 from facechain.node.store.schema import Table
 from support.ledger import ADMIN, EASY, Ledger, ledger_key
 
@@ -38,7 +38,7 @@ def open_tip_of(ledger: Ledger, store: Store) -> OpenTip:
     """A tip that is read with the store's read open, as the node does: writing meanwhile is misuse."""
 
     @contextmanager
-    def open_tip() -> Iterator[Tip]:
+    def open_tip() -> Iterator[TipState]:
         with store.read():
             yield ledger.tip()
 
@@ -76,8 +76,8 @@ def test_queued_means_that_the_row_is_there(ledger: Ledger) -> None:
 def test_who_has_to_wait_is_told_so_of_all_that_follows(
     ledger: Ledger, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(allowance, "IDLE_STATEMENTS", 2)
-    monkeypatch.setattr(allowance, "OWN_MIN", 2)
+    monkeypatch.setattr(throttle, "IDLE_STATEMENTS", 2)
+    monkeypatch.setattr(throttle, "OWN_MIN", 2)
     store = MemoryStore.open()
     durable = opened(ledger, store)
     busy = [ledger.note(A, number) for number in range(8)]
@@ -95,8 +95,8 @@ def test_who_has_to_wait_is_told_so_of_all_that_follows(
 def test_statements_of_peers_are_taken_when_submitters_have_to_wait(
     ledger: Ledger, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(allowance, "IDLE_STATEMENTS", 0)
-    monkeypatch.setattr(allowance, "OWN_MIN", 0)
+    monkeypatch.setattr(throttle, "IDLE_STATEMENTS", 0)
+    monkeypatch.setattr(throttle, "OWN_MIN", 0)
     durable = opened(ledger, MemoryStore.open())
     assert isinstance(durable.submit([ledger.note(A, 0)])[0].refusal, MempoolFull)
     assert not relay(durable, ledger.note(A, 0)).known

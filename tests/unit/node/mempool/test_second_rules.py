@@ -8,17 +8,17 @@ from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.kinds import Role
 from facechain.node.mempool import Drop, Mempool
+from facechain.node.mempool.dry_run import ALONE_BLOCKS, ALONE_SPACINGS, TipState, lone_sealer
 from facechain.node.mempool.limits import MempoolRefusal
-from facechain.node.mempool.trial import ALONE_BLOCKS, ALONE_SPACINGS, Tip, lone_sealer
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder, keys, make_genesis
 from support.statements import grant, revoke, wanted_quorum
 
 DAY_MS = 86_400_000
 
 
-def tip_of(chain: ChainBuilder) -> Tip:
+def tip_of(chain: ChainBuilder) -> TipState:
     alone = lone_sealer(chain.tree.tip, chain.params.spacing_ms)
-    return Tip(height=chain.height, hash=chain.tip.hash, state=chain.view(), lone_sealer=alone)
+    return TipState(height=chain.height, hash=chain.tip.hash, state=chain.view(), lone_sealer=alone)
 
 
 def test_a_peer_that_is_ahead_is_not_to_blame_for_what_a_later_version_knows() -> None:

@@ -3,34 +3,37 @@
 import pytest
 
 from facechain.node.mining import backends
-from facechain.node.mining.backends import Backend, chosen, named, open_search
-from facechain.node.mining.compiled import CompiledSearch
+from facechain.node.mining.backends import MiningBackend, backend_from_setting, open_search, resolve_backend
+from facechain.node.mining.llvm_search import CompiledSearch
 from facechain.node.mining.search import search
 from facechain.node.mining.worker import Worker, speed_up
 
 
 def test_auto_takes_machine_code_where_its_compiler_is_installed(monkeypatch) -> None:
-    assert [chosen(item) for item in Backend] == [Backend.COMPILED, *list(Backend)[1:]]
+    assert [resolve_backend(item) for item in MiningBackend] == [
+        MiningBackend.COMPILED,
+        *list(MiningBackend)[1:],
+    ]
     monkeypatch.setattr(backends, "find_spec", lambda _: None)
-    assert chosen(Backend.AUTO) is Backend.HASHLIB
-    assert open_search(Backend.AUTO) is search
-    for backend, package in ((Backend.COMPILED, "llvmlite"), (Backend.CUDA, "triton")):
+    assert resolve_backend(MiningBackend.AUTO) is MiningBackend.HASHLIB
+    assert open_search(MiningBackend.AUTO) is search
+    for backend, package in ((MiningBackend.COMPILED, "llvmlite"), (MiningBackend.CUDA, "triton")):
         with pytest.raises(ModuleNotFoundError) as caught:
-            chosen(backend)
+            resolve_backend(backend)
         assert caught.value.name == package
 
 
 def test_the_released_name_of_compiled_code_is_read() -> None:
-    assert [named(item) for item in ("auto", "hashlib", "numba", "cuda")] == [
-        Backend.AUTO,
-        Backend.HASHLIB,
-        Backend.COMPILED,
-        Backend.CUDA,
+    assert [backend_from_setting(item) for item in ("auto", "hashlib", "numba", "cuda")] == [
+        MiningBackend.AUTO,
+        MiningBackend.HASHLIB,
+        MiningBackend.COMPILED,
+        MiningBackend.CUDA,
     ]
 
 
 def test_a_worker_goes_over_to_machine_code() -> None:
     worker = Worker(0, 1)
     assert worker.search is search
-    speed_up(worker, Backend.COMPILED)
+    speed_up(worker, MiningBackend.COMPILED)
     assert isinstance(worker.search, CompiledSearch)

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from facechain.consensus.block import NONCE_OFFSET, Header
-from facechain.consensus.work import bits_to_target, meets_target
+from facechain.consensus.proof_of_work import bits_to_target, meets_target
 from facechain.node.mining.search import NONCE_SPACE, PREFIX_BYTES, search
 
 TARGET = 2**250

@@ -8,10 +8,10 @@ from dataclasses import replace
 import pytest
 
 from facechain.node.mining.search import NONCE_SPACE, PREFIX_BYTES
-from facechain.node.mining.worker import JOB, REPORT, STOP, Job, Report, Worker
+from facechain.node.mining.worker import JOB, REPORT, STOP, MiningJob, Worker, WorkerReport
 
-EASY_JOB = Job(number=1, prefix=bytes(PREFIX_BYTES), target=2**255, start=10)
-HARD_JOB = Job(number=2, prefix=bytes(PREFIX_BYTES), target=1, start=0)
+EASY_JOB = MiningJob(number=1, prefix=bytes(PREFIX_BYTES), target=2**255, start=10)
+HARD_JOB = MiningJob(number=2, prefix=bytes(PREFIX_BYTES), target=1, start=0)
 
 
 class Pipes:
@@ -22,11 +22,11 @@ class Pipes:
         self.thread = threading.Thread(target=Worker(jobs_out, reports_in).run)
         self.thread.start()
 
-    def give(self, job: Job) -> None:
+    def give(self, job: MiningJob) -> None:
         os.write(self.jobs, job.encode())
 
-    def report(self) -> Report:
-        return Report.decode(os.read(self.reports, REPORT.size))
+    def report(self) -> WorkerReport:
+        return WorkerReport.decode(os.read(self.reports, REPORT.size))
 
     def close(self) -> None:
         os.close(self.jobs)
@@ -43,10 +43,10 @@ def pipes() -> Iterator[Pipes]:
 
 
 def test_frames_are_read_as_they_were_written() -> None:
-    assert Job.decode(EASY_JOB.encode()) == EASY_JOB
+    assert MiningJob.decode(EASY_JOB.encode()) == EASY_JOB
     assert len(EASY_JOB.encode()) == JOB.size
-    report = Report(job=3, found=True, nonce=NONCE_SPACE - 1, hashes=5, nanoseconds=6)
-    assert Report.decode(report.encode()) == report
+    report = WorkerReport(job=3, found=True, nonce=NONCE_SPACE - 1, hashes=5, nanoseconds=6)
+    assert WorkerReport.decode(report.encode()) == report
 
 
 def test_it_reports_the_first_nonce_of_its_range(pipes: Pipes) -> None:

@@ -13,16 +13,16 @@ import pytest
 from facechain.consensus.base.signing import NodeKey
 from facechain.consensus.params import Genesis
 from facechain.node.peers import dialer
+from facechain.node.peers.admission import PeerAdmission
 from facechain.node.peers.dialer import Dialer
-from facechain.node.peers.door import PeerDoor
 from facechain.node.peers.hub import PeerHub
 from facechain.node.peers.rules.bans import BanList
 from facechain.node.peers.rules.outbound import OutboundPlan, OutboundPolicy
 from facechain.node.service import clock_ms
-from facechain.node.settings.kinds import Endpoint
+from facechain.node.settings.value_types import Endpoint
 from facechain.node.wire import transport
-from facechain.node.wire.connection import Connection
-from facechain.node.wire.faults import Reason
+from facechain.node.wire.connection import PeerConnection
+from facechain.node.wire.errors import DisconnectReason
 from facechain.node.wire.handshake import LocalNode
 from facechain.node.wire.limits import ConnectionLimits
 from facechain.node.wire.tls import open_identity
@@ -54,9 +54,9 @@ def listener(folder: Path, genesis: Genesis, serve: object) -> Listener:
 async def test_a_peer_that_closes_at_once_is_not_dialed_in_a_loop(tmp_path: Path, genesis: Genesis) -> None:
     came: list[float] = []
 
-    async def refuse(connection: Connection) -> None:
+    async def refuse(connection: PeerConnection) -> None:
         came.append(asyncio.get_running_loop().time())
-        await connection.close(Reason.TOO_MANY_CONNECTIONS, "full")
+        await connection.close(DisconnectReason.TOO_MANY_CONNECTIONS, "full")
 
     async with listener(tmp_path / "full", genesis, refuse) as full:
         peer = Endpoint(host="127.0.0.1", port=full.port)
@@ -96,7 +96,7 @@ async def test_an_address_that_breaks_the_connecting_code_does_not_end_the_diali
 ) -> None:
     tried: list[str] = []
 
-    async def connect(host: str, port: int, **more: object) -> Connection:
+    async def connect(host: str, port: int, **more: object) -> PeerConnection:
         tried.append(host)
         if host == "broken.example":
             raise AttributeError("what no test thought of")
@@ -139,7 +139,7 @@ def test_the_address_book_is_looked_through_less_often_while_nothing_changes(
     monkeypatch.setattr("facechain.node.peers.dialer.time.monotonic", lambda: now[0])
     links: dict[int, object] = {}
     book = make_book()
-    door = PeerDoor(book=book, bans=BanList(), clock_ms=clock_ms, max_inbound=8)
+    door = PeerAdmission(book=book, bans=BanList(), clock_ms=clock_ms, max_inbound=8)
     dialing = Dialer(
         plan=OutboundPlan(book, random.Random(1), OutboundPolicy()),
         door=door,

@@ -14,15 +14,15 @@ from facechain.consensus.block import SealedHeader
 from facechain.consensus.chain import HeaderNode
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Cancel
-from facechain.node.peers import inbox as hub_inbox
+from facechain.node.peers import chain_bridge as hub_work
 from facechain.node.peers import link as peer_link
-from facechain.node.peers import work as hub_work
+from facechain.node.peers import message_dispatch as hub_inbox
 from facechain.node.peers.link import PeerLink, payload_bytes
-from facechain.node.protocol.actions import Punish, Send
 from facechain.node.service import clock_ms
-from facechain.node.settings.kinds import PeerPattern
+from facechain.node.settings.value_types import PeerPattern
 from facechain.node.store.errors import StoreFull
-from facechain.node.wire.faults import Reason
+from facechain.node.sync.actions import Punish, Send
+from facechain.node.wire.errors import DisconnectReason
 from facechain.node.wire.messages import (
     AnnounceBlock,
     BodyChunk,
@@ -85,7 +85,7 @@ async def test_a_fault_in_dealing_with_a_peer_ends_that_connection_alone(
             async with peer_of(node, genesis) as peer:
                 await receive(peer, GetHeaders)
                 await peer.send(Headers(sealed_headers=()))
-                assert (await gone(peer)).reason == Reason.DONE, "no blame for a fault of this node"
+                assert (await gone(peer)).reason == DisconnectReason.DONE, "no blame for a fault of this node"
         else:
             async with live_node(tmp_path / "other", genesis) as other:
                 node.node.peering.book.add_manual(other.addresses.peer.host, other.addresses.peer.port)
@@ -348,7 +348,7 @@ async def test_whoever_lets_most_wait_is_given_up_when_all_together_let_too_much
         assert [link.waiting_bytes >> 20 for link in links] == [2, 2, 0]
         failure = links[2].connection.failure
         assert failure is not None
-        assert failure.reason == Reason.SLOW_READER
+        assert failure.reason == DisconnectReason.SLOW_READER
         await eventually(lambda: len(hub.links) == 2, seconds=10.0, what="the end of a connection")
         assert len(node.node.peering.bans) == 0, "to be slow is no offence"
         for peer in (slow, slower):

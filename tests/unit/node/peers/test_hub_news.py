@@ -8,18 +8,18 @@ from typing import cast
 import pytest
 
 from facechain.consensus.statement import Statement
-from facechain.node.peers import work as hub_work
-from facechain.node.peers.door import PeerDoor
+from facechain.node.peers import chain_bridge as hub_work
+from facechain.node.peers.admission import PeerAdmission
+from facechain.node.peers.chain_bridge import ANNOUNCE_PEERS_MIN
 from facechain.node.peers.hub import PeerHub
 from facechain.node.peers.link import PeerLink
 from facechain.node.peers.rules.bans import BanList
-from facechain.node.peers.work import TOLD_AT_ONCE
 from facechain.node.wire.messages import Inventory, Message
 from support.chain import SUBMITTER, make_stage, seed
 from support.lone_node import LoneNode
 from support.peer_books import make_book
 
-PEERS = 3 * TOLD_AT_ONCE
+PEERS = 3 * ANNOUNCE_PEERS_MIN
 
 
 @dataclass
@@ -41,7 +41,7 @@ class Crowd:
     """A hub with many peers."""
 
     def __init__(self, node: LoneNode) -> None:
-        door = PeerDoor(book=make_book(), bans=BanList(), clock_ms=node.now_ms, max_inbound=PEERS)
+        door = PeerAdmission(book=make_book(), bans=BanList(), clock_ms=node.now_ms, max_inbound=PEERS)
         self.node = node
         self.hub = PeerHub(runner=node.runner, door=door, clock_ms=node.now_ms, own_key=seed("own"))
         self.readers = {number: Reader(number) for number in range(1, PEERS + 1)}
@@ -86,7 +86,7 @@ async def test_all_peers_are_told_in_turn(monkeypatch: pytest.MonkeyPatch) -> No
 
 async def test_of_many_peers_more_are_told_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(hub_work, "FLUSH_SECONDS", 0.0)
-    monkeypatch.setattr(hub_work, "TOLD_SHARE", 2)
+    monkeypatch.setattr(hub_work, "ANNOUNCE_PEERS_DIVISOR", 2)
     async with LoneNode() as node:
         crowd = Crowd(node)
         crowd.hub.work.announce_statements(await crowd.fresh("first"))

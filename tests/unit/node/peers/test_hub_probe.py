@@ -10,7 +10,7 @@ import pytest
 from facechain.consensus.base.signing import NodeKey
 from facechain.node.peers import hub
 from facechain.node.service import clock_ms
-from facechain.node.wire.connection import Connection
+from facechain.node.wire.connection import PeerConnection
 from facechain.node.wire.handshake import LocalNode
 from support.chain import make_genesis, seed
 from support.live import live_node
@@ -26,7 +26,7 @@ async def test_a_connection_in_the_way_of_its_peers_other_one_is_probed(
     genesis = make_genesis(time_ms=clock_ms() - 3_600_000)
     cut_off = asyncio.Event()
 
-    async def say_nothing(_connection: Connection) -> None:
+    async def say_nothing(_connection: PeerConnection) -> None:
         await cut_off.wait()
 
     async with live_node(tmp_path / "node", genesis) as node:

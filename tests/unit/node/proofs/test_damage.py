@@ -4,13 +4,13 @@ from collections.abc import Callable
 
 import pytest
 
+from facechain.consensus.audit.evidence_verification import Subject
 from facechain.consensus.audit.judgement import Result
-from facechain.consensus.audit.proofs import Subject
 from facechain.consensus.payloads import Retract
-from facechain.node.blocks.index import ChainReader
-from facechain.node.proofs.judgement import judge_places
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.proofs.local_audit import judge_places
 from facechain.node.store.errors import StoreError
-from facechain.node.store.port import Writer
+from facechain.node.store.interface import Writer
 from facechain.node.store.schema import Table, height_key
 from support.chain import SUBMITTER
 from support.registry import Registered, make_png, register

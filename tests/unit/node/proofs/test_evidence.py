@@ -3,12 +3,12 @@ from dataclasses import replace
 import pytest
 
 from facechain.consensus.audit.evidence import Evidence
-from facechain.consensus.audit.proofs import LAYERS, Status, Subject, Verdict, verify_evidence
-from facechain.consensus.audit.provenance import tell_story
+from facechain.consensus.audit.evidence_verification import LAYERS, Status, Subject, Verdict, verify_evidence
+from facechain.consensus.audit.provenance import read_provenance
 from facechain.consensus.kinds import Role, RoleAction, StageType
 from facechain.consensus.payloads import Attestation, Retract, RoleProposal
-from facechain.media.pixels.image import decode_image, file_hash, pixel_hash
-from facechain.node.blocks.index import RecordPlace
+from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash
+from facechain.node.index.chain_index import RecordPlace
 from facechain.node.maintenance.prune import prune_store
 from facechain.node.proofs.evidence import EvidenceUnavailable, build_evidence
 from support.chain import ADMIN, SUBMITTER, make_genesis, make_stage
@@ -43,7 +43,7 @@ def test_evidence_of_a_registered_image_passes_every_layer(*, blocks_after: int,
     assert [(layer.name, layer.status) for layer in verdict.layers] == [
         (name, Status.PASSED) for name in LAYERS
     ]
-    story = tell_story(evidence)
+    story = read_provenance(evidence)
     assert story.confirmations == blocks_after + 1
     assert story.record_index == 2
     assert story.author == SUBMITTER.public
@@ -96,12 +96,12 @@ def test_retraction_attestation_and_dispute_are_told() -> None:
     registered.mine()
     evidence = evidence_of(registered)
     assert verify(registered, evidence).is_verified
-    story = tell_story(evidence)
+    story = read_provenance(evidence)
     assert story.retracted_height == block.header.height
     assert story.record_retractions == ((SUBMITTER.public, "a mistake"),)
     assert (story.attestations, story.attested_by_own_author) == ((), True)
     assert story.disputed_since == 1
-    assert tell_story(evidence_of(registered, 1)).record_retractions == ()
+    assert read_provenance(evidence_of(registered, 1)).record_retractions == ()
 
 
 def test_privacy_measured_after_the_batch_is_told() -> None:
@@ -112,7 +112,7 @@ def test_privacy_measured_after_the_batch_is_told() -> None:
     )
     evidence = evidence_of(registered)
     assert verify(registered, evidence).is_verified
-    (privacy,) = tell_story(evidence).of_type(StageType.PRIVACY)
+    (privacy,) = read_provenance(evidence).of_type(StageType.PRIVACY)
     assert privacy.stage.details == (("auc", "0.51"),)
 
 

@@ -1,10 +1,10 @@
 import pytest
 
 from facechain.consensus.payloads import Attestation, Retract
-from facechain.node.blocks.index import Place, RecordPlace
+from facechain.node.index.chain_index import Place, RecordPlace
+from facechain.node.proofs.batch_cache import BatchCache
+from facechain.node.proofs.checkpoint_chain import LinkProver
 from facechain.node.proofs.evidence import EvidenceUnavailable, build_evidence
-from facechain.node.proofs.links import LinkProver
-from facechain.node.proofs.open_batches import OpenBatches
 from facechain.node.proofs.proof_files import ProofFiles
 from support.chain import SUBMITTER, make_genesis
 from support.registry import Registered, make_png, register
@@ -29,7 +29,7 @@ def registered_pixels(registered: Registered, record: int) -> bytes:
 @pytest.mark.parametrize("version", [1, 2])
 def test_files_made_from_parts_are_those_that_are_collected_whole(version: int) -> None:
     registered = register(FILES, genesis=make_genesis(version=version))
-    files = ProofFiles(LinkProver(), OpenBatches())
+    files = ProofFiles(LinkProver(), BatchCache())
     check_all(registered, files)
     registered.mine()
     check_all(registered, files)
@@ -48,7 +48,7 @@ def test_files_made_from_parts_are_those_that_are_collected_whole(version: int) 
 @pytest.mark.parametrize("version", [1, 2])
 def test_only_files_whose_parts_are_made_are_at_hand(version: int) -> None:
     registered = register(FILES, genesis=make_genesis(version=version))
-    files = ProofFiles(LinkProver(), OpenBatches())
+    files = ProofFiles(LinkProver(), BatchCache())
     with registered.chain.snapshot() as chain:
         (place,) = chain.claims_of_pixels(registered_pixels(registered, 0), limit=2)
         assert files.at_hand(chain, place, linked=False) is None
@@ -61,7 +61,7 @@ def test_only_files_whose_parts_are_made_are_at_hand(version: int) -> None:
 
 
 def test_there_is_no_file_where_no_record_is() -> None:
-    registered, files = register(FILES), ProofFiles(LinkProver(), OpenBatches())
+    registered, files = register(FILES), ProofFiles(LinkProver(), BatchCache())
     with registered.chain.snapshot() as chain:
         (place,) = chain.claims_of_pixels(registered_pixels(registered, 0), limit=2)
         for missing in (RecordPlace(place.height, place.statement, 5), RecordPlace(99, 0, 0)):
@@ -73,7 +73,7 @@ def test_batches_are_kept_open_within_their_room() -> None:
     registered = register(FILES)
     with registered.chain.snapshot() as chain:
         (place,) = chain.claims_of_pixels(registered_pixels(registered, 0), limit=2)
-        roomy, narrow = OpenBatches(), OpenBatches(kept_bytes=1_000)
+        roomy, narrow = BatchCache(), BatchCache(kept_bytes=1_000)
         for batches in (roomy, narrow):
             opened = batches.open(chain, place.place)
             assert opened is not None

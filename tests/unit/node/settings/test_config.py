@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from facechain.node.settings.config import SETTINGS, ConfigError, NodeConfig, load_config, render_config
-from facechain.node.settings.kinds import Endpoint, PeerPattern, PinnedBlock
+from facechain.node.settings.config import SETTINGS, NodeConfig, SettingsError, load_config, render_config
+from facechain.node.settings.value_types import Endpoint, PeerPattern, PinnedBlock
 
 HASH = "ab" * 32
 
@@ -178,7 +178,7 @@ def test_file_is_named_by_the_environment_or_the_caller(tmp_path: Path) -> None:
 
 def test_file_in_the_data_directory_may_not_point_elsewhere(tmp_path: Path) -> None:
     path = written(tmp_path, 'data_dir = "/elsewhere"')
-    with pytest.raises(ConfigError, match=r"sets data_dir to /elsewhere, but the file is in .*"):
+    with pytest.raises(SettingsError, match=r"sets data_dir to /elsewhere, but the file is in .*"):
         load_config(overrides={"data_dir": tmp_path})
     assert load_config(config_file=path).data_dir == Path("/elsewhere")
 
@@ -217,7 +217,7 @@ def test_a_mining_key_may_be_a_file_anywhere(tmp_path: Path) -> None:
 )
 def test_bad_files_are_one_clear_line(tmp_path: Path, line: str, message: str) -> None:
     path = written(tmp_path, line)
-    with pytest.raises(ConfigError) as caught:
+    with pytest.raises(SettingsError) as caught:
         load_config(config_file=path)
     said = caught.value.diagnostics()
     assert said.startswith(f"config: {path}")
@@ -228,12 +228,12 @@ def test_bad_files_are_one_clear_line(tmp_path: Path, line: str, message: str) -
 def test_file_that_is_not_text_is_refused(tmp_path: Path) -> None:
     path = written(tmp_path, "")
     path.write_bytes(b"mine = true # \xff")
-    with pytest.raises(ConfigError, match="is not UTF-8 text: byte 0xff"):
+    with pytest.raises(SettingsError, match="is not UTF-8 text: byte 0xff"):
         load_config(config_file=path)
 
 
 def test_named_file_must_exist(tmp_path: Path) -> None:
-    with pytest.raises(ConfigError, match=r"cannot read .*: No such file"):
+    with pytest.raises(SettingsError, match=r"cannot read .*: No such file"):
         load_config(config_file=tmp_path / "missing.toml")
 
 
@@ -254,7 +254,7 @@ def test_named_file_must_exist(tmp_path: Path) -> None:
     ],
 )
 def test_bad_environment_names_the_variable(name: str, text: str, message: str) -> None:
-    with pytest.raises(ConfigError) as caught:
+    with pytest.raises(SettingsError) as caught:
         load_config(environment={name: text})
     assert message in caught.value.diagnostics()
 
@@ -273,9 +273,9 @@ def test_variables_of_others_are_left_alone(name: str) -> None:
 
 
 def test_bad_overrides_name_the_option() -> None:
-    with pytest.raises(ConfigError, match="--max-reorg must be a whole number"):
+    with pytest.raises(SettingsError, match="--max-reorg must be a whole number"):
         load_config(overrides={"max_reorg": -1})
-    with pytest.raises(ConfigError, match="override: unknown setting 'max_reorgs'"):
+    with pytest.raises(SettingsError, match="override: unknown setting 'max_reorgs'"):
         load_config(overrides={"max_reorgs": 1})
 
 

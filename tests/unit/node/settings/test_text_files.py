@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from facechain.consensus.base.errors import DecodeError
-from facechain.node.settings.config import ConfigError, load_config
+from facechain.node.settings.config import SettingsError, load_config
 from facechain.node.settings.genesis_file import GenesisDocument, read_genesis
 from support.chain import make_genesis
 
@@ -35,7 +35,7 @@ def test_files_say_the_same_whatever_saved_them(name: str, tmp_path: Path) -> No
 def test_another_code_page_is_refused_with_its_line(tmp_path: Path) -> None:
     path = tmp_path / "config.toml"
     path.write_bytes('mine = true\nname = "José"\n'.encode("cp1252"))
-    with pytest.raises(ConfigError, match="is not UTF-8 text: byte 0xe9 in line 2; save it as UTF-8"):
+    with pytest.raises(SettingsError, match="is not UTF-8 text: byte 0xe9 in line 2; save it as UTF-8"):
         load_config(config_file=path)
 
 
@@ -45,14 +45,14 @@ def test_another_code_page_is_refused_with_its_line(tmp_path: Path) -> None:
 def test_a_character_that_only_looks_right_is_named(line: str, name: str, tmp_path: Path) -> None:
     path = tmp_path / "config.toml"
     path.write_text(f"# a node\n{line}\n", encoding="utf-8")
-    with pytest.raises(ConfigError, match=f"not valid TOML: .*; replace the {name} in line 2 with a plain"):
+    with pytest.raises(SettingsError, match=f"not valid TOML: .*; replace the {name} in line 2 with a plain"):
         load_config(config_file=path)
 
 
 def test_a_settings_file_over_the_limit_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "config.toml"
     path.write_bytes(b"#" * (2**20 + 1))
-    with pytest.raises(ConfigError, match="too large for a settings file: the limit is 1048576 bytes"):
+    with pytest.raises(SettingsError, match="too large for a settings file: the limit is 1048576 bytes"):
         load_config(config_file=path)
 
 

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from facechain.node.store.interface import Store
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.memory import MemoryStore
-from facechain.node.store.port import Store
 
 
 @pytest.fixture(params=["memory", "lmdb"])

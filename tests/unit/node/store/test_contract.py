@@ -1,4 +1,4 @@
-"""What `node.store.port` promises, asked of both stores."""
+"""What `node.store.interface` promises, asked of both stores."""
 
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -8,7 +8,7 @@ import pytest
 
 from facechain.consensus.base.kv import Bucket, Overlay, StateReader
 from facechain.node.store.errors import StoreClosed, StoreMisuse
-from facechain.node.store.port import Reader, Store, Writer
+from facechain.node.store.interface import Reader, Store, Writer
 from facechain.node.store.schema import KEY_BYTES_MAX, Table, height_key, prefix_stop
 
 T = Table.TESTS

@@ -1,7 +1,7 @@
 """The memory store's own: crashes at any operation, and what they leave."""
 
+from facechain.node.store.interface import Writer
 from facechain.node.store.memory import MemoryStore, Operation
-from facechain.node.store.port import Writer
 from facechain.node.store.schema import Table
 
 T = Table.TESTS

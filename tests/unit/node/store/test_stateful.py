@@ -10,9 +10,9 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, precondition, rule
 
+from facechain.node.store.interface import Reader, Store, Writer
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.memory import MemoryStore
-from facechain.node.store.port import Reader, Store, Writer
 from facechain.node.store.schema import Table
 
 BUCKETS = (Table.TESTS, Table.PIXEL_RUNS)

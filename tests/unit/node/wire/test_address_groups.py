@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from facechain.node.wire.address_groups import Reach, canonical_host, may_tell, network_group, reach_of
+from facechain.node.wire.address_groups import Reach, canonical_host, may_advertise, network_group, reach_of
 
 
 @pytest.mark.parametrize(
@@ -50,7 +50,7 @@ def test_one_address_has_one_spelling() -> None:
     ],
 )
 def test_nobody_names_addresses_nearer_than_his_own(source: str, host: str, *, allowed: bool) -> None:
-    assert may_tell(source, host) is allowed
+    assert may_advertise(source, host) is allowed
 
 
 def test_reach_is_ordered() -> None:

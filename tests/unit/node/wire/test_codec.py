@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.node.wire.codec import decode, disconnect_frame, encode
-from facechain.node.wire.faults import PeerFault, Reason
-from facechain.node.wire.fields import Blobs, Fixed, Octets, Packed, Rows, Text, Uint, fields_of
+from facechain.node.wire.errors import DisconnectReason, PeerFault
+from facechain.node.wire.fields import Blobs, Fixed, Octets, Packed, RowsField, Text, Uint, fields_of
 from facechain.node.wire.limits import CHUNK_BYTES, MAX_FRAME_BYTES, MAX_STATEMENT_BYTES
 from facechain.node.wire.messages import (
     BY_TYPE,
@@ -110,7 +110,7 @@ def test_a_frame_above_the_limit_is_refused_before_it_is_parsed(spec: MessageSpe
     garbage = bytes([spec.number]) + b"\xc1" * spec.max_bytes
     with pytest.raises(PeerFault) as refused:
         decode(garbage)
-    assert refused.value.reason == Reason.OVERSIZED_MESSAGE
+    assert refused.value.reason == DisconnectReason.OVERSIZED_MESSAGE
     assert str(spec.max_bytes) in refused.value.message
     with pytest.raises(DecodeError):
         decode(garbage[:-1])
@@ -133,7 +133,7 @@ def smallest(field: Any) -> Any:
             return b"\x00" * size
         case Packed() | Octets():
             return b""
-        case Blobs() | Rows():
+        case Blobs() | RowsField():
             return []
         case Text():
             return ""
@@ -157,7 +157,7 @@ def above(field: Any) -> list[Any]:
             return [*others, 0, b"", "", [0], [b""], [b"\x00" * (size + 1)], [b"\x00"] * (items + 1)]
         case Text(size):
             return [*others, 0, b"", "x" * (size + 1), "a\nb", "\x1b[31m"]
-        case Rows(row, items):
+        case RowsField(row, items):
             good = [smallest(inner) for _, inner in fields_of(row)]
             return [*others, 0, b"", [0], [good[:-1]], [[*good, 0]], [good] * (items + 1)]
         case _:
@@ -204,7 +204,7 @@ def with_refusals(frame: bytes) -> None:
 def test_unknown_types_are_refused(frame: bytes) -> None:
     with pytest.raises(PeerFault) as refused:
         decode(frame)
-    assert refused.value.reason == Reason.UNKNOWN_MESSAGE
+    assert refused.value.reason == DisconnectReason.UNKNOWN_MESSAGE
 
 
 def test_a_longer_encoding_of_the_same_value_is_refused() -> None:

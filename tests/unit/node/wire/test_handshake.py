@@ -12,13 +12,13 @@ from hypothesis import strategies as st
 
 from facechain.consensus.base.signing import NodeKey
 from facechain.node.wire.codec import decode, encode
-from facechain.node.wire.faults import (
+from facechain.node.wire.errors import (
     BadHandshakeSignature,
     CertificateMismatch,
+    DisconnectReason,
     HandshakeError,
     HandshakeProtocolError,
     HandshakeRefused,
-    Reason,
     SelfConnection,
     VersionMismatch,
     WrongNetwork,
@@ -243,7 +243,7 @@ def test_a_refusal_tells_the_peer_why_after_its_own_hello() -> None:
     hello, farewell = (decode(frame) for frame in right.frames_to_send())
     assert isinstance(hello, Hello)
     assert isinstance(farewell, Disconnect)
-    assert farewell.reason == Reason.WRONG_NETWORK
+    assert farewell.reason == DisconnectReason.WRONG_NETWORK
     assert f"different networks, {OTHER_NETWORK_ID.hex()} and {NETWORK_ID.hex()}" in farewell.detail
 
 

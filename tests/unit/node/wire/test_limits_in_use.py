@@ -7,22 +7,22 @@ from typing import Any
 
 import pytest
 
+from facechain.node.image_store import serving
+from facechain.node.image_store import serving as image_serving
 from facechain.node.peers import hub
+from facechain.node.peers.rules.address_book import AddressBook
+from facechain.node.peers.rules.address_entry import PeerPolicy
+from facechain.node.peers.rules.address_relay import AddressAllowance, relay_targets
 from facechain.node.peers.rules.bans import OFFENCES, RULE_BROKEN, BanList
-from facechain.node.peers.rules.book import AddressBook
-from facechain.node.peers.rules.entry import PeerPolicy
-from facechain.node.peers.rules.gossip import AddressAllowance, relay_targets
 from facechain.node.peers.rules.outbound import OutboundPolicy
-from facechain.node.pictures import serving
-from facechain.node.pictures import serving as image_serving
-from facechain.node.protocol.equivocation import EquivocationLimits
-from facechain.node.protocol.file_fetch import FetchLimits
-from facechain.node.protocol.presync import PresyncLimits
-from facechain.node.protocol.sync_peer import SyncLimits
 from facechain.node.settings.config import NodeConfig
-from facechain.node.settings.kinds import PeerPattern
+from facechain.node.settings.value_types import PeerPattern
+from facechain.node.sync.equivocation import EquivocationLimits
+from facechain.node.sync.image_fetch import FetchLimits
+from facechain.node.sync.presync import PresyncLimits
+from facechain.node.sync.sync_state import SyncLimits
 from facechain.node.wire import chunks, connection, transport
-from facechain.node.wire.faults import Reason
+from facechain.node.wire.errors import DisconnectReason
 from facechain.node.wire.fields import fields_of
 from facechain.node.wire.limits import LIMITS, ConnectionLimits, Limit, Timeouts
 from facechain.node.wire.messages import (
@@ -76,7 +76,7 @@ def bans_kept() -> int:
 def scored() -> int:
     bans = BanList()
     for number in range(bans._scored_max + 10):
-        bans.on_offence(number.to_bytes(32, "big"), "20.1.0.1", Reason.RATE_LIMIT, "", NOW_MS)
+        bans.on_offence(number.to_bytes(32, "big"), "20.1.0.1", DisconnectReason.RATE_LIMIT, "", NOW_MS)
     return len(bans._offences)
 
 
@@ -88,15 +88,15 @@ def reason_bytes() -> int:
 def points_until_a_ban() -> int:
     bans, points = BanList(), 0
     for _ in range(1_000):
-        points += OFFENCES[Reason.RATE_LIMIT].points
-        if bans.on_offence(bytes(32), "20.1.0.1", Reason.RATE_LIMIT, "", NOW_MS) is not None:
+        points += OFFENCES[DisconnectReason.RATE_LIMIT].points
+        if bans.on_offence(bytes(32), "20.1.0.1", DisconnectReason.RATE_LIMIT, "", NOW_MS) is not None:
             break
     return points
 
 
 def seconds_until_an_offence_lapses() -> int:
     bans = BanList()
-    bans.on_offence(bytes(32), "20.1.0.1", Reason.RATE_LIMIT, "", NOW_MS)
+    bans.on_offence(bytes(32), "20.1.0.1", DisconnectReason.RATE_LIMIT, "", NOW_MS)
     return next(second for second in range(10**6) if not bans.score(bytes(32), NOW_MS + 1_000 * second))
 
 
@@ -175,7 +175,7 @@ USED: dict[str, Callable[[], float]] = {
     "bans": bans_kept,
     "ban-reason": reason_bytes,
     "ban": lambda: RULE_BROKEN.ban_ms / 1_000,
-    "protocol-ban": lambda: OFFENCES[Reason.RATE_LIMIT].ban_ms / 1_000,
+    "protocol-ban": lambda: OFFENCES[DisconnectReason.RATE_LIMIT].ban_ms / 1_000,
     "ban-score": points_until_a_ban,
     "offence": seconds_until_an_offence_lapses,
     "scored-peers": scored,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from facechain.node.wire.codec import encode
-from facechain.node.wire.faults import PeerFault, Reason
+from facechain.node.wire.errors import DisconnectReason, PeerFault
 from facechain.node.wire.handshake import PROTOCOL_VERSIONS
 from facechain.node.wire.limits import PACE_SHARE
 from facechain.node.wire.messages import (
@@ -70,9 +70,12 @@ def test_every_row_accepts_its_rate_and_refuses_one_more(spec: MessageSpec) -> N
     # The rate is judged before the content: an undecodable frame uses up a token as well.
     frame = bytes([spec.number])
     for _ in range(spec.per_minute):
-        assert refused(session, frame) in {Reason.MALFORMED_MESSAGE, Reason.UNSOLICITED_REPLY}
-    assert refused(session, frame) == Reason.RATE_LIMIT
-    assert refused(session, frame, 60.0 / spec.per_minute + 0.001) != Reason.RATE_LIMIT
+        assert refused(session, frame) in {
+            DisconnectReason.MALFORMED_MESSAGE,
+            DisconnectReason.UNSOLICITED_REPLY,
+        }
+    assert refused(session, frame) == DisconnectReason.RATE_LIMIT
+    assert refused(session, frame, 60.0 / spec.per_minute + 0.001) != DisconnectReason.RATE_LIMIT
 
 
 @pytest.mark.parametrize("spec", SESSION_MESSAGES, ids=lambda spec: spec.name)
@@ -99,7 +102,7 @@ def test_sending_uses_up_the_pace() -> None:
 
 @pytest.mark.parametrize("reply", sorted(REPLIES, key=str))
 def test_a_reply_nobody_asked_for_is_refused(reply: type) -> None:
-    assert refused(Session(0.0), bytes([BY_TYPE[reply].number, 0x90])) == Reason.UNSOLICITED_REPLY
+    assert refused(Session(0.0), bytes([BY_TYPE[reply].number, 0x90])) == DisconnectReason.UNSOLICITED_REPLY
 
 
 def test_each_request_allows_one_reply() -> None:
@@ -109,7 +112,7 @@ def test_each_request_allows_one_reply() -> None:
     session.outgoing(GetHeaders(locator=(HASH,), stop_hash=bytes(32)), 0.0)
     session.incoming(empty, 0.0)
     session.incoming(empty, 0.0)
-    assert refused(session, empty) == Reason.UNSOLICITED_REPLY
+    assert refused(session, empty) == DisconnectReason.UNSOLICITED_REPLY
 
 
 def test_not_found_answers_bodies_and_statements() -> None:
@@ -119,7 +122,7 @@ def test_not_found_answers_bodies_and_statements() -> None:
     missing = NotFound(missing=Missing.BODY, hashes=(HASH,))
     assert session.incoming(encode(missing), 0.0) == missing
     session.incoming(encode(NotFound(missing=Missing.STATEMENT, hashes=(HASH,))), 0.0)
-    assert refused(session, encode(missing)) == Reason.UNSOLICITED_REPLY
+    assert refused(session, encode(missing)) == DisconnectReason.UNSOLICITED_REPLY
 
 
 def test_answers_may_come_in_any_order() -> None:
@@ -129,13 +132,16 @@ def test_answers_may_come_in_any_order() -> None:
     session.incoming(encode(NotFound(missing=Missing.STATEMENT, hashes=(HASH,))), 0.0)
     chunk = BodyChunk(block_hash=HASH, leaves=(), byte_count=1, start=0, statements=(b"a",))
     assert session.incoming(encode(chunk), 0.0) == chunk
-    assert refused(session, encode(chunk)) == Reason.UNSOLICITED_REPLY
+    assert refused(session, encode(chunk)) == DisconnectReason.UNSOLICITED_REPLY
 
 
 def test_a_not_found_of_the_other_kind_is_unsolicited() -> None:
     session = Session(0.0)
     session.outgoing(GetStatements(leaves=(HASH,)), 0.0)
-    assert refused(session, encode(NotFound(missing=Missing.BODY, hashes=()))) == Reason.UNSOLICITED_REPLY
+    assert (
+        refused(session, encode(NotFound(missing=Missing.BODY, hashes=())))
+        == DisconnectReason.UNSOLICITED_REPLY
+    )
 
 
 def test_late_answers_to_many_requests_are_all_welcome() -> None:
@@ -146,7 +152,7 @@ def test_late_answers_to_many_requests_are_all_welcome() -> None:
     for _ in range(1000):
         session.incoming(encode(Statements(statements=())), 0.0)
     session.incoming(encode(Addresses(addresses=())), 0.0)
-    assert refused(session, encode(Statements(statements=()))) == Reason.UNSOLICITED_REPLY
+    assert refused(session, encode(Statements(statements=()))) == DisconnectReason.UNSOLICITED_REPLY
 
 
 def test_pings_measure_the_round_trip_and_only_the_right_nonce_answers() -> None:
@@ -157,12 +163,12 @@ def test_pings_measure_the_round_trip_and_only_the_right_nonce_answers() -> None
     assert session.round_trip_seconds == pytest.approx(0.25)
     assert (awaited, session.awaits_pong) == (True, False)
     session.outgoing(Ping(nonce=8), 20.0)
-    assert refused(session, encode(Pong(nonce=7)), 20.1) == Reason.UNSOLICITED_REPLY
+    assert refused(session, encode(Pong(nonce=7)), 20.1) == DisconnectReason.UNSOLICITED_REPLY
 
 
 def test_handshake_messages_are_refused_in_a_session_both_ways() -> None:
     proof = Proof(certificate_hash=HASH, signature=bytes(64))
-    assert refused(Session(0.0), encode(proof)) == Reason.UNEXPECTED_MESSAGE
+    assert refused(Session(0.0), encode(proof)) == DisconnectReason.UNEXPECTED_MESSAGE
     with pytest.raises(ValueError, match="got one of the handshake"):
         Session(0.0).outgoing(proof, 0.0)
 
@@ -186,7 +192,7 @@ def test_a_later_versions_message_is_unknown_on_an_earlier_connection(spec: Mess
     for asked in (row.message for row in MESSAGES if spec.message in row.replies):
         now.outgoing(largest_message(asked), 0.0)
     assert now.incoming(now.outgoing(message, 0.0), 0.0) == message
-    assert refused(before, encode(message)) == Reason.UNKNOWN_MESSAGE
+    assert refused(before, encode(message)) == DisconnectReason.UNKNOWN_MESSAGE
     with pytest.raises(ValueError, match=f"expected a message of wire version {spec.since - 1}"):
         before.outgoing(message, 0.0)
 

@@ -8,7 +8,7 @@ from PIL import Image
 from PIL.ExifTags import IFD, Base
 from PIL.PngImagePlugin import PngInfo
 
-from facechain.media.files.chunks import png_chunk
+from facechain.media.formats.chunks import png_chunk
 from facechain.media.marks.facts.generator_labels import (
     AIGC,
     AUTOMATIC1111,

@@ -12,16 +12,16 @@ import pytest
 from PIL import Image
 
 from facechain.cli.errors import ExitCode, NotFoundError, UsageError
-from facechain.cli.printed.audit import audit_json, audit_lines
+from facechain.cli.reports.audit import audit_json, audit_lines
 from facechain.consensus.audit.evidence import Evidence
-from facechain.consensus.audit.search import STALE_MS
+from facechain.consensus.audit.search_coverage import STALE_MS
 from facechain.consensus.kinds import Role, RoleAction, StageType
 from facechain.consensus.payloads import Attestation, Retract, RoleProposal
 from facechain.node.client.auditing.audit import Audit, Result, Unproven, audit_hash, audit_image, audit_proof
 from facechain.node.client.auditing.audited_image import AuditedImage, open_image
-from facechain.node.client.auditing.trust_store import Keeper
+from facechain.node.client.auditing.trust_store import TrustStore
 from facechain.node.client.base.api import NodeApi
-from facechain.node.client.base.images import PerceptualMatch, PerceptualSearch
+from facechain.node.client.base.image_responses import PerceptualMatch, PerceptualSearch
 from facechain.node.clock_health import ClockTrouble
 from support.api_thread import ApiThread
 from support.chain import ADMIN, PRODUCER, SUBMITTER, make_genesis, make_stage
@@ -38,7 +38,7 @@ def node(tmp_path: Path) -> Iterator[ApiThread]:
     """Four pictures of one batch with stages, on a node that holds the images."""
     genesis = make_genesis(heartbeat_ms=0, time_ms=PAST_MS)
     with ApiThread(genesis, objects=tmp_path / "objects") as thread:
-        thread.keeper = Keeper(tmp_path / "audits", genesis.network_id)
+        thread.keeper = TrustStore(tmp_path / "audits", genesis.network_id)
         thread.node.blocks_after_submit = 1
         dataset = put(thread, make_stage(StageType.DATASET, name="faces"))
         training = put(thread, make_stage(StageType.TRAINING, dataset, name="a model", steps="9"))

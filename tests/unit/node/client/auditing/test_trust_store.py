@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from facechain.consensus.audit.judgement import Own, Result
+from facechain.consensus.audit.judgement import Result, TrustAnchors
 from facechain.consensus.payloads import Checkpoint
-from facechain.node.client.auditing.claims import ReadyJudge
-from facechain.node.client.auditing.trust_store import Keeper
+from facechain.node.client.auditing.registration_evidence import PrefetchedVerifier
+from facechain.node.client.auditing.trust_store import TrustStore
 from facechain.node.client.base.api import NodeApi
 from facechain.node.client.base.errors import UsageError
 from support.api_thread import ApiThread
@@ -42,10 +42,10 @@ class Counting(NodeApi):
         return await super().header_proofs(first, limit)
 
 
-def follow(node: ApiThread, keeper: Keeper) -> tuple[Own, list[tuple[int, int]]]:
+def follow(node: ApiThread, keeper: TrustStore) -> tuple[TrustAnchors, list[tuple[int, int]]]:
     """Bring what is kept up to the node's chain; return it, and the pages of headers that were asked for."""
 
-    async def run() -> tuple[Own, list[tuple[int, int]]]:
+    async def run() -> tuple[TrustAnchors, list[tuple[int, int]]]:
         async with Counting(node.url, token=node.token) as client:
             client.asked = []
             return await keeper.follow(client, PICTURE.pixel_hash, node.genesis), client.asked
@@ -62,14 +62,14 @@ def test_headers_are_followed_from_the_genesis_and_then_from_what_is_kept(
     node: ApiThread, tmp_path: Path
 ) -> None:
     node.seal(30)
-    keeper = Keeper(tmp_path / "audits", node.genesis.network_id)
+    keeper = TrustStore(tmp_path / "audits", node.genesis.network_id)
     assert keeper.own(node.genesis).headers is None
     own, asked = follow(node, keeper)
     assert own.headers is not None
     assert (own.headers.base.height, own.headers.tip.hash, own.seen) == (0, node.block_hash(31), None)
     assert asked[0][0] == 1
     node.seal(3)
-    again, asked = follow(node, Keeper(tmp_path / "audits", node.genesis.network_id))
+    again, asked = follow(node, TrustStore(tmp_path / "audits", node.genesis.network_id))
     assert again.headers is not None
     assert again.headers.tip.hash == node.block_hash(34)
     assert asked[0][0] == 24
@@ -87,7 +87,7 @@ def test_the_newest_link_is_the_start_where_there_is_one(
     node.seal(height)
     vouch(node, height)
     node.seal(2)
-    keeper = Keeper(tmp_path / "audits", node.genesis.network_id)
+    keeper = TrustStore(tmp_path / "audits", node.genesis.network_id)
     own, _ = follow(node, keeper)
     assert own.headers is not None
     assert own.seen is not None
@@ -98,7 +98,7 @@ def test_the_newest_link_is_the_start_where_there_is_one(
 
 def test_a_node_on_another_chain_moves_nothing(node: ApiThread, tmp_path: Path) -> None:
     node.seal(12)
-    keeper = Keeper(tmp_path / "audits", node.genesis.network_id)
+    keeper = TrustStore(tmp_path / "audits", node.genesis.network_id)
     before, _ = follow(node, keeper)
     with ApiThread(node.genesis) as other:
         payload, header = picture_batch([PICTURE, make_picture(2)])
@@ -114,7 +114,7 @@ def test_damaged_headers_are_fetched_again_and_a_damaged_link_is_said(
     node: ApiThread, tmp_path: Path
 ) -> None:
     vouch(node, 1)
-    keeper = Keeper(tmp_path / "audits", node.genesis.network_id)
+    keeper = TrustStore(tmp_path / "audits", node.genesis.network_id)
     whole, _ = follow(node, keeper)
     headers, link = sorted((tmp_path / "audits").iterdir())
     headers.write_bytes(headers.read_bytes()[:-5])
@@ -138,10 +138,10 @@ def evidence(node: ApiThread, *, linked: bool = False) -> tuple[bytes]:
 
 def test_evidence_is_judged_without_the_node_only_if_what_is_kept_suffices(node, tmp_path):
     node.seal(5)
-    keeper = Keeper(tmp_path / "audits", node.genesis.network_id)
+    keeper = TrustStore(tmp_path / "audits", node.genesis.network_id)
 
     def judged(proofs):
-        return ReadyJudge(node.genesis.network_id, keeper).judge(PICTURE.pixel_hash, None, proofs)
+        return PrefetchedVerifier(node.genesis.network_id, keeper).judge(PICTURE.pixel_hash, None, proofs)
 
     assert judged(evidence(node)) is None, "there are no headers yet"
     follow(node, keeper)
@@ -165,5 +165,5 @@ def test_evidence_is_judged_without_the_node_only_if_what_is_kept_suffices(node,
 
 
 def test_evidence_without_headers_of_ones_own_is_held_against_links_by_the_node(node):
-    found = ReadyJudge(node.genesis.network_id, None).judge(PICTURE.pixel_hash, None, evidence(node))
+    found = PrefetchedVerifier(node.genesis.network_id, None).judge(PICTURE.pixel_hash, None, evidence(node))
     assert found is None

@@ -9,7 +9,7 @@ import pytest
 
 from facechain.node.client.base.checkpoints import Checkpoints
 from facechain.node.client.base.errors import CheckFailedError
-from facechain.node.client.witnessing.votes import Vote, VoteFile
+from facechain.node.client.witnessing.vote_file import Vote, VoteFile
 
 ALICE, BOB, CAROL, DAVE = (bytes([number]) * 32 for number in range(1, 5))
 

@@ -14,9 +14,9 @@ from facechain.consensus.kinds import Kind
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import sign_statement
 from facechain.node.client.base import http
-from facechain.node.client.base.answers import AnswerError, StatementStatus
 from facechain.node.client.base.api import NodeApi
 from facechain.node.client.base.http import NodeBusy, NodeRefused, base_url
+from facechain.node.client.base.responses import AnswerError, StatementStatus
 from support.api_thread import ApiThread
 from support.chain import PRODUCER, make_genesis
 from support.web import Serve

@@ -17,9 +17,9 @@ from facechain.consensus.kinds import StageType
 from facechain.consensus.records import NO_CLUSTER
 from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch
 from facechain.gan.stages import StageRecord, write_stages
-from facechain.media.files import containers
-from facechain.node.client.batch import examining as examining_module
-from facechain.node.client.batch import images as images_module
+from facechain.media.files import nested_archives
+from facechain.node.client.batch import image_facts as examining_module
+from facechain.node.client.batch import parallel_hashing as images_module
 from facechain.node.client.batch.folder import BatchFolder, read_batch, read_objects
 from facechain.node.client.batch.source import BatchRejected
 from support.registry import make_png
@@ -384,7 +384,7 @@ def test_an_archive_of_too_many_files_is_refused_before_it_is_listed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = zipped(tmp_path / "a.zip", {f"{number}.png": make_png(1) for number in range(3)})
-    monkeypatch.setattr(containers, "FILES_MAX", 2)
+    monkeypatch.setattr(nested_archives, "FILES_MAX", 2)
     monkeypatch.setattr(zipfile, "ZipFile", None)
     with pytest.raises(BatchRejected, match=r"a\.zip: .* must have at most 2 files"):
         read_batch(path)

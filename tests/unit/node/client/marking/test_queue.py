@@ -10,10 +10,10 @@ from facechain.consensus.publication import Publication
 from facechain.consensus.records import NO_CLUSTER, Record
 from facechain.media.marks import Model
 from facechain.node.client import CheckFailedError
-from facechain.node.client.marking.queue import RUN_NUMBERS, Entry, ImageQueue, Kind, Limits
+from facechain.node.client.marking.queue import RUN_NUMBERS, BacklogLimits, BatchKey, ImageQueue, QueuedImage
 from facechain.node.maintenance.backups.saved_files import restore_files, save_files
 
-LIMITS = Limits(images=1_000, file_bytes=1)
+LIMITS = BacklogLimits(images=1_000, file_bytes=1)
 INTERVAL_MS = 60_000
 
 
@@ -24,11 +24,13 @@ def queue(tmp_path):
 
 
 def add(queue, model="m", now_ms=0):
-    kind = Kind(model=Model(name=model), publication=Publication.UNPUBLISHED, size=(8, 8))
+    kind = BatchKey(model=Model(name=model), publication=Publication.UNPUBLISHED, size=(8, 8))
     seed, number = queue.take_number(kind, LIMITS)
     digest = sha256(seed + number.to_bytes(4))
     record = Record(pixel_hash=digest, file_hash=digest, generator_index=number, cluster=NO_CLUSTER)
-    queue.add(Entry(kind=kind, seed=seed, record=record, look=digest, size=(8, 8)), LIMITS, now_ms=now_ms)
+    queue.add(
+        QueuedImage(kind=kind, seed=seed, record=record, look=digest, size=(8, 8)), LIMITS, now_ms=now_ms
+    )
     return seed, number
 
 

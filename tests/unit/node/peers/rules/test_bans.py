@@ -6,8 +6,8 @@ import pytest
 
 from facechain.consensus.base.errors import RULES, DecodeError
 from facechain.node.peers.rules.bans import OFFENCES, RULE_BROKEN, Ban, BanList
-from facechain.node.settings.kinds import PeerPattern
-from facechain.node.wire.faults import Reason
+from facechain.node.settings.value_types import PeerPattern
+from facechain.node.wire.errors import DisconnectReason
 from facechain.node.wire.limits import BAN_SCORE, MAX_BAN_REASON_BYTES, OFFENCE_SECONDS
 from support.peer_books import NOW_MS
 
@@ -50,7 +50,7 @@ def test_one_broken_rule_bans_for_a_day(code: str) -> None:
 
 
 @pytest.mark.parametrize("reason, offence", OFFENCES.items())
-def test_faults_on_the_wire_add_up_to_a_short_ban(reason: Reason, offence: object) -> None:
+def test_faults_on_the_wire_add_up_to_a_short_ban(reason: DisconnectReason, offence: object) -> None:
     bans = BanList()
     found = [bans.on_offence(KEY, HOST, reason, "", NOW_MS) for _ in range(2)]
     count = -(-BAN_SCORE // OFFENCES[reason].points)
@@ -62,13 +62,13 @@ def test_faults_on_the_wire_add_up_to_a_short_ban(reason: Reason, offence: objec
 
 def test_an_offence_lapses() -> None:
     bans = BanList()
-    assert bans.on_offence(KEY, HOST, Reason.RATE_LIMIT, "", NOW_MS) is None
+    assert bans.on_offence(KEY, HOST, DisconnectReason.RATE_LIMIT, "", NOW_MS) is None
     assert bans.score(KEY, NOW_MS) == BAN_SCORE // 2
     later = NOW_MS + OFFENCE_SECONDS * 1_000
     assert bans.score(KEY, later) == 0
-    assert bans.on_offence(KEY, HOST, Reason.RATE_LIMIT, "", later) is None
-    assert bans.on_offence(OTHER, HOST, Reason.RATE_LIMIT, "", later) is None, "keys are told apart"
-    assert bans.on_offence(KEY, HOST, Reason.RATE_LIMIT, "", later) is not None
+    assert bans.on_offence(KEY, HOST, DisconnectReason.RATE_LIMIT, "", later) is None
+    assert bans.on_offence(OTHER, HOST, DisconnectReason.RATE_LIMIT, "", later) is None, "keys are told apart"
+    assert bans.on_offence(KEY, HOST, DisconnectReason.RATE_LIMIT, "", later) is not None
 
 
 def test_an_address_whose_key_was_banned_is_discouraged_for_as_long_and_not_banned() -> None:
@@ -90,9 +90,9 @@ def test_an_operators_ban_is_not_shortened_by_an_offence() -> None:
 
 def test_a_pardon_forgets_the_offences_too() -> None:
     bans = BanList()
-    bans.on_offence(KEY, HOST, Reason.RATE_LIMIT, "", NOW_MS)
+    bans.on_offence(KEY, HOST, DisconnectReason.RATE_LIMIT, "", NOW_MS)
     assert not bans.unban(MINE)
-    assert bans.on_offence(KEY, HOST, Reason.RATE_LIMIT, "", NOW_MS) is None
+    assert bans.on_offence(KEY, HOST, DisconnectReason.RATE_LIMIT, "", NOW_MS) is None
 
 
 def test_bans_are_bounded_and_those_that_end_first_go_the_operators_last() -> None:
@@ -107,9 +107,9 @@ def test_scores_and_discouraged_addresses_are_bounded() -> None:
     bans = BanList(scored_max=5, bans_max=5)
     for number in range(100):
         key = number.to_bytes(32, "big")
-        bans.on_offence(key, f"20.1.0.{number}", Reason.RATE_LIMIT, "", NOW_MS)
+        bans.on_offence(key, f"20.1.0.{number}", DisconnectReason.RATE_LIMIT, "", NOW_MS)
         bans.on_offence(key, f"20.2.0.{number}", "bad-seal", "", NOW_MS)
-        bans.on_offence(key + b"", f"20.3.0.{number}", Reason.RATE_LIMIT, "", NOW_MS)
+        bans.on_offence(key + b"", f"20.3.0.{number}", DisconnectReason.RATE_LIMIT, "", NOW_MS)
     assert len(bans._offences) <= 5
     assert len(bans._discouraged) <= 5
     assert len(bans) == 5

@@ -5,8 +5,8 @@ from __future__ import annotations
 import itertools
 import random
 
-from facechain.node.peers.rules.book import AddressBook
-from facechain.node.peers.rules.entry import Endpoint
+from facechain.node.peers.rules.address_book import AddressBook
+from facechain.node.peers.rules.address_entry import Endpoint
 from facechain.node.peers.rules.outbound import DialKind, Outbound, OutboundPlan, OutboundPolicy
 from facechain.node.wire.address_groups import network_group
 from facechain.node.wire.messages import Address

@@ -11,20 +11,20 @@ import pytest
 
 from facechain.consensus import record_runs as rules
 from facechain.consensus.base.kv import Bucket
-from facechain.node.blocks.index import ChainReader
 from facechain.node.chain.state import ChainState
-from facechain.node.maintenance.damage import MaintenanceRefused
-from facechain.node.maintenance.offline import ReadOnlyStore
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.maintenance.prune import prune
+from facechain.node.maintenance.read_only_store import ReadOnlyStore
 from facechain.node.maintenance.reindex import reindex
 from facechain.node.maintenance.verify import Level, verify_store
 from facechain.node.store import lmdb_store
 from facechain.node.store.errors import StoreSchema
+from facechain.node.store.interface import Store, Writer
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.memory import MemoryStore, Operation
 from facechain.node.store.migrations import bring_up_to_date, record_runs
-from facechain.node.store.port import Store, Writer
-from facechain.node.store.record_runs.directory import Run, RunsDamaged, directory_of
+from facechain.node.store.record_runs.directory import DirectoryRun, RunsDamaged, directory_of
 from facechain.node.store.schema import BUCKETS, SCHEMA_KEY, Table
 from support.schema_1 import put_back, unpack_stored
 from support.stored_chain import NOW_MS, busy_block, fill_store, stored_rows
@@ -43,7 +43,7 @@ def small(monkeypatch: pytest.MonkeyPatch) -> None:
     """Make every pass, step and merge small, so that a few records need many transactions."""
     monkeypatch.setattr(record_runs, "PASS_ROWS", 30)
     monkeypatch.setattr(record_runs, "STEP_ROWS", 32)
-    monkeypatch.setattr(rules, "FAN", 3)
+    monkeypatch.setattr(rules, "MERGE_FAN_IN", 3)
     monkeypatch.setattr(rules, "MAX_RUN_ROWS", 24)
 
 
@@ -97,7 +97,7 @@ def check_migrated(old: Rows, new: Rows) -> None:
         text = b"".join(value for _, value in sorted(new[after].items()))
         assert sorted(text[at : at + 48] for at in range(0, len(text), 48)) == sorted(old[before])
     heights = sorted(int.from_bytes(key[32:40], "big") for key in old[Table.PIXELS])
-    leaves = [Run.of_block(height, heights.count(height)) for height in sorted(set(heights))]
+    leaves = [DirectoryRun.of_block(height, heights.count(height)) for height in sorted(set(heights))]
     assert new[Table.RUNS] == dict(directory_of(leaves))
 
 

@@ -10,14 +10,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from facechain.consensus import record_runs as rules
-from facechain.consensus.record_runs import is_due
+from facechain.consensus.record_runs import is_merge_due
 from facechain.consensus.records import RECORD_BYTES
+from facechain.node.store.interface import Store, Writer
 from facechain.node.store.memory import MemoryStore
-from facechain.node.store.port import Store, Writer
 from facechain.node.store.record_runs import directory
 from facechain.node.store.record_runs import table as table_module
-from facechain.node.store.record_runs.directory import Run, RunsDamaged, directory_of, live_runs
-from facechain.node.store.record_runs.placed import CHUNK_ROWS, ROW_BYTES, PlacedRecords, plain_rows
+from facechain.node.store.record_runs.directory import DirectoryRun, RunsDamaged, directory_of, live_runs
+from facechain.node.store.record_runs.row_layout import CHUNK_ROWS, ROW_BYTES, PlacedRecords, plain_rows
 from facechain.node.store.record_runs.table import RUN_TABLES, add_block, find, read_run, remove_block
 from facechain.node.store.schema import Table
 
@@ -31,7 +31,7 @@ def _small(monkeypatch: pytest.MonkeyPatch) -> None:
     Some blocks are put in order by arrays, others without.
     """
     monkeypatch.setattr(table_module, "FEW_ROWS", 8)
-    monkeypatch.setattr(rules, "FAN", 3)
+    monkeypatch.setattr(rules, "MERGE_FAN_IN", 3)
     monkeypatch.setattr(rules, "MAX_RUN_ROWS", 60)
 
 
@@ -92,7 +92,7 @@ def test_any_walk_up_and_down_leaves_what_a_straight_way_leaves(
         add(straight, at, blocks.get(at, []))
     assert contents(store) == contents(straight)
     leaves = [
-        Run.of_block(at, sum(len(item.packed) for item in batches) // RECORD_BYTES)
+        DirectoryRun.of_block(at, sum(len(item.packed) for item in batches) // RECORD_BYTES)
         for at, batches in blocks.items()
         if at <= top
     ]
@@ -130,8 +130,8 @@ def test_runs_of_one_level_merge_up_to_the_limit() -> None:
     ],
 )
 def test_what_is_due(group: list[tuple[int, int]], due: bool) -> None:
-    runs = [Run(level=level, first=at, last=at, rows=rows) for at, (level, rows) in enumerate(group)]
-    assert is_due(runs) == due
+    runs = [DirectoryRun(level=level, first=at, last=at, rows=rows) for at, (level, rows) in enumerate(group)]
+    assert is_merge_due(runs) == due
 
 
 def test_a_hash_that_fills_several_chunks_is_found_whole_and_in_order() -> None:

@@ -1,0 +1,192 @@
+"""`facechain checkpoint` lets administrators sign blocks as final, so that no reorganisation can replace them."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import signal
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+import click
+
+from ...node.client.base.checkpoints import BLOCKS_BETWEEN, MARGIN_BLOCKS
+from ..common.keyring import Passphrases, open_key
+from ..common.options import (
+    api_option,
+    data_dir_option,
+    examples,
+    json_option,
+    key_option,
+    passphrase_file_option,
+    signing_options,
+)
+from ..common.output import columns, emit, facts, say
+from ..common.statements import receipt_json, receipt_lines
+from ..errors import NotFoundError, UsageError
+
+if TYPE_CHECKING:
+    from ...node.client.base.checkpoints import Checkpoints, EndorsedBlock
+    from ...node.client.submitting.statement_signing import Author
+    from ...node.client.witnessing.witness import WitnessReport
+    from ...node.settings.data_dir import DataDir
+
+KEY_DIGITS: Final = 16
+
+
+@click.group()
+def checkpoint() -> None:
+    """Sign checkpoints, which make blocks final.
+
+    Once a quorum of administrators has signed a block, nodes never replace it or any block before it.
+    """
+
+
+@checkpoint.command(
+    epilog=examples("facechain checkpoint create --key alice", "facechain checkpoint create 1200 --key alice")
+)
+@click.argument("height", type=click.IntRange(min=0), required=False)
+@signing_options
+def create(
+    *,
+    height: int | None,
+    key: str,
+    passphrase_file: Path | None,
+    data_dir: DataDir,
+    api: str,
+    wait: int,
+    timeout: float,
+    as_json: bool,
+) -> None:
+    """Sign a checkpoint for the block at HEIGHT.
+
+    Without HEIGHT, it signs the block 6 below the tip. The command relies on the node to say which block that
+    is, so use your own node. It records each vote in the data directory, and never signs for two different
+    chains.
+    """
+    from ...node.client.base.api_tokens import ask_node
+    from ...node.client.witnessing.checkpoint_signer import create_checkpoint
+
+    author = _author(data_dir, key, passphrase_file)
+    signed_height, status = ask_node(
+        api,
+        data_dir,
+        lambda client: create_checkpoint(
+            client, author, data_dir, height=height, wait=wait, timeout_seconds=timeout
+        ),
+    )
+    lines = receipt_lines(f"checkpoint of block {signed_height}", status)
+    emit(receipt_json(status), as_json=as_json, lines=lines)
+
+
+def _author(data_dir: DataDir, key: str, passphrase_file: Path | None) -> Author:
+    from ...node.client.submitting.statement_signing import Author, known_network
+
+    return Author(
+        key=open_key(data_dir, key, Passphrases(file=passphrase_file)), network_id=known_network(data_dir)
+    )
+
+
+@checkpoint.command(
+    epilog=examples(
+        "facechain checkpoint witness --key alice",
+        "facechain checkpoint witness --key alice --passphrase-file /run/secrets/alice --api http://192.0.2.1:7441",
+    )
+)
+@click.option(
+    "--every",
+    type=click.IntRange(min=1),
+    default=BLOCKS_BETWEEN,
+    show_default=True,
+    metavar="BLOCKS",
+    help="Sign every Nth block. N is a power of two, and must be the same for all witnesses of a network.",
+)
+@click.option(
+    "--depth",
+    type=click.IntRange(min=0),
+    default=MARGIN_BLOCKS,
+    show_default=True,
+    metavar="BLOCKS",
+    help="Sign a block only when this many blocks follow it.",
+)
+@key_option
+@passphrase_file_option
+@api_option
+@data_dir_option
+@json_option
+def witness(
+    *,
+    every: int,
+    depth: int,
+    key: str,
+    passphrase_file: Path | None,
+    api: str,
+    data_dir: DataDir,
+    as_json: bool,
+) -> None:
+    """Sign checkpoints automatically, until Ctrl-C or SIGTERM.
+
+    The witness follows a node and signs nothing but checkpoints. The node never sees the key. You can stop it
+    at any moment, and it never signs for two different chains. With --json it prints a line for each step.
+    """
+    if every & (every - 1):
+        raise UsageError(
+            f"--every must be a power of two, not {every}, so that all witnesses sign the same blocks"
+        )
+
+    def tell(report: WitnessReport) -> None:
+        if as_json:
+            click.echo(json.dumps(report.to_json()))
+        else:
+            say(f"{report.state}: {report.text}")
+
+    author = _author(data_dir, key, passphrase_file)
+    asyncio.run(_witness(api, author, data_dir, every=every, depth=depth, tell=tell))
+
+
+async def _witness(api: str, author: Author, data_dir: DataDir, **how: Any) -> None:
+    """Sign checkpoints automatically until SIGINT or SIGTERM arrives."""
+    from ...node.client.base.api import NodeApi
+    from ...node.client.base.api_tokens import api_token
+    from ...node.client.witnessing.witness import Witness
+
+    async with NodeApi(api, token=api_token(data_dir)) as client:
+        work = asyncio.ensure_future(Witness(client, author, data_dir, **how).run())
+        for number in (signal.SIGTERM, signal.SIGINT):
+            asyncio.get_running_loop().add_signal_handler(number, work.cancel)
+        with suppress(asyncio.CancelledError):
+            await work
+
+
+@checkpoint.command(epilog=examples("facechain checkpoint show", "facechain checkpoint show --json"))
+@api_option
+@data_dir_option
+@json_option
+def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
+    """Print the newest checkpoint, and whose votes are missing for the next one."""
+    from ...node.client.base.api_tokens import ask_node
+
+    checkpoints = ask_node(api, data_dir, lambda client: client.checkpoints())
+    current, rows = checkpoints.in_force, checkpoints.lacking()
+    content = {
+        "height": None if current is None else current.height,
+        "hash": None if current is None else current.hash.hex(),
+        "lacking": [
+            {"height": block.height, "hash": block.hash.hex(), "administrators": [key.hex() for key in keys]}
+            for block, keys in rows
+        ],
+    }
+    lines = [] if current is None else facts((("height", current.height), ("hash", current.hash.hex())))
+    if rows:
+        table = [_row(checkpoints, block, keys) for block, keys in rows]
+        lines += ["", *columns(("BLOCK", "VOTES", "MISSING"), table)]
+    if current is not None or rows:
+        emit(content, as_json=as_json, lines=lines)
+    if current is None:
+        raise NotFoundError("no checkpoint has enough approvals yet")
+
+
+def _row(checkpoints: Checkpoints, block: EndorsedBlock, missing: list[bytes]) -> tuple[str, str, str]:
+    votes = f"{len(checkpoints.approvals(block.height))} of {checkpoints.quorum}"
+    return str(block.height), votes, " ".join(key.hex()[:KEY_DIGITS] for key in missing)

@@ -1,0 +1,236 @@
+"""`facechain key` creates, lists, exports, imports and rotates signing keys. It never prints a private key."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from ..common.keyring import NEW_PASSPHRASE, Passphrases, ledger_key_info, open_key
+from ..common.options import (
+    data_dir_option,
+    examples,
+    file_option,
+    json_option,
+    passphrase_file_option,
+    path_option,
+    signing_options,
+)
+from ..common.output import columns, emit, facts, say
+from ..common.statements import submit_statement_and_report
+from ..errors import RefusedError
+
+if TYPE_CHECKING:
+    from ...node.keys.keystore import KeyInfo
+    from ...node.settings.data_dir import DataDir
+
+NAME_ARGUMENT = click.argument("name")
+"""The click argument for the name of a key in the data directory."""
+
+UNPROTECTED = "warning: key {name} has no passphrase: anyone who can read {path} can sign with it"
+
+
+@click.group()
+def key() -> None:
+    """Create and manage signing keys.
+
+    Keys are encrypted PKCS#8 files in the folder `keys` of the data directory. No other copy exists, so
+    export each key to a safe place.
+    """
+
+
+@key.command(
+    epilog=examples(
+        "facechain key new alice",
+        "facechain key new alice --passphrase-file /run/secrets/alice",
+        "facechain key new tester --no-passphrase",
+    )
+)
+@NAME_ARGUMENT
+@passphrase_file_option
+@click.option("--no-passphrase", is_flag=True, help="Store the key unencrypted; for test networks only.")
+@data_dir_option
+@json_option
+def new(
+    name: str, *, passphrase_file: Path | None, no_passphrase: bool, data_dir: DataDir, as_json: bool
+) -> None:
+    """Create a signing key, and print its public key."""
+    from ...node.keys.keystore import Keystore
+
+    keystore = Keystore(data_dir.keys)
+    keystore.check_free(name)
+    info = keystore.new(name, None if no_passphrase else Passphrases(file=passphrase_file).new(name))
+    _report(info, as_json=as_json)
+
+
+@key.command("list", epilog=examples("facechain key list", "facechain key list --json"))
+@data_dir_option
+@json_option
+def list_keys(*, data_dir: DataDir, as_json: bool) -> None:
+    """List the keys of the data directory."""
+    from ...node.keys.keystore import Keystore, KeystoreError
+    from ...node.keys.private_files import UnsafePermissions
+
+    keystore = Keystore(data_dir.keys)
+    infos: list[KeyInfo] = []
+    problems: list[KeystoreError | UnsafePermissions] = []
+    for name in keystore.names():
+        try:
+            infos.append(keystore.info(name))
+        except (KeystoreError, UnsafePermissions) as problem:
+            problems.append(problem)
+    rows = [(info.name, info.public.hex(), "yes" if info.encrypted else "no") for info in infos]
+    emit(
+        [_as_json(info) for info in infos],
+        as_json=as_json,
+        lines=columns(("NAME", "PUBLIC KEY", "ENCRYPTED"), rows),
+    )
+    for further in problems[1:]:
+        say(f"error: {further.diagnostics()}")
+    if problems:
+        raise problems[0]
+
+
+@key.command(
+    epilog=examples(
+        "facechain key show alice",
+        'facechain role propose --grant producer "$(facechain key show alice)" --key admin',
+    )
+)
+@NAME_ARGUMENT
+@data_dir_option
+@json_option
+def show(name: str, *, data_dir: DataDir, as_json: bool) -> None:
+    """Print the public key of NAME, a key's name or file."""
+    info = ledger_key_info(data_dir, name)
+    emit(_as_json(info), as_json=as_json, lines=[info.public.hex()])
+
+
+@key.command(
+    epilog=examples(
+        "facechain key export alice --out /media/safe/alice.pem",
+        "facechain key export alice --out alice.pem --new-passphrase",
+    )
+)
+@NAME_ARGUMENT
+@path_option("--out", required=True, help="File to write; must not exist.")
+@passphrase_file_option
+@click.option(
+    "--new-passphrase", is_flag=True, help="Encrypt the copy under another passphrase, asked for twice."
+)
+@file_option(
+    "--new-passphrase-file",
+    exists=True,
+    help=f"File with the copy's passphrase; otherwise {NEW_PASSPHRASE}, otherwise the prompt.",
+)
+@data_dir_option
+@json_option
+def export(
+    name: str,
+    *,
+    out: Path,
+    passphrase_file: Path | None,
+    new_passphrase: bool,
+    new_passphrase_file: Path | None,
+    data_dir: DataDir,
+    as_json: bool,
+) -> None:
+    """Copy a key to an encrypted file (PKCS#8 PEM, mode 0600).
+
+    The copy keeps the key's passphrase unless a new one is asked for. A key without one gets a new one.
+    """
+    from ...node.keys.keystore import Keystore, inspect_key_file, write_key_file
+
+    if out.exists():
+        raise RefusedError(f"{out} already exists", advice="choose another name")
+    keystore = Keystore(data_dir.keys)
+    if keystore.info(name).encrypted and not new_passphrase and new_passphrase_file is None:
+        keystore.export(name, out)
+    else:
+        opened = keystore.open(name, Passphrases(file=passphrase_file).existing)
+        fresh = Passphrases(file=new_passphrase_file, variable=NEW_PASSPHRASE).new(name)
+        write_key_file(out, opened, fresh)
+    _report(inspect_key_file(out), as_json=as_json)
+
+
+@key.command("import", epilog=examples("facechain key import alice /media/safe/alice.pem"))
+@NAME_ARGUMENT
+@click.argument("file", type=click.Path(path_type=Path, exists=True, dir_okay=False))
+@passphrase_file_option
+@click.option("--no-passphrase", is_flag=True, help="If the key is unencrypted, store it unencrypted.")
+@data_dir_option
+@json_option
+def import_key(
+    name: str,
+    file: Path,
+    *,
+    passphrase_file: Path | None,
+    no_passphrase: bool,
+    data_dir: DataDir,
+    as_json: bool,
+) -> None:
+    """Import an Ed25519 key file as NAME.
+
+    An encrypted key keeps its passphrase. Files from other programs work too, such as those of `openssl
+    genpkey -algorithm ed25519`.
+    """
+    from ...node.keys.keystore import Keystore
+
+    passphrases = Passphrases(file=passphrase_file)
+    info = Keystore(data_dir.keys).import_file(
+        name, file, ask=passphrases.existing, passphrase=None if no_passphrase else passphrases.new
+    )
+    _report(info, as_json=as_json)
+
+
+@key.command(epilog=examples("facechain key rotate alice-2 --key alice --wait 1"))
+@click.argument("new_key", metavar="NEW")
+@signing_options
+def rotate(
+    *, new_key: str, key: str, passphrase_file: Path | None, data_dir: DataDir, api: str, **sending: Any
+) -> None:
+    """Transfer all roles of --key to NEW, one of your keys that has no role yet.
+
+    The old key cannot sign statements afterwards, and its registrations stay under its name. NEW cannot grant
+    viewers access to the old key's private batches, so do that first. A node that mines needs NEW as its
+    mining key.
+    """
+    from ...consensus.base.signing import Purpose
+    from ...consensus.kinds import Kind
+    from ...consensus.payloads import KeyRotate
+    from ...node.client.base.api_tokens import ask_node
+    from ...node.client.submitting.statement_signing import Author, known_network
+
+    passphrases = Passphrases(file=passphrase_file)
+    old, new = (open_key(data_dir, name, passphrases) for name in (key, new_key))
+    author = Author(key=old, network_id=known_network(data_dir))
+    network_id = ask_node(api, data_dir, author.greet).network_id
+    submit_statement_and_report(
+        "rotation",
+        Kind.KEY_ROTATE,
+        KeyRotate(new_key=new.public, consent=new.sign(Purpose.KEY_ROTATE, network_id, old.public)),
+        key=key,
+        author=old,
+        passphrases=passphrases,
+        data_dir=data_dir,
+        api=api,
+        **sending,
+    )
+
+
+def _report(info: KeyInfo, *, as_json: bool) -> None:
+    if not info.encrypted:
+        say(UNPROTECTED.format(name=info.name, path=info.path))
+    lines = facts((("name", info.name), ("public key", info.public.hex()), ("file", info.path)))
+    emit(_as_json(info), as_json=as_json, lines=lines)
+
+
+def _as_json(info: KeyInfo) -> dict[str, Any]:
+    return {
+        "name": info.name,
+        "kind": info.kind.value,
+        "public_key": info.public.hex(),
+        "encrypted": info.encrypted,
+        "file": str(info.path),
+    }

@@ -1,0 +1,324 @@
+"""`facechain role` proposes, approves, lists and proves roles. Administrators change roles by voting on the chain."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from ..common.hexadecimal import read_hash
+from ..common.key_names import check_approval, note_with_name
+from ..common.keyring import Passphrases, public_key
+from ..common.options import (
+    LongNameOption,
+    api_option,
+    data_dir_option,
+    examples,
+    file_option,
+    json_option,
+    network_option,
+    signing_options,
+)
+from ..common.output import columns, emit
+from ..common.statements import submit_statement_and_report
+from ..common.trusted_network import trusted_network
+from ..errors import UsageError
+
+if TYPE_CHECKING:
+    from ...consensus.payloads import RoleProposal
+    from ...node.client.base.api import NodeApi
+    from ...node.client.base.responses import Proposal, Proposals, RoleHolding, Roles
+    from ...node.settings.data_dir import DataDir
+
+ROLE_NAMES = ("admin", "producer", "submitter", "viewer")
+GRANT, REVOKE = "grant", "revoke"
+MAX_QUORUM = 255
+
+
+@click.group()
+def role() -> None:
+    """Grant and revoke roles.
+
+    An admin votes on roles. A producer mines blocks and registers images. A submitter only registers images.
+    A viewer can be given encrypted images.
+
+    A change takes effect once a quorum of administrators has approved it. A proposal counts as its author's
+    approval.
+    """
+
+
+@role.command(
+    epilog=examples(
+        "facechain role propose --grant producer 6f1c…9a --name 'Example Lab' --key alice",
+        "facechain role propose --revoke submitter 6f1c…9a --suspect-since 1200 --key alice --wait 1",
+        "facechain role propose --grant viewer 6f1c…9a --encryption-key 03ab…71 --key alice",
+    )
+)
+@click.argument("role_name", metavar="ROLE", type=click.Choice(ROLE_NAMES))
+@click.argument("subject")
+@click.option("--grant", is_flag=True, help="Give the role to SUBJECT.")
+@click.option("--revoke", is_flag=True, help="Take the role from SUBJECT.")
+@click.option(
+    "--suspect-since",
+    type=click.IntRange(min=0),
+    metavar="HEIGHT",
+    help="With --revoke: mark the key as compromised. Its statements from this height on are disputed.",
+)
+@click.option("--encryption-key", metavar="HEX", help="With --grant viewer: the viewer's X25519 key.")
+@click.option("--note", default="", help="Reason for the change. It is public on the chain.")
+@click.option(
+    "--name",
+    metavar="TEXT",
+    help="With --grant producer or submitter: the name that audits and pages show for the key.",
+)
+@signing_options
+def propose(
+    *,
+    role_name: str,
+    subject: str,
+    grant: bool,
+    revoke: bool,
+    suspect_since: int | None,
+    encryption_key: str | None,
+    note: str,
+    name: str | None,
+    key: str,
+    passphrase_file: Path | None,
+    data_dir: DataDir,
+    api: str,
+    **sending: Any,
+) -> None:
+    """Propose to grant or revoke ROLE of SUBJECT, a public key or the name of a key of this machine."""
+    from ...consensus.kinds import Kind
+
+    if grant == revoke:
+        raise UsageError(f"give either --grant or --revoke{', not both' if grant else ''}")
+    if grant and role_name == "viewer" and encryption_key is None:
+        raise UsageError(
+            "--grant viewer needs the viewer's public key",
+            advice="pass --encryption-key HEX, which the viewer gets from `facechain view key`",
+        )
+    subject_key = public_key(data_dir, subject)
+    if name is not None:
+        if revoke:
+            raise UsageError("--name can be used only with --grant, not with --revoke")
+        note = note_with_name(name, note, role=role_name, subject=subject_key, api=api, data_dir=data_dir)
+    payload = _proposal(
+        GRANT if grant else REVOKE,
+        role_name,
+        subject_key,
+        suspect_since=suspect_since,
+        encryption_key=None if encryption_key is None else read_hash("--encryption-key", encryption_key),
+        note=note,
+    )
+    submit_statement_and_report(
+        "proposal",
+        Kind.ROLE_PROPOSAL,
+        payload,
+        key=key,
+        passphrases=Passphrases(file=passphrase_file),
+        data_dir=data_dir,
+        api=api,
+        **sending,
+    )
+
+
+@role.command(epilog=examples("facechain role quorum 3 --key alice --wait 1"))
+@click.argument("number", type=click.IntRange(min=1, max=MAX_QUORUM))
+@click.option("--note", default="", help="Reason for the change. It is public on the chain.")
+@signing_options
+def quorum(*, number: int, note: str, passphrase_file: Path | None, **sending: Any) -> None:
+    """Propose that NUMBER administrators must agree on future decisions.
+
+    NUMBER must be more than half of them. The present quorum has to approve the change. Needs protocol
+    version 2.
+    """
+    from ...consensus.kinds import Kind, Role, RoleAction
+    from ...consensus.payloads import RoleProposal
+    from ...consensus.statement import ABSENT
+
+    payload = RoleProposal(
+        action=RoleAction.QUORUM,
+        role=Role.ADMIN,
+        subject=ABSENT,
+        encryption_key=None,
+        suspect_since=None,
+        note=note,
+        quorum=number,
+    )
+    submit_statement_and_report(
+        "proposal",
+        Kind.ROLE_PROPOSAL,
+        _checked(payload),
+        passphrases=Passphrases(file=passphrase_file),
+        **sending,
+    )
+
+
+@role.command(epilog=examples("facechain role approve 9d3e…01 --key bob --wait 1"))
+@click.argument("proposal_id")
+@signing_options
+def approve(
+    *, proposal_id: str, key: str, passphrase_file: Path | None, data_dir: DataDir, api: str, **sending: Any
+) -> None:
+    """Approve a proposal; `facechain role list` shows the ids."""
+    from ...consensus.kinds import Kind
+    from ...consensus.payloads import RoleApproval
+
+    proposal = read_hash("PROPOSAL_ID", proposal_id)
+    check_approval(proposal, api=api, data_dir=data_dir)
+    submit_statement_and_report(
+        "approval",
+        Kind.ROLE_APPROVAL,
+        RoleApproval(proposal=proposal),
+        key=key,
+        passphrases=Passphrases(file=passphrase_file),
+        data_dir=data_dir,
+        api=api,
+        **sending,
+    )
+
+
+@role.command("list", epilog=examples("facechain role list", "facechain role list --at 1200 --json"))
+@click.option(
+    "--at", type=click.IntRange(min=0), metavar="HEIGHT", help="Roles at this height.  [default: next]"
+)
+@api_option
+@data_dir_option
+@json_option
+def list_roles(*, at: int | None, api: str, data_dir: DataDir, as_json: bool) -> None:
+    """List who holds which role, and the proposals that wait for approvals."""
+    from ...node.client.base.api_tokens import ask_node
+
+    async def ask(client: NodeApi) -> tuple[Roles, Proposals]:
+        return await client.roles(at), await client.proposals()
+
+    roles, proposals = ask_node(api, data_dir, ask)
+    waiting = [item for item in proposals.entries if item.effective_height is None]
+    held = [entry for entry in roles.entries if entry.held]
+    lines = [f"height {roles.height}"]
+    lines += columns(("ROLE", "KEY", "NAME", "HEIGHTS", ""), [_role_row(entry) for entry in held])
+    if waiting:
+        lines += [
+            "",
+            *columns(("PROPOSAL", "ASKS FOR", "APPROVALS"), _proposal_rows(waiting, proposals.quorum)),
+        ]
+    emit({**roles.content, "proposals": proposals.content["proposals"]}, as_json=as_json, lines=lines)
+
+
+@role.command(
+    epilog=examples(
+        "facechain role prove 6f1c…9a producer --out key.fcrole",
+        "facechain role prove alice producer --height 1200 --out key.fcrole --network genesis.json",
+    )
+)
+@click.argument("key")
+@click.argument("role_name", metavar="ROLE", type=click.Choice(ROLE_NAMES))
+@click.option(
+    "--height",
+    type=click.IntRange(min=0),
+    metavar="HEIGHT",
+    help="Height to check.  [default: the tip's]",
+)
+@file_option(
+    "--out",
+    cls=LongNameOption,
+    required=True,
+    metavar="FILE",
+    help="File for the proof, which `facechain verify` checks without a node.",
+)
+@network_option("--network")
+@api_option
+@data_dir_option
+@json_option
+def prove(
+    *,
+    key: str,
+    role_name: str,
+    height: int | None,
+    out: Path,
+    network: str | None,
+    api: str,
+    data_dir: DataDir,
+    as_json: bool,
+) -> None:
+    """Save a proof of the heights at which KEY had ROLE, or that it never had it.
+
+    The proof is then checked as `facechain verify` would, against the headers in the data directory.
+    """
+    from ...node.client.auditing.role_proof import fetch_with_headers
+    from ...node.client.auditing.trust_store import TrustStore
+    from ..reports.role_proof import judge
+
+    trusted = trusted_network(network, data_dir)
+    store = None if trusted is None else TrustStore(data_dir.audits, trusted)
+    subject = public_key(data_dir, key)
+    file, headers = fetch_with_headers(role_name, subject, store, api=api, data_dir=data_dir)
+    tip = file.proof.anchor.height
+    if height is not None and height > tip + 1:
+        raise UsageError(
+            f"--height {height} is too high: the newest block is {tip}, so the limit is {tip + 1}"
+        )
+    answer = judge(file, height=height, trusted=trusted, headers=headers, must_vouch=True)
+    out.write_bytes(file.encode())
+    emit({**answer.json(), "file": str(out)}, as_json=as_json, lines=[*answer.lines(), f"wrote {out}"])
+
+
+def _proposal(
+    action: str,
+    role_name: str,
+    subject: bytes,
+    *,
+    suspect_since: int | None,
+    encryption_key: bytes | None,
+    note: str,
+) -> RoleProposal:
+    from ...consensus.kinds import Role, RoleAction
+    from ...consensus.payloads import RoleProposal
+
+    return _checked(
+        RoleProposal(
+            action=RoleAction[action.upper()],
+            role=Role[role_name.upper()],
+            subject=subject,
+            encryption_key=encryption_key,
+            suspect_since=suspect_since,
+            note=note,
+        )
+    )
+
+
+def _checked(payload: RoleProposal) -> RoleProposal:
+    """Validate a proposal by encoding and decoding it. Raises UsageError if its fields are inconsistent."""
+    from ...consensus.base.errors import DecodeError
+
+    try:
+        return type(payload).decode(payload.encode())
+    except DecodeError as error:
+        raise UsageError(error.what, expected=error.expected, got=error.got) from error
+
+
+def _role_row(entry: RoleHolding) -> tuple[str, str, str, str, str]:
+    spans = ", ".join(
+        f"{start} on" if until is None else f"{start} to {until - 1}" for start, until in entry.intervals
+    )
+    disputed = "" if entry.suspect_since is None else f"disputed from {entry.suspect_since}"
+    return entry.role, entry.key.hex(), entry.name or "", spans, disputed
+
+
+def _proposal_rows(proposals: list[Proposal], quorum: int) -> list[tuple[str, str, str]]:
+    return [
+        (
+            item.id.hex(),
+            _proposed_change(item) + (f" ({item.note})" if item.note else ""),
+            f"{len(item.approvals)} of {quorum}",
+        )
+        for item in proposals
+    ]
+
+
+def _proposed_change(item: Proposal) -> str:
+    if item.quorum is not None:
+        return f"a quorum of {item.quorum}"
+    return f"{item.action} {item.role} {item.subject.hex()}"

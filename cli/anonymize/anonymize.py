@@ -1,0 +1,198 @@
+"""`facechain anonymize`: copies of photographs in which every face is replaced."""
+
+from __future__ import annotations
+
+from contextlib import nullcontext
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from ..common.certificate_options import mark_signer_options, open_marker
+from ..common.failed_files import raise_failures
+from ..common.options import data_dir_option, examples, json_option
+from ..common.output import emit, say, say_left_out
+from ..common.submitting import bars
+from ..errors import UsageError
+
+if TYPE_CHECKING:
+    from ...media.anonymization.anonymize_folder import AnonymizationReport, AnonymizedFile
+    from ...media.anonymization.painter import FacePainter
+    from ...media.marks.marker import Marker
+    from ...node.settings.data_dir import DataDir
+    from ..common.certificate_options import MarkSigner
+
+
+@click.command(
+    short_help="Replace the faces in photographs with synthetic ones.",
+    epilog=examples(
+        "facechain anonymize photos/ --out public/",
+        "facechain anonymize photos.zip --out public/ --detector yunet.onnx --mark",
+        "facechain anonymize crops/ --out public/ --aligned --no-steering",
+        "facechain anonymize crops/ --out public/ --aligned --k 10",
+    ),
+)
+@click.argument(
+    "photos",
+    metavar="PHOTO|FOLDER|ZIP...",
+    nargs=-1,
+    required=True,
+    type=click.Path(path_type=Path, exists=True),
+)
+@click.option(
+    "--out", type=click.Path(path_type=Path, file_okay=False), required=True, help="Folder for the results."
+)
+@click.option(
+    "--detector",
+    type=click.Path(path_type=Path, exists=True, dir_okay=False),
+    help="The file of the face detector YuNet.  [default: downloaded from huggingface.co]",
+)
+@click.option(
+    "--aligned",
+    is_flag=True,
+    help="Each image is one face crop in CelebA's framing. No detector runs, so a face elsewhere stays as it is.",
+)
+@click.option(
+    "--no-steering",
+    is_flag=True,
+    help="Take nothing from a real face but its place: no pose, skin tone or expression.",
+)
+@click.option(
+    "--k",
+    type=click.IntRange(min=2),
+    metavar="N",
+    help="With --aligned: write one synthetic face for each group of at least N different people, and nothing else of them.",
+)
+@click.option(
+    "--weights",
+    type=click.Path(path_type=Path, exists=True, file_okay=False),
+    help="Folder of a painting model that you trained.  [default: the one that comes with facechain]",
+)
+@click.option("--mark", is_flag=True, help="Sign each result with a C2PA manifest (needs the extra 'c2pa').")
+@mark_signer_options
+@data_dir_option
+@json_option
+def anonymize(
+    *,
+    photos: tuple[Path, ...],
+    out: Path,
+    detector: Path | None,
+    aligned: bool,
+    no_steering: bool,
+    k: int | None,
+    weights: Path | None,
+    mark: bool,
+    mark_signer: MarkSigner,
+    data_dir: DataDir,
+    as_json: bool,
+) -> None:
+    """Write copies of photographs with synthetic faces in place of the real ones, and without metadata.
+
+    A face that cannot be replaced convincingly is covered with grey, and the output says why. Faces can be missed: check
+    the contact sheet before you publish. Hair, body, clothes and the place stay recognisable.
+
+    `facechain submit --batch` registers the folder of results privately. The command is also spelled `anonymise`.
+    """
+    from ...media.anonymization import ALIGNED, anonymize_files, open_detector
+    from ...media.anonymization.painter import FacePainter
+    from ...media.marks.manifest import Origin
+
+    if k is not None and (not aligned or no_steering or len(photos) > 1):
+        raise UsageError(
+            "--k needs --aligned and one folder or zip archive, and cannot go with --no-steering"
+        )
+    if not mark and (mark_signer.certificate or mark_signer.sign_command or mark_signer.time_stamp):
+        raise UsageError("a certificate or a time stamp is used only for marks", advice="add --mark")
+    painter = FacePainter(weights)
+    with open_marker(mark_signer, Origin(), data_dir) if mark else nullcontext() as marker:
+        if k is not None:
+            _release(photos[0], out, k=k, marker=marker, painter=painter, as_json=as_json)
+            return
+        with bars() as progress:
+            report = anonymize_files(
+                photos,
+                out,
+                ALIGNED if aligned else open_detector(detector),
+                steer=not no_steering,
+                marker=marker,
+                painter=painter,
+                on_progress=progress,
+                on_left_out=say_left_out,
+            )
+    _print(report, as_json=as_json)
+
+
+def _release(
+    source: Path, out: Path, *, k: int, marker: Marker | None, painter: FacePainter, as_json: bool
+) -> None:
+    from ...gan.data.datasets import open_dataset
+    from ...media.anonymization import release_k_anonymous
+    from ...media.anonymization.face_crop import SIDE
+
+    faces = open_dataset(source, resolution=SIDE)
+    for line in faces.census.lines():
+        say(line)
+    groups = release_k_anonymous(faces.images, faces.identities, out, k=k, marker=marker, painter=painter)
+    sizes = [len(group.people) for group in groups]
+    content = {
+        "k": k,
+        "images": len(faces),
+        "people": sum(sizes),
+        "groups": [{"face": str(group.face), "people": len(group.people)} for group in groups],
+    }
+    line = f"{_counted(len(groups), 'synthetic face')} for {sum(sizes):,} people, at least {min(sizes):,} each, in {out}"
+    emit(content, as_json=as_json, lines=[line])
+
+
+def _print(report: AnonymizationReport, *, as_json: bool) -> None:
+    """Print what was written, and end with the error of the first file that failed."""
+    from ...media.anonymization.contact_sheet import LIMITS
+
+    content = {
+        "images": [_file_json(file) for file in report.files],
+        "without_face": [str(file.result) for file in report.without_face],
+        "failed": [{"image": item.source, "error": item.error.diagnostics()} for item in report.failed],
+        "contact_sheet": report.contact_sheet and str(report.contact_sheet),
+    }
+    new = [file for file in report.files if not file.is_from_earlier_run]
+    lines = [f"{file.result}: {_outcome(file)}" for file in sorted(new, key=lambda file: not file.faces)]
+    if earlier := len(report.files) - len(new):
+        lines.insert(0, f"{_counted(earlier, 'image')} already finished by an earlier run")
+    emit(content, as_json=as_json, lines=lines)
+    for file in report.files:
+        for note in file.notes:
+            say(f"note: {file.result}: {note}")
+    if report.without_face:
+        say(
+            f"warning: no face was found in {_counted(len(report.without_face), 'image')}; only metadata was removed"
+        )
+    if report.files:
+        say(f"Open {report.contact_sheet} and look for missed faces before you publish. {LIMITS}")
+    raise_failures((item.source, item.error) for item in report.failed)
+
+
+def _file_json(file: AnonymizedFile) -> dict[str, Any]:
+    return {
+        "image": file.source,
+        "result": str(file.result),
+        "faces": [
+            {"box": list(face.box), "replaced": face.is_replaced, "fill_reason": face.fill_reason}
+            for face in file.faces
+        ],
+        "marked": file.is_marked,
+        "from_earlier_run": file.is_from_earlier_run,
+        "notes": list(file.notes),
+    }
+
+
+def _outcome(file: AnonymizedFile) -> str:
+    from ...media.anonymization.fill_reasons import explain_fills
+
+    replaced = sum(face.is_replaced for face in file.faces)
+    phrases = [f"{_counted(replaced, 'face')} replaced"] if replaced else []
+    phrases += explain_fills(face.fill_reason for face in file.faces if not face.is_replaced)
+    return ", ".join(phrases) or "no face found"
+
+
+def _counted(count: int, noun: str) -> str:
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"

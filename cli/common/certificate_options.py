@@ -1,0 +1,133 @@
+"""Options that choose the certificate and key with which C2PA manifests are signed.
+
+The key is in a file, or is held by an external signing command. The default is the trial certificate in the
+data directory.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from ...node.settings.data_dir import CHAIN_FILE, KEY_FILE, ROOT_FILE
+from ..errors import UsageError
+from .options import bundle_options, file_option
+
+if TYPE_CHECKING:
+    from ...media.marks.manifest import Origin
+    from ...media.marks.marker import Marker, MarkOptions
+    from ...media.marks.trial_certificates import TrialChain
+    from ...media.watermark.interface import Watermarks
+    from ...node.settings.data_dir import DataDir
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MarkSigner:
+    """The values of the options that choose how C2PA manifests are signed and time-stamped."""
+
+    certificate: Path | None
+    certificate_key: Path | None
+    sign_command: str | None
+    time_stamp: str | None
+
+
+def mark_signer_options(command: Callable[..., object]) -> Callable[..., object]:
+    """Add the certificate, key and time stamp options, passed to the command as `mark_signer: MarkSigner`."""
+    names = ("certificate", "certificate_key", "sign_command", "time_stamp")
+    command = bundle_options("mark_signer", MarkSigner, *names)(command)
+    for option in (
+        click.option(
+            "--time-stamp",
+            metavar="URL",
+            help="URL of an RFC 3161 authority that time-stamps each manifest.  [default: no time stamp]",
+        ),
+        click.option(
+            "--sign-command",
+            metavar="COMMAND",
+            help="Program that signs instead of a key file. It reads bytes on standard input and writes their "
+            "signature.",
+        ),
+        file_option("--certificate-key", exists=True, help="Private key of the certificate, in PEM."),
+        file_option(
+            "--certificate",
+            exists=True,
+            help="Certificates in PEM, the signer's first.  [default: those of 'certificate new']",
+        ),
+    ):
+        command = option(command)
+    return command
+
+
+@contextmanager
+def open_marker(
+    options: MarkSigner,
+    origin: Origin,
+    data_dir: DataDir,
+    watermarks: Watermarks | None = None,
+    marking: MarkOptions | None = None,
+) -> Iterator[Marker]:
+    """Check the certificate and its key, and yield a `Marker` that signs with them and embeds `watermarks`.
+
+    Raises:
+        CertificateError: the certificate or its key cannot be used for signing.
+    """
+    from ...media.marks import load_marker
+    from ...node.keys.private_files import read_private_file
+
+    chain, key_file = _files(options, data_dir)
+    try:
+        command = shlex.split(options.sign_command or "")
+    except ValueError as error:
+        raise UsageError(
+            f"--sign-command cannot be split into arguments ({error})", advice="check its quotes"
+        ) from error
+    with load_marker.open_marker(
+        chain,
+        key_file,
+        sign_command=command,
+        time_stamp_url=options.time_stamp,
+        origin=origin,
+        watermarks=watermarks,
+        options=marking,
+        read_key_file=lambda path: read_private_file(path, max_bytes=load_marker.FILE_BYTES_MAX),
+    ) as marker:
+        yield marker
+
+
+def write_trial_certificate(data_dir: DataDir, made: TrialChain) -> None:
+    """Save a trial certificate and its key in the data directory, where they become the default for signing."""
+    from ...node.keys.private_files import create_private_file, make_private_directory
+
+    make_private_directory(data_dir.certificate)
+    for file, content in ((KEY_FILE, made.key), (ROOT_FILE, made.root), (CHAIN_FILE, made.certificates)):
+        create_private_file(data_dir.certificate / file, content)
+
+
+def _files(options: MarkSigner, data_dir: DataDir) -> tuple[Path, Path | None]:
+    """Return the paths of the certificate chain and of its key. The key is None if --sign-command is used."""
+    if options.sign_command is not None and options.certificate_key is not None:
+        raise UsageError("give either --certificate-key or --sign-command, not both")
+    if options.certificate is not None:
+        if options.sign_command is None and options.certificate_key is None:
+            raise UsageError("--certificate needs its key", advice="pass --certificate-key or --sign-command")
+        return options.certificate, options.certificate_key
+    folder = data_dir.certificate
+    if options.sign_command is not None or options.certificate_key is not None:
+        raise UsageError(
+            "the signing key needs its certificates", advice="name their file with --certificate"
+        )
+    if not (folder / CHAIN_FILE).exists():
+        raise UsageError(
+            "there is no certificate to sign marks with",
+            advice=(
+                "pass --certificate and its key, or make one for a trial with `facechain "
+                "certificate new NAME`"
+            ),
+        )
+    return folder / CHAIN_FILE, folder / KEY_FILE

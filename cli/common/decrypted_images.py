@@ -1,0 +1,47 @@
+"""Downloads and decrypts the images for `facechain view show`, and formats the result."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from ...node.client.viewing import DecryptionKey, SavedImages, save_images
+from ..errors import UsageError
+from .hexadecimal import hash_unless_file
+from .output import facts
+
+if TYPE_CHECKING:
+    from ...node.client.base.api import NodeApi
+
+
+@dataclass(kw_only=True)
+class DecryptedImages(SavedImages):
+    """The decrypted images that `facechain view show` saved, with a method to format them."""
+
+    def lines(self) -> list[str]:
+        """Return a human-readable summary of the saved images."""
+        rows: list[tuple[str, object]] = [
+            ("batch", self.batch.hex()),
+            ("images", len(self.files)),
+            ("folder", self.folder),
+        ]
+        if self.missing:
+            rows.append(("not at this node", len(self.missing)))
+        if self.faults:
+            rows.append(("damaged", len(self.faults)))
+        return facts(rows)
+
+
+async def fetch_images(
+    client: NodeApi, subject: str, opener: DecryptionKey, folder: Path, *, trusted: bytes | None
+) -> DecryptedImages:
+    """Download, decrypt and save the images that `subject` names: a batch id, an image's hash or an image file."""
+    digest = hash_unless_file(subject)
+    if digest is None and not Path(subject).is_file():
+        raise UsageError(
+            f"{subject!r} is neither an existing file nor a hash of 64 hex digits",
+            advice="check the path or the hash",
+        )
+    saved = await save_images(client, digest or Path(subject), opener, folder, trusted=trusted)
+    return DecryptedImages(**vars(saved))

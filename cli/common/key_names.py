@@ -1,0 +1,27 @@
+"""Asks a node whether a key's proposed display name could be confused with the name of another key.
+
+The `role` commands use these synchronous wrappers around `node.client.submitting.key_names`.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from ...node.client.submitting.key_names import check_proposed_name, named_note
+
+if TYPE_CHECKING:
+    from ...node.settings.data_dir import DataDir
+
+
+def note_with_name(name: str, note: str, *, role: str, subject: bytes, api: str, data_dir: DataDir) -> str:
+    """Return the note of a proposal that grants a role to a key and gives it a name."""
+    from ...node.client.base.api_tokens import ask_node
+
+    return ask_node(api, data_dir, lambda client: named_note(client, name, note, role=role, subject=subject))
+
+
+def check_approval(proposal: bytes, *, api: str, data_dir: DataDir) -> None:
+    """Raise CheckFailedError if the role proposal gives a key a name that resembles another key's name."""
+    from ...node.client.base.api_tokens import ask_node
+
+    ask_node(api, data_dir, lambda client: check_proposed_name(client, proposal))

@@ -1,0 +1,295 @@
+"""Runs the six steps of `facechain demo`, each with a deadline.
+
+The demo starts the same commands and processes that a user would. Every value that it reports is observed
+from them, and everything that it says about the chain comes from the nodes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import shutil
+import subprocess
+import time
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from ..common.output import say
+from ..errors import CheckFailedError, ExitCode, NotFoundError
+from ..testnet.create import PRODUCER
+from ..testnet.network import TrialNetwork, have_one_tip
+from ..testnet.node_snapshot import NodeSnapshot
+from ..testnet.process import clean_environment, facechain_command
+from ..testnet.state_file import NodeRecord
+from .sample_images import (
+    ChainClient,
+    DemoBatch,
+    change_one_pixel,
+    files_by_pixel_hash,
+    write_noise,
+    write_sheet,
+)
+
+NODES: Final = 4
+IMAGES: Final = 1_000
+CLUSTERS: Final = 125
+BLOCKS_WHILE_DOWN: Final = 3
+"""The number of blocks that are mined while the killed validator is down."""
+PRODUCE_SECONDS: Final = 240.0
+AUDIT_SECONDS: Final = 60.0
+AGREE_SECONDS: Final = 60.0
+MINE_SECONDS: Final = 60.0
+CATCH_UP_SECONDS: Final = 60.0
+AUDITS_MAX: Final = 20
+"""The most attempts to audit one image while the result is inconclusive."""
+HASH_DIGITS: Final = 16
+CANNOT_TELL: Final = "cannot-tell"
+NOT_RUN: Final = "not-run"
+EXIT_CODES: Final = {"verified": ExitCode.OK, "not-found": ExitCode.NOT_FOUND, "altered": ExitCode.FAILED}
+"""The exit code that `facechain audit` must return for each `result` in its JSON."""
+
+
+@dataclass(slots=True, kw_only=True)
+class DemoOutcome:
+    """The demo's observations so far. The fields are the keys of its JSON summary."""
+
+    nodes: int = 0
+    same_tip: bool = False
+    height: int = 0
+    images: int = 0
+    clusters: int = 0
+    audit_registered: str = NOT_RUN
+    audit_altered: str = NOT_RUN
+    audit_unknown: str = NOT_RUN
+    restarted_node_caught_up: bool = False
+    seconds: float = 0.0
+
+    def failures(self) -> list[str]:
+        """Return a description of each observation that differs from its expected value."""
+        wanted = {
+            "nodes": NODES,
+            "same_tip": True,
+            "images": IMAGES,
+            "clusters": CLUSTERS,
+            "audit_registered": "verified",
+            "audit_altered": "altered",
+            "audit_unknown": "not-found",
+            "restarted_node_caught_up": True,
+        }
+        observed = asdict(self)
+        return [
+            f"{name} {observed[name]} instead of {value}"
+            for name, value in wanted.items()
+            if observed[name] != value
+        ]
+
+
+class Demonstration:
+    """One run of the demo. `run` raises at the first step that fails, and `end` cleans up."""
+
+    def __init__(self, *, root: Path, sheet: Path) -> None:
+        """`root` is an empty working folder, and `sheet` is the path for the contact sheet."""
+        self.root = root
+        self.sheet = sheet
+        self.outcome = DemoOutcome()
+        self._network: TrialNetwork | None = None
+        self._batch = root / "batch"
+        self._started = time.monotonic()
+
+    @property
+    def network(self) -> TrialNetwork:
+        """The demo's test network. Raises RuntimeError if it has not been started yet."""
+        if self._network is None:
+            raise RuntimeError("the demo's network has not been started")
+        return self._network
+
+    def say(self, text: str) -> None:
+        """Print a progress message on stderr, prefixed with the elapsed time."""
+        say(f"[{time.monotonic() - self._started:5.1f} s] {text}")
+
+    def run(self) -> None:
+        """Run all steps of the demo in order."""
+        self._start_network()
+        self._produce()
+        files = files_by_pixel_hash(self._batch)
+        registered = self._wait_for_agreement(next(iter(files)))
+        self._audit(registered, files)
+        self._kill_and_restart()
+        faces = write_sheet(self.sheet, registered, files)
+        self.say(f"6/6 contact sheet of {faces} faces with block and hash: {self.sheet}")
+
+    def end(self, *, keep: bool) -> None:
+        """Stop the nodes and delete the working folder, unless `keep` is set. Record the total time."""
+        try:
+            if keep and self._network is not None:
+                say(
+                    "the nodes are still running; stop them with: facechain testnet down --dir "
+                    f"{self.network.record.root}"
+                )
+                say(f"the demo's files are in {self.root}")
+                return
+            if self._network is not None:
+                self.network.stop()
+                self.say("all nodes stopped")
+            shutil.rmtree(self.root)
+        finally:
+            self.outcome.seconds = round(time.monotonic() - self._started, 1)
+
+    def _start_network(self) -> None:
+        self.say(f"1/6 starting {NODES} nodes: one producer and {NODES - 1} validators")
+        self._network = TrialNetwork.found(self.root / "network", count=NODES, mines=True)
+        self.network.start_all()
+        views = self.network.wait_connected()
+        self.outcome.nodes = sum(view.status is not None for view in views)
+        self.say(f"    all connected; explorer while this runs: {views[0].node.url}/")
+
+    def _produce(self) -> None:
+        miner, *_ = self.network.nodes
+        self.say(f"2/6 producing {IMAGES:,} faces in {CLUSTERS} clusters with the built-in generator")
+        done = self._command(
+            *("produce", "--count", str(IMAGES), "--clusters", str(CLUSTERS), "--out", str(self._batch)),
+            *("--key", PRODUCER, "--data-dir", str(self.network.record.wallet.root), "--api", str(miner.url)),
+            *("--wait", "1", "--json"),
+            seconds=PRODUCE_SECONDS,
+            show=True,
+        )
+        if done.returncode != ExitCode.OK:
+            raise CheckFailedError(f"facechain produce failed with exit code {done.returncode}")
+
+    def _wait_for_agreement(self, face: bytes) -> DemoBatch:
+        """Wait until all nodes have the same tip, and return the batch that registers the pixel hash `face`.
+
+        Raise CheckFailedError if the nodes have that batch in different blocks.
+        """
+        self.say("3/6 waiting until every node has the block")
+        batches = asyncio.run(self._registered_everywhere(face))
+        registered = batches[0]
+        if any(other != registered for other in batches):
+            raise CheckFailedError("the nodes have the batch in different blocks")
+        views = self._wait_for_one_tip(registered.height)
+        self.outcome.same_tip = have_one_tip(views)
+        self.outcome.images, self.outcome.clusters = len(registered.records), registered.clusters
+        self.say(
+            f"    {len(registered.records):,} images in {registered.clusters} clusters are in block "
+            f"{registered.height} {registered.block_hash.hex()[:HASH_DIGITS]}… of all {len(batches)} nodes"
+        )
+        return registered
+
+    async def _registered_everywhere(self, face: bytes) -> list[DemoBatch]:
+        return list(
+            await asyncio.gather(*(_wait_for_batch(str(node.url), face) for node in self.network.nodes))
+        )
+
+    def _audit(self, registered: DemoBatch, files: dict[bytes, Path]) -> None:
+        self.say("4/6 auditing a face by its hash and by its file, an edited copy, and an unregistered image")
+        _, second, third, fourth = self.network.nodes
+        face = registered.records[len(registered.records) // 2].pixel_hash
+        altered, unknown = self.root / "altered.png", self.root / "unknown.png"
+        width, height = change_one_pixel(files[face], altered)
+        write_noise(unknown, width=width, height=height)
+        by_hash = self._audit_until_conclusive(face.hex(), second)
+        by_file = self._audit_until_conclusive(str(files[face]), third)
+        self.outcome.audit_registered = by_hash if by_hash == by_file else f"{by_hash}, {by_file}"
+        self.outcome.audit_altered = self._audit_until_conclusive(str(altered), fourth, original=face)
+        self.outcome.audit_unknown = self._audit_until_conclusive(str(unknown), second)
+
+    def _audit_until_conclusive(self, what: str, node: NodeRecord, *, original: bytes | None = None) -> str:
+        """Audit an image, retrying while the result is inconclusive because the node is still fetching a block."""
+        result = NOT_RUN
+        for _ in range(AUDITS_MAX):
+            result = self._audit_once(what, node, original=original)
+            if not result.startswith(CANNOT_TELL):
+                break
+        return result
+
+    def _audit_once(self, what: str, node: NodeRecord, *, original: bytes | None) -> str:
+        """Run `facechain audit` against a node, and return its result.
+
+        If the exit code contradicts the JSON, or the match is not `original`, the returned text says so.
+        """
+        wallet = str(self.network.record.wallet.root)
+        done = self._command(
+            *("audit", what, "--api", str(node.url), "--data-dir", wallet, "--json"), seconds=AUDIT_SECONDS
+        )
+        try:
+            content: dict[str, Any] = json.loads(done.stdout)
+        except ValueError:
+            raise CheckFailedError(f"facechain audit {what} printed no JSON: {done.stderr.strip()}") from None
+        result, match = str(content["result"]), content["match"]
+        name = Path(what).name if "/" in what else f"{what[:HASH_DIGITS]}…"
+        self.say(f"    {name} at {node.name}: {result} (exit code {done.returncode})")
+        self.say(f"        {content['headline']}")
+        if EXIT_CODES.get(result) != done.returncode:
+            return f"{result} with exit code {done.returncode}"
+        if original is not None and (match is None or match["pixel_hash"] != original.hex()):
+            return f"{result}, of another image"
+        return result
+
+    def _kill_and_restart(self) -> None:
+        victim = self.network.nodes[-1]
+        before = self._wait_for_one_tip(0)[-1]
+        self.say(f"5/6 killing {victim.name} (SIGKILL) at height {_height(before)}")
+        self.network.kill(victim.name)
+        target_height = _height(before) + BLOCKS_WHILE_DOWN
+        views = self.network.wait(
+            lambda polled: not polled[-1].is_running and min(map(_height, polled[:-1])) >= target_height,
+            seconds=MINE_SECONDS,
+            what=f"height {target_height} without {victim.name}",
+        )
+        self.say(f"    the others are at height {_height(views[0])}; starting it again")
+        self.network.start([victim.name])
+        views = self._wait_for_one_tip(target_height)
+        restarted = views[-1]
+        self.outcome.restarted_node_caught_up = (
+            have_one_tip(views)
+            and _height(restarted) >= target_height
+            and restarted.node.process != before.node.process
+        )
+        self.outcome.height = _height(restarted)
+        self.say(
+            f"    it caught up: all {len(views)} nodes have the same block at height {_height(restarted)}"
+        )
+
+    def _wait_for_one_tip(self, height: int) -> tuple[NodeSnapshot, ...]:
+        return self.network.wait(
+            lambda views: have_one_tip(views) and _height(views[0]) >= height,
+            seconds=CATCH_UP_SECONDS,
+            what=f"all nodes to agree on a block at height {height} or more",
+        )
+
+    def _command(
+        self, *arguments: str, seconds: float, show: bool = False
+    ) -> subprocess.CompletedProcess[str]:
+        """Run a facechain command in a subprocess. With `show`, its stderr goes to ours instead of being captured."""
+        try:
+            return subprocess.run(
+                facechain_command(*arguments),
+                env=clean_environment(),
+                cwd=self.root,
+                stdout=subprocess.PIPE,
+                stderr=None if show else subprocess.PIPE,
+                text=True,
+                timeout=seconds,
+                check=False,
+            )
+        except subprocess.TimeoutExpired:
+            raise CheckFailedError(f"facechain {arguments[0]} did not finish within {seconds:g} s") from None
+
+
+async def _wait_for_batch(url: str, face: bytes) -> DemoBatch:
+    """Poll the node at `url` until it has the batch with the pixel hash `face`, and return that batch."""
+    deadline = time.monotonic() + AGREE_SECONDS
+    async with ChainClient(url) as client:
+        while True:
+            try:
+                return await client.registered(face)
+            except NotFoundError:
+                if time.monotonic() > deadline:
+                    raise
+            await asyncio.sleep(0.1)
+
+
+def _height(view: NodeSnapshot) -> int:
+    """Return the height of a node's tip, or -1 if the node does not answer."""
+    return -1 if view.status is None else view.status.height

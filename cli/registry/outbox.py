@@ -1,0 +1,92 @@
+"""`facechain outbox` lists and drops the batches that were submitted from this data directory."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from ..common.options import data_dir_option, examples, json_option
+from ..common.output import columns, emit, facts, plain, say
+from ..errors import NotFoundError
+
+if TYPE_CHECKING:
+    from ...node.client.submitting.outbox import OutboxBatch
+    from ...node.settings.data_dir import DataDir
+
+_DIGITS_SHOWN = 12
+
+
+@click.group()
+def outbox() -> None:
+    """List and drop the batches that you submitted."""
+
+
+@outbox.command(name="list", epilog=examples("facechain outbox list", "facechain outbox list --json"))
+@data_dir_option
+@json_option
+def list_command(*, data_dir: DataDir, as_json: bool) -> None:
+    """List the batches and their last known status, oldest first."""
+    from ...node.client.submitting.outbox import Outbox
+
+    content = [_summary(group) for group in Outbox.of(data_dir).groups()]
+    rows = [
+        (item["id"][:_DIGITS_SHOWN], f"{item['images']:,}", item["state"], item["path"]) for item in content
+    ]
+    lines = columns(("ID", "IMAGES", "STATE", "FROM"), rows) if rows else ["the outbox is empty"]
+    emit(content, as_json=as_json, lines=lines)
+
+
+@outbox.command(
+    epilog=examples("facechain outbox receipt 3cfd01b2", "facechain outbox receipt 3cfd01b2 --json")
+)
+@click.argument("batch", metavar="ID")
+@data_dir_option
+@json_option
+def receipt(*, batch: str, data_dir: DataDir, as_json: bool) -> None:
+    """Show the last known receipt of a batch. The first digits of its ID are enough."""
+    content = _find(data_dir, batch).receipt()
+    if content is None:
+        raise NotFoundError(
+            f"batch {batch} has no receipt yet", advice="to send it, run `facechain submit --resume`"
+        )
+    shown = {name: content[name] for name in ("images", "level", "confirmations", "missing", "batches")}
+    emit(content, as_json=as_json, lines=facts((name, plain(value)) for name, value in shown.items()))
+
+
+@outbox.command(epilog=examples("facechain outbox drop 3cfd01b2"))
+@click.argument("batch", metavar="ID")
+@data_dir_option
+def drop(*, batch: str, data_dir: DataDir) -> None:
+    """Remove a batch from the outbox, so that `submit --resume` no longer sends it.
+
+    If a node already has the batch, it still goes onto the chain. Use `facechain retract` to withdraw it.
+    """
+    group = _find(data_dir, batch)
+    state = _summary(group)["state"]
+    group.drop()
+    say(f"dropped {group.path.name}, which was {state}")
+
+
+def _summary(group: OutboxBatch) -> dict[str, Any]:
+    draft, known = group.draft(), group.receipt()
+    return {
+        "id": group.path.name,
+        "images": len(group.records()),
+        "state": "not sent" if known is None else str(known["level"]),
+        "path": draft.path,
+        "key": draft.key,
+        "network": None if draft.network is None else draft.network.hex(),
+    }
+
+
+def _find(data_dir: DataDir, batch: str) -> OutboxBatch:
+    from ...node.client.submitting.outbox import Outbox
+
+    matches = [group for group in Outbox.of(data_dir).groups() if group.path.name.startswith(batch.lower())]
+    if len(matches) != 1:
+        raise NotFoundError(
+            f"{batch} matches {len(matches)} batches in the outbox, and must match exactly one",
+            advice="to see their IDs, run `facechain outbox list`",
+        )
+    return matches[0]

@@ -1,0 +1,39 @@
+"""Formats a checked proof that an image is not registered, as JSON and as text."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from ...node.client.auditing.audit import Result
+from .audit import verdict_lines
+
+if TYPE_CHECKING:
+    from ...consensus.audit.verify_absence import JudgedAbsence
+
+
+def absence_json(found: JudgedAbsence) -> dict[str, Any]:
+    """Return a checked proof of absence as the object that --json prints."""
+    failure = found.verdict.failure
+    return {
+        "result": found.result.value,
+        "headline": found.headline,
+        "pixel_hash": found.pixel_hash.hex(),
+        "height": found.height,
+        "block": found.block_hash.hex(),
+        "as_of_ms": found.time_ms,
+        "vouched_by": None if found.voucher is None else found.voucher.value,
+        "failed_layer": None if failure is None else failure.name,
+        "layers": [
+            {"name": layer.name, "status": layer.status.value, "detail": layer.detail}
+            for layer in found.verdict.layers
+        ],
+    }
+
+
+def absence_lines(found: JudgedAbsence) -> list[str]:
+    """Return a checked proof of absence as text lines."""
+    from ...consensus.audit.search_coverage import format_iso_time
+
+    word = Result(found.result.value).value.upper().replace("-", " ")
+    as_of = f"The proof is as of {format_iso_time(found.time_ms)}. It does not cover later registrations."
+    return [f"{word}: {found.headline}", as_of, "", *verdict_lines(found.verdict)]

@@ -1,0 +1,111 @@
+"""Formats a checked role proof, which shows whether a key had a role at a given height, as JSON and as text."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, fields
+from typing import TYPE_CHECKING, Any, Self
+
+from ...node.client.auditing.role_proof import JudgedRole, judge_role
+from ..common.output import facts
+from ..errors import ExitCode
+
+if TYPE_CHECKING:
+    from ...consensus.audit.light_client import LightClient
+    from ...consensus.audit.role_and_header_files import RoleFile, RoleVerdict
+    from ...node.client.auditing.header_chain import HeaderChain
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RoleProofReport(JudgedRole):
+    """A checked role proof, with methods that format it and give the command's exit code."""
+
+    @classmethod
+    def of(cls, judged: JudgedRole) -> Self:
+        """Copy a `JudgedRole` into this printable subclass."""
+        return cls(**{field.name: getattr(judged, field.name) for field in fields(judged)})
+
+    @property
+    def exit_code(self) -> ExitCode:
+        """The exit code: 0 if the key had the role, 1 if it did not, and 8 if there is no trust anchor."""
+        if not self.vouched:
+            return ExitCode.UNVOUCHED
+        return ExitCode.OK if self.held else ExitCode.NOT_FOUND
+
+    @property
+    def word(self) -> str:
+        """The result as a JSON value: `held` if the key had the role, otherwise `not-held`."""
+        return "held" if self.held else "not-held"
+
+    def json(self) -> dict[str, Any]:
+        """Return the result as the object that --json prints."""
+        proof, entry = self.file.proof, self.verdict.entry
+        return {
+            "result": self.word if self.vouched else "unvouched",
+            "says": self.word,
+            "role": proof.role.label,
+            "key": proof.key.hex(),
+            "height": self.height,
+            "intervals": [
+                [start, None if until == 2**64 - 1 else until - 1] for start, until in entry.intervals
+            ],
+            "suspect_since": entry.suspect_since,
+            "anchor": {"height": proof.anchor.height, "hash": proof.anchor.hash.hex()},
+            "network": self.verdict.network_id.hex(),
+            "network_trusted": self.network_trusted,
+            "confirmations": self.verdict.confirmations,
+        }
+
+    def lines(self) -> list[str]:
+        """Return the result as text lines."""
+        proof, verdict = self.file.proof, self.verdict
+        spans = [
+            f"{start} on" if until == 2**64 - 1 else f"{start} to {until - 1}"
+            for start, until in verdict.entry.intervals
+        ]
+        says = (
+            f"the key {'had' if self.held else 'did not have'} the role {proof.role.label} at height "
+            f"{self.height}"
+        )
+        first = f"{self.word.upper().replace('-', ' ')}: {says}"
+        if not self.vouched:
+            first = f"UNVOUCHED: you have no trust anchor for this chain; according to the proof, {says}"
+        trusted = (
+            "trusted"
+            if self.network_trusted
+            else "not confirmed: give the network that you trust with --network"
+        )
+        disputed = verdict.entry.suspect_since
+        return [
+            first,
+            "",
+            *facts(
+                [
+                    ("key", proof.key.hex()),
+                    ("heights", ", ".join(spans) or "never"),
+                    ("disputed", "no" if disputed is None else f"from height {disputed}"),
+                    ("as of", f"block {proof.anchor.height} {proof.anchor.hash.hex()}"),
+                    ("chain", _chain(verdict)),
+                    ("network", f"{verdict.network_name} {verdict.network_id.hex()} ({trusted})"),
+                ]
+            ),
+        ]
+
+
+def _chain(verdict: RoleVerdict) -> str:
+    if verdict.confirmations is None:
+        return "not checked, so the block could be forged; run `facechain headers sync` and pass --headers"
+    return f"on your headers, {verdict.confirmations} confirmations"
+
+
+def judge(
+    file: RoleFile,
+    *,
+    height: int | None,
+    trusted: bytes | None,
+    headers: HeaderChain | LightClient | None,
+    must_vouch: bool = False,
+) -> RoleProofReport:
+    """Check a role proof with `judge_role`, and return the result in printable form."""
+    return RoleProofReport.of(
+        judge_role(file, height=height, trusted=trusted, headers=headers, must_vouch=must_vouch)
+    )

@@ -1,0 +1,186 @@
+"""Creates a test network's keys, genesis file and data directories.
+
+The keys have no passphrase, because they are worthless outside the test network. They are in folders of mode
+0700.
+"""
+
+from __future__ import annotations
+
+import shlex
+import time
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from ..errors import RefusedError
+from .process import ProcessId
+from .state_file import RECORD_FILE, NetworkRecord, NodeRecord, node_names
+from .topology import DEFAULT_DEGREE, Topology, links
+
+if TYPE_CHECKING:
+    from ...consensus.base.signing import LedgerKey
+    from ...consensus.params import Genesis
+    from ...node.settings.genesis_file import GenesisDocument
+
+NETWORK_NAME: Final = "testnet"
+PRESET: Final = "test"
+ADMINISTRATOR: Final = "admin"
+PRODUCER: Final = "producer"
+SUBMITTER: Final = "submitter"
+WALLET_KEYS: Final = (ADMINISTRATOR, PRODUCER, SUBMITTER)
+SIGNING_TOKEN: Final = "testnet"  # noqa: S105 - the name of a token
+CERTIFICATE_NAME: Final = "facechain test network"
+CERTIFICATE_DAYS: Final = 365
+
+OWN_LINKS_ONLY: Final = "max_outbound = 0\n"
+"""The config.toml of a node that connects only to its configured peers."""
+
+
+def create_testnet(
+    root: Path,
+    *,
+    count: int,
+    mines: bool,
+    miners: int = 1,
+    topology: Topology = Topology.GOSSIP,
+    degree: int = DEFAULT_DEGREE,
+    seed: int = 0,
+    owner: ProcessId | None = None,
+) -> NetworkRecord:
+    """Create the files of a network of `count` nodes in `root`, without starting it.
+
+    With `mines`, the first `miners` nodes mine. Each has its own key, so that both sides of a partition can
+    mine, and the first uses the wallet's producer key. `topology`, `degree` and `seed` choose which nodes
+    connect to which (see `topology.links`).
+
+    Raises:
+        RefusedError: `root` is not empty.
+    """
+    from ...node.settings.genesis_file import GenesisDocument
+
+    keys = {name: _new_key() for name in WALLET_KEYS}
+    names = node_names(count)
+    mining_keys = dict.fromkeys(names[: miners if mines else 0], keys[PRODUCER])
+    for name in tuple(mining_keys)[1:]:
+        mining_keys[name] = _new_key()
+    genesis = _genesis(keys, mining_keys)
+    dials: dict[str, list[str]] = {name: [] for name in names}
+    for lower, higher in sorted(links(topology, count, degree=degree, seed=seed)):
+        dials[names[higher]].append(names[lower])
+    record = NetworkRecord(
+        root=root,
+        network_id=genesis.network_id,
+        nodes={
+            name: NodeRecord(name=name, mines=name in mining_keys, dials=tuple(dials[name])) for name in names
+        },
+        owner=owner,
+    )
+    _claim(record)
+    _write(record, GenesisDocument.of(genesis), keys, mining_keys)
+    _prepare_marking(record, keys[SUBMITTER])
+    if topology.is_fixed:
+        for name in names:
+            record.data_dir(name).config_file.write_text(OWN_LINKS_ONLY, encoding="utf-8")
+    return record
+
+
+def _claim(record: NetworkRecord) -> None:
+    """Reserve the empty folder by creating testnet.json in it. Of two concurrent commands, only one succeeds."""
+    root = record.root
+    root.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if any(root.iterdir()):
+        raise _occupied(root)
+    try:
+        record.save(first=True)
+    except FileExistsError:
+        raise RefusedError(
+            f"another command is creating a test network in {root}", advice="choose another --dir"
+        ) from None
+
+
+def _occupied(root: Path) -> RefusedError:
+    if not (root / RECORD_FILE).exists():
+        got, advice = "other files", "choose another --dir"
+    elif (owner := NetworkRecord.load(root).owner) is not None and owner.is_running():
+        got = f"a test network that process {owner.pid} runs in the foreground"
+        advice = "stop it with Ctrl-C there, or choose another --dir"
+    else:
+        got, advice = "a test network", f"stop it with: facechain testnet down --dir {shlex.quote(str(root))}"
+    return RefusedError(f"{root} already contains {got}", advice=advice)
+
+
+def _new_key() -> LedgerKey:
+    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+    from ...consensus.base.signing import LedgerKey
+
+    return LedgerKey(Ed25519PrivateKey.generate())
+
+
+def _genesis(keys: Mapping[str, LedgerKey], mining_keys: Mapping[str, LedgerKey]) -> Genesis:
+    from ...consensus.kinds import Role
+    from ...consensus.params import Genesis, Grant
+    from ...node.settings.network_presets import DEFAULT_VERSION, PRESETS
+
+    producers = sorted({key.public for key in (keys[PRODUCER], *mining_keys.values())})
+    submitters = sorted(keys[name].public for name in (PRODUCER, SUBMITTER))
+    return Genesis(
+        name=NETWORK_NAME,
+        params=PRESETS[PRESET],
+        time_ms=time.time_ns() // 1_000_000,
+        administrators=(keys[ADMINISTRATOR].public,),
+        grants=(
+            *(Grant(role=Role.PRODUCER, subject=public) for public in producers),
+            *(Grant(role=Role.SUBMITTER, subject=public) for public in submitters),
+        ),
+        version=DEFAULT_VERSION,
+    ).signed_by(keys[ADMINISTRATOR])
+
+
+def _write(
+    record: NetworkRecord,
+    document: GenesisDocument,
+    keys: Mapping[str, LedgerKey],
+    mining_keys: Mapping[str, LedgerKey],
+) -> None:
+    """Write the keys, the genesis file, and an API token and an admin token that the wallet and all nodes share.
+
+    Each node's token folder links to the wallet's, so that all nodes accept the named tokens created there.
+    """
+    from ...node.api.auth.token_file import load_or_create_token
+    from ...node.keys.keystore import Keystore
+    from ...node.keys.private_files import create_private_file, make_private_directory
+    from ...node.settings.genesis_file import write_document
+
+    write_document(record.genesis_file, document)
+    wallet = record.wallet.create()
+    write_document(wallet.genesis_file, document)
+    for name, key in keys.items():
+        Keystore(wallet.keys).add(name, key, None)
+    token = load_or_create_token(wallet.api_token_file)
+    admin_token = load_or_create_token(wallet.admin_token_file)
+    make_private_directory(wallet.tokens)
+    for node in record.nodes.values():
+        layout = record.data_dir(node.name).create()
+        create_private_file(layout.api_token_file, f"{token}\n".encode())
+        create_private_file(layout.admin_token_file, f"{admin_token}\n".encode())
+        layout.tokens.symlink_to(Path("..", wallet.root.name, wallet.tokens.name))
+        if node.name in mining_keys:
+            Keystore(layout.keys).add(PRODUCER, mining_keys[node.name], None)
+
+
+def _prepare_marking(record: NetworkRecord, key: LedgerKey) -> None:
+    """Give all nodes the same trial certificate, and create a signing token for the user.
+
+    The wallet gets no certificate, so that the user can create one there with `certificate new`.
+    """
+    from ...media.marks.trial_certificates import make_trial_chain
+    from ...node.api.auth.named_tokens import Scope, Tokens
+    from ...node.keys.private_files import create_private_file
+    from ..common.certificate_options import write_trial_certificate
+
+    certificate = make_trial_chain(CERTIFICATE_NAME, days=CERTIFICATE_DAYS)
+    for name in record.nodes:
+        write_trial_certificate(record.data_dir(name), certificate)
+    token = Tokens(record.wallet.tokens).add(SIGNING_TOKEN, Scope.SUBMIT, key)
+    create_private_file(record.signing_token_file, f"{token}\n".encode())

@@ -1,0 +1,114 @@
+"""Defines `Site`, the interface for placing and partitioning test network nodes, and its loopback implementation.
+
+The other implementation is in `namespaces`. On loopback there is no packet filter between the nodes, so a
+partition is made by having them ban each other's node keys.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import sys
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from typing import Final, Protocol
+
+from ..errors import UnreachableError
+from .state_file import NetworkRecord, NodeRecord
+
+LOOPBACK: Final = "127.0.0.1"
+PARTITIONED: Final = "testnet partition"
+"""The reason given for the bans that make up a partition. Bans with other reasons are left alone."""
+ANSWER_SECONDS: Final = 5.0
+"""How long to wait for a node's API when changing its bans. A node that times out is skipped."""
+
+
+class Site(Protocol):
+    """The environment in which a test network's nodes run: loopback addresses or network namespaces."""
+
+    def places(self, name: str) -> tuple[str, str | None]:
+        """Return the peer and API addresses (HOST:PORT) for a node's first start.
+
+        An API address of None means any free loopback port.
+        """
+        ...
+
+    def command(self, name: str, command: Sequence[str]) -> list[str]:
+        """Return the command line that runs `command` on the host of the node `name`."""
+        ...
+
+    def divide(self, record: NetworkRecord, names: Sequence[str]) -> None:
+        """Apply the record's partition, or the absence of one, to the running nodes `names`."""
+        ...
+
+    def remove(self) -> None:
+        """Delete any system resources that were created for the network. Calling it again does nothing."""
+        ...
+
+
+def site_of(record: NetworkRecord) -> Site:
+    """Return the `Site` in which a recorded network runs: loopback or network namespaces."""
+    if record.lan is None:
+        return Loopback(record)
+    from .namespaces import Namespaces
+
+    return Namespaces(record)
+
+
+class Loopback:
+    """The `Site` implementation that runs all nodes on loopback. On Linux, each gets its own 127.x address."""
+
+    def __init__(self, record: NetworkRecord) -> None:
+        self._names = list(record.nodes)
+
+    def places(self, name: str) -> tuple[str, None]:
+        """Return a currently free loopback address for peers, and None to let the API choose its port."""
+        return _free_address(self._names.index(name) + 1), None
+
+    def command(self, name: str, command: Sequence[str]) -> list[str]:
+        """Return `command` unchanged, since all nodes run directly on this machine."""
+        return list(command)
+
+    def divide(self, record: NetworkRecord, names: Sequence[str]) -> None:
+        """Make each named node ban exactly the nodes on other sides of the partition. A ban disconnects at once."""
+        from ...node.keys.node_key import open_node_key
+
+        keys = {name: open_node_key(record.data_dir(name).root).public.hex() for name in record.nodes}
+        beyond = {name: {keys[other] for other in record.beyond(name)} for name in names}
+        tokens = {
+            name: record.data_dir(name).admin_token_file.read_text(encoding="utf-8").strip() for name in names
+        }
+        asyncio.run(_set_all_bans([(record.nodes[name], beyond[name], tokens[name]) for name in names]))
+
+    def remove(self) -> None:
+        """Do nothing, since loopback needs no system resources."""
+
+
+async def _set_all_bans(beyond: Iterable[tuple[NodeRecord, set[str], str]]) -> None:
+    await asyncio.gather(*(_set_bans(node, keys, token) for node, keys, token in beyond))
+
+
+async def _set_bans(node: NodeRecord, keys: set[str], token: str) -> None:
+    from ...node.api.base.limits import BAN_SECONDS_MAX
+    from ...node.client.base.api import NodeApi
+
+    if node.url is None:
+        return
+    # A suspended node does not answer. The others ban it meanwhile, and `thaw` updates its bans later.
+    with suppress(UnreachableError):
+        async with NodeApi(node.url, token=token, request_seconds=ANSWER_SECONDS) as client:
+            bans = (await client.get("/v1/bans"))["bans"]
+            present = {ban["peer"] for ban in bans if ban["reason"] == PARTITIONED}
+            for key in present - keys:
+                await client.call("DELETE", "/v1/bans", query={"peer": key})
+            for key in keys - present:
+                content = {"peer": key, "reason": PARTITIONED, "seconds": BAN_SECONDS_MAX}
+                await client.call("POST", "/v1/bans", content=content)
+
+
+def _free_address(number: int) -> str:
+    """Return a currently free HOST:PORT for node `number` (from 1). On Linux, each node gets its own IP address."""
+    host = f"127.0.{number >> 8}.{number & 0xFF}" if sys.platform == "linux" else LOOPBACK
+    with socket.socket() as place:
+        place.bind((host, 0))
+        return f"{host}:{place.getsockname()[1]}"

@@ -1,0 +1,40 @@
+"""Defines the snapshot of one test network node that a status poll returns."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from ...node.client.base.responses import NodeStatus
+    from .state_file import NodeRecord
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NodeSnapshot:
+    """One node at the time of a poll: its record, whether its process was running, and its API status."""
+
+    node: NodeRecord
+    is_running: bool
+    status: NodeStatus | None
+    """The node's status from its API, or None if it did not answer."""
+
+    @property
+    def tip(self) -> tuple[int, bytes] | None:
+        """The height and hash of the node's tip, or None if it did not answer."""
+        return None if self.status is None else (self.status.height, self.status.tip)
+
+    @property
+    def peers(self) -> int:
+        """The number of connected peers."""
+        return 0 if self.status is None else int(self.status.content.get("peers", 0))
+
+    @property
+    def mempool(self) -> int:
+        """The number of statements in the node's mempool."""
+        return 0 if self.status is None else int(self.status.content.get("mempool", {}).get("statements", 0))
+
+    @property
+    def equivocators(self) -> int:
+        """The number of keys that the node has seen sign conflicting blocks or statements since it started."""
+        return 0 if self.status is None else int(self.status.content.get("equivocations", {}).get("keys", 0))

@@ -1,0 +1,252 @@
+"""Simulates several hosts on one machine, each a network namespace with its own address and packet filter.
+
+The hosts are connected by a bridge. The bridge has its own namespace, so that the machine's filter rules
+(such as Docker's) do not apply to its traffic. One interface outside the namespaces lets the user reach all
+hosts, and the hosts can reach nothing beyond it.
+
+The module runs ip(8), iptables(8) and nsenter(1). Filtering needs an external program anyway, and a netlink
+library would be one more dependency for validators.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import json
+import os
+import re
+import shutil
+import subprocess
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, Self
+
+from ...media.files.locks import FOLDER_FLAGS, acquire
+from ..errors import CheckFailedError, RefusedError, UsageError
+
+PROGRAMS: Final[Mapping[str, str]] = {
+    "ip": "iproute2",
+    "iptables": "iptables",
+    "iptables-restore": "iptables",
+    "nsenter": "util-linux",
+    "unshare": "util-linux",
+}
+"""Maps each required program to the Debian package that provides it."""
+_ENTRY: Final = ("unshare", "--net", "--mount", "sh", "-c")
+_PROBE: Final = "ip link add fc-a type veth peer name fc-b && iptables --numeric --list >/dev/null"
+COMMAND_SECONDS: Final = 20.0
+PREFIX: Final = "facechain-"
+SUBNETS: Final = "10.117"
+"""The address prefix of simulated LANs. LAN number N uses the subnet SUBNETS.N.0/24."""
+NUMBERS: Final = 256
+ROUTE_BITS_MIN: Final = 16
+"""A subnet counts as taken if it overlaps an existing route with a prefix of at least this many bits."""
+OWN_HOST: Final = 1
+FIRST_HOST: Final = 11
+HOSTS_MAX: Final = 200
+NETNS_FOLDER: Final = Path("/run/netns")
+"""The folder in which `ip netns` keeps named namespaces."""
+BRIDGE: Final = "bridge"
+UPLINK: Final = "uplink"
+PORT: Final = "eth0"
+"""The name of the network interface inside each host's namespace."""
+CHAIN: Final = "facechain-cut"
+OWNER_BYTES_MAX: Final = 255
+"""The longest interface alias, which stores a LAN's owner: the kernel's IFALIASZ minus the terminating NUL."""
+_NAME: Final = re.compile(rf"{PREFIX}(\d+)(-.+)?")
+
+
+def require(programs: Mapping[str, str] = PROGRAMS) -> None:
+    """Check that this process can create network namespaces. Raises RefusedError with what is missing."""
+    absent = [name for name in programs if shutil.which(name) is None]
+    if absent:
+        packages = " ".join(sorted({programs[name] for name in absent}))
+        raise RefusedError(
+            f"network namespaces need programs that are not installed: {', '.join(absent)}",
+            advice=f"on Debian and Ubuntu: apt-get install {packages}",
+        )
+    if os.geteuid() != 0:
+        raise RefusedError("only root can create network namespaces", advice="run it with sudo")
+    made = subprocess.run([*_ENTRY, _PROBE], capture_output=True, text=True, check=False)
+    if made.returncode:
+        raise RefusedError(
+            f"cannot create network namespaces, veth pairs or packet filters: {made.stderr.strip()[:200]}",
+            advice="run it outside the container, or give the container CAP_SYS_ADMIN and CAP_NET_ADMIN",
+        )
+
+
+def run(*command: str, given: str = "") -> str:
+    """Run a system command with `given` on stdin, and return its stdout. Raises CheckFailedError if it fails."""
+    done = subprocess.run(
+        command, input=given, capture_output=True, text=True, check=False, timeout=COMMAND_SECONDS
+    )
+    if done.returncode:
+        raise CheckFailedError(
+            f"{' '.join(command)} failed with exit code {done.returncode}: {done.stderr.strip()}"
+        )
+    return done.stdout
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Host:
+    """A simulated host: a network namespace and its IP address."""
+
+    namespace: str
+    address: str
+
+    def inside(self, *command: str) -> list[str]:
+        """Return the command line that runs `command` in this host's namespace. nsenter keeps the same PID."""
+        return ["nsenter", f"--net={NETNS_FOLDER / self.namespace}", "--", *command]
+
+    def shut_out(self, addresses: Iterable[str], *, silently: bool = True) -> None:
+        """Block TCP traffic to and from `addresses`, replacing any earlier block.
+
+        Packets are dropped if `silently` is set, and otherwise answered with a TCP reset.
+        """
+        others = ",".join(addresses)
+        how = "DROP" if silently else "REJECT --reject-with tcp-reset"
+        rules = [f"{way} {others} -p tcp -j {how}" for way in ("--source", "--destination")]
+        if not silently:  # let the resets themselves through
+            rules.insert(0, f"--destination {others} -p tcp --tcp-flags RST RST -j ACCEPT")
+        self._filter([f"-A {CHAIN} {rule}" for rule in rules])
+
+    def let_in(self) -> None:
+        """Remove the filter rules that `shut_out` added."""
+        self._filter([])
+
+    def prepare(self) -> None:
+        """Create the iptables chain to which `shut_out` adds its rules."""
+        self._filter([f"-A {way} -j {CHAIN}" for way in ("INPUT", "OUTPUT")])
+
+    def _filter(self, rules: Iterable[str]) -> None:
+        """Replace the rules of our iptables chain atomically, so that no packet slips through during the change."""
+        lines = ("*filter", f":{CHAIN} - [0:0]", *rules, "COMMIT", "")
+        run(*self.inside("iptables-restore", "--noflush", "--wait", "5"), given="\n".join(lines))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Lan:
+    """A simulated LAN: a bridge and its hosts, identified by a number. `claim` creates one and `remove` deletes it."""
+
+    number: int
+
+    @classmethod
+    def claim(cls, owner: str = "") -> Self:
+        """Create a LAN with the lowest free number, and store `owner` as its interface's alias.
+
+        The caller must hold the lock `lan_lock`. Raises RefusedError if no number is free.
+        """
+        if len(os.fsencode(owner)) > OWNER_BYTES_MAX:
+            raise UsageError(
+                f"the path {owner} is too long for network namespaces",
+                advice=f"choose a --dir of at most {OWNER_BYTES_MAX} bytes",
+            )
+        taken, routes = numbers_in_use(), _routes()
+        for number in range(NUMBERS):
+            lan = cls(number=number)
+            if number not in taken and not any(lan.subnet.overlaps(route) for route in routes):
+                lan._build(owner)
+                return lan
+        raise RefusedError(f"all subnets {SUBNETS}.N.0/24 are in use", advice="stop another test network")
+
+    @property
+    def subnet(self) -> ipaddress.IPv4Network:
+        return ipaddress.IPv4Network(f"{SUBNETS}.{self.number}.0/24")
+
+    @property
+    def own_address(self) -> str:
+        """The address of the real machine on this LAN."""
+        return str(self.subnet[OWN_HOST])
+
+    @property
+    def interface(self) -> str:
+        """The name of the real machine's interface on this LAN."""
+        return f"{PREFIX}{self.number}"
+
+    @property
+    def owner(self) -> str | None:
+        """The `owner` that was passed to `claim`. None or empty if the creation of the LAN was interrupted."""
+        return _interfaces().get(self.interface)
+
+    @property
+    def _switch(self) -> str:
+        return f"{PREFIX}{self.number}-lan"
+
+    def _build(self, owner: str) -> None:
+        run("ip", "netns", "add", self._switch)
+        inside = ("ip", "-n", self._switch, "link")
+        run(*inside, "add", BRIDGE, "type", "bridge")
+        run(
+            "ip", "link", "add", self.interface, "type", "veth", "peer", "name", UPLINK, "netns", self._switch
+        )
+        run(*inside, "set", UPLINK, "master", BRIDGE, "up")
+        run(*inside, "set", BRIDGE, "up")
+        if owner:
+            run("ip", "link", "set", self.interface, "alias", owner)
+        run("ip", "addr", "add", f"{self.own_address}/24", "dev", self.interface)
+        run("ip", "link", "set", self.interface, "up")
+
+    def host(self, name: str, place: int) -> Host:
+        """Return the namespace name and address of the host with index `place`, whether or not it exists."""
+        return Host(namespace=f"{PREFIX}{self.number}-{name}", address=str(self.subnet[FIRST_HOST + place]))
+
+    def add(self, name: str, place: int) -> Host:
+        """Create the host with index `place`, and connect it to the bridge."""
+        host, port = self.host(name, place), f"port-{place}"
+        run("ip", "netns", "add", host.namespace)
+        cable = ("type", "veth", "peer", "name", PORT, "netns", host.namespace)
+        run("ip", "-n", self._switch, "link", "add", port, *cable)
+        run("ip", "-n", self._switch, "link", "set", port, "master", BRIDGE, "up")
+        for command in (
+            ("addr", "add", f"{host.address}/24", "dev", PORT),
+            ("link", "set", PORT, "up"),
+            ("link", "set", "lo", "up"),
+        ):
+            run("ip", "-n", host.namespace, *command)
+        host.prepare()
+        return host
+
+    def namespaces(self) -> list[str]:
+        """Return the names of this LAN's existing network namespaces."""
+        return [name for name in _names() if name.startswith(f"{PREFIX}{self.number}-")]
+
+    def processes(self) -> list[int]:
+        """Return the PIDs of all processes in this LAN's namespaces."""
+        return [int(pid) for name in self.namespaces() for pid in run("ip", "netns", "pids", name).split()]
+
+    def remove(self) -> None:
+        """Delete this LAN's interface and namespaces, as far as they exist."""
+        if self.interface in _interfaces():
+            run("ip", "link", "delete", self.interface)
+        for name in self.namespaces():
+            run("ip", "netns", "delete", name)
+
+
+def numbers_in_use() -> list[int]:
+    """Return the numbers of all LANs that still have a namespace or an interface on this machine."""
+    return sorted({int(match[1]) for name in (*_names(), *_interfaces()) if (match := _NAME.fullmatch(name))})
+
+
+@contextmanager
+def lan_lock() -> Iterator[None]:
+    """Hold a machine-wide lock for creating and removing LANs. It is released if the process dies."""
+    with acquire(NETNS_FOLDER.parent, FOLDER_FLAGS, wait=True):  # ip(8) locks NAMED itself
+        yield
+
+
+def _names() -> list[str]:
+    return sorted(path.name for path in NETNS_FOLDER.iterdir()) if NETNS_FOLDER.is_dir() else []
+
+
+def _interfaces() -> dict[str, str]:
+    """Map the name of each network interface of this machine to its alias."""
+    listed = json.loads(run("ip", "-json", "link", "show"))
+    return {link["ifname"]: link.get("ifalias", "") for link in listed}
+
+
+def _routes() -> list[ipaddress.IPv4Network]:
+    """Return the destinations of this machine's IPv4 routes whose prefix has at least `ROUTE_BITS_MIN` bits."""
+    listed = json.loads(run("ip", "-json", "-4", "route", "show", "table", "all") or "[]")
+    networks = [ipaddress.IPv4Network(item["dst"]) for item in listed if item["dst"] != "default"]
+    return [network for network in networks if network.prefixlen >= ROUTE_BITS_MIN]

@@ -1,0 +1,147 @@
+"""Checks of individual parts of a proof: a header, a statement's inclusion in a block, or a state entry.
+
+:mod:`.proofs`, :mod:`.judged_absence` and :mod:`.proof_files` combine them to verify a registration, an
+absence and a role.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Sequence
+from contextlib import suppress
+
+from ..base import merkle
+from ..base.errors import DecodeError, ProofError
+from ..base.hashing import HASH_BYTES, sha256, tagged_hash
+from ..block import BODY_TAG, Header, SealedHeader
+from ..kinds import SEALING_ROLE
+from ..params import Genesis, Params, Retarget
+from ..proof_of_work import bits_to_target, meets_target
+from ..retarget import fixed_bits
+from ..statement import Statement
+from ..upgrade import SUPPORTED_VERSIONS
+from .checkpoint_chain import CheckpointLink, MissingLinks, SeenLink, check_links
+from .evidence import StatementProof
+from .light_client import LightClient
+from .state_proof import EntryProof, check_role_entry
+
+
+def check_signed(statement: Statement, network_id: bytes) -> None:
+    """Raise ProofError unless the statement's author signed it and its payload matches its header."""
+    if sha256(statement.payload) != statement.header.payload_hash:
+        raise ProofError("payload", expected=statement.header.payload_hash.hex(), got="another")
+    if not statement.has_valid_signature(network_id):
+        raise ProofError("signature of a stage", expected=statement.author.hex(), got="another")
+
+
+def check_after_genesis(header: Header, genesis: Genesis) -> None:
+    """Raise ProofError unless the block's timestamp is after that of the genesis, as the header rules imply."""
+    if header.height > 0 and header.time_ms <= genesis.time_ms:
+        raise ProofError(
+            f"time of block {header.height}",
+            expected=f"after the genesis, {genesis.time_ms} ms",
+            got=f"{header.time_ms} ms",
+        )
+
+
+def check_signed_header(sealed: SealedHeader, network_id: bytes) -> None:
+    """Raise ProofError unless the header has a supported version and a valid producer signature."""
+    if sealed.header.version not in SUPPORTED_VERSIONS:
+        known = ", ".join(map(str, sorted(SUPPORTED_VERSIONS)))
+        raise ProofError(
+            "header version", expected=f"one that is known here ({known})", got=sealed.header.version
+        )
+    if not sealed.has_valid_seal(network_id):
+        raise ProofError(
+            f"seal of block {sealed.height}", expected=f"one by {sealed.header.producer.hex()}", got="another"
+        )
+
+
+def check_bits(header: Header, params: Params) -> None:
+    """Raise ProofError unless the header's proof-of-work target is possible under the network's parameters."""
+    if params.retarget is Retarget.FIXED:
+        if header.bits != fixed_bits(params.fixed_digits):
+            raise ProofError(
+                "bits", expected=f"{fixed_bits(params.fixed_digits):#010x}", got=f"{header.bits:#010x}"
+            )
+    elif bits_to_target(header.bits) > bits_to_target(params.pow_limit_bits):
+        raise ProofError(
+            "bits", expected=f"at most {params.pow_limit_bits:#010x}", got=f"{header.bits:#010x}"
+        )
+
+
+def check_proof_of_work(header: Header) -> None:
+    """Raise ProofError unless the header's hash meets its own proof-of-work target."""
+    if not meets_target(header.hash, header.bits):
+        raise ProofError("work", expected=f"below the target of {header.bits:#010x}", got=header.hash.hex())
+
+
+def check_producer(
+    sub_roots: tuple[bytes, ...], sealed: SealedHeader, role: EntryProof, what: str = "seal"
+) -> None:
+    """Raise ProofError unless the key that signed the header `sealed` had the producer role at that height.
+
+    `role` proves the key's role history against `sub_roots`, the parts of a state root of the same chain.
+    `what` names the check in the error. Raises DecodeError if the role history is malformed.
+    """
+    producer, height = sealed.header.producer, sealed.height
+    if not check_role_entry(sub_roots, SEALING_ROLE, producer, role).holds_at(height):
+        raise ProofError(what, expected=f"a producer at height {height}", got=producer.hex())
+
+
+def check_linked(
+    genesis: Genesis, links: Sequence[CheckpointLink], anchor: SealedHeader, seen: SeenLink | None
+) -> None:
+    """Verify the checkpoint chain ``links``, unless it is empty.
+
+    It must end at the block ``anchor``, and must not contradict ``seen``, a checkpoint that the auditor
+    verified earlier.
+
+    Raises:
+        ProofError, RuleViolation, DecodeError: a link is invalid or contradicts ``seen``.
+    """
+    if not links:
+        return
+    check_links(genesis, links)
+    if links[-1].sealed != anchor:
+        raise ProofError(
+            "last link", expected=f"the tip {anchor.hash.hex()}", got=links[-1].sealed.hash.hex()
+        )
+    if seen is not None:
+        with suppress(MissingLinks):  # not a contradiction, but no trust anchor either
+            seen.accept(genesis, links)
+
+
+def count_confirmations(headers: LightClient, genesis: Genesis, anchor: SealedHeader) -> int:
+    """Return the number of confirmations of block ``anchor`` on the best chain of the light client ``headers``.
+
+    Raises ProofError if the block is not on that chain, or the client follows another network than
+    ``genesis``.
+    """
+    if headers.genesis.network_id != genesis.network_id:
+        raise ProofError(
+            "network of the headers", expected=genesis.network_id.hex(), got=headers.genesis.network_id.hex()
+        )
+    return headers.check_on_chain(anchor.header)
+
+
+def check_in_body(proof: StatementProof, header: Header) -> None:
+    """Raise ProofError unless the statement is in the body that the header commits to."""
+    sizes = struct.pack(">QQ", proof.count, proof.byte_count)
+    root = tagged_hash(BODY_TAG, sizes, proof.tree_root)
+    if root != header.body_root:
+        raise ProofError("body root", expected=header.body_root.hex(), got=root.hex())
+    merkle.check_inclusion(
+        leaf=merkle.leaf_hash(proof.statement.leaf),
+        index=proof.index,
+        size=proof.count,
+        proof=proof.path,
+        root=proof.tree_root,
+    )
+
+
+def read_checkpoint(value: bytes) -> tuple[int, bytes]:
+    """Decode the state's checkpoint entry as (height, block hash). Raises DecodeError if it is malformed."""
+    if len(value) != 8 + HASH_BYTES:
+        raise DecodeError("checkpoint", expected=f"{8 + HASH_BYTES} bytes", got=f"{len(value)} bytes")
+    return int.from_bytes(value[:8], "big"), value[8:]

@@ -1,0 +1,356 @@
+"""A light client, which follows the best chain of headers without downloading bodies or state.
+
+Each header comes with its producer's signature and a Merkle proof, against the parent's state root, that this
+key has the producer role (:class:`ProvenHeader`). All other header rules are checked too. The caller supplies
+the headers and the time; this module does no I/O.
+
+Hash power alone cannot deceive the client. An outsider's first header must build on a block by an authorised
+producer, whose state root cannot prove the outsider's key. However, the client sees no bodies, so an
+authorised producer that commits to a false state deceives it for as long as that branch has the most work.
+
+Source: ``docs/protocol.md``, section "Light clients".
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Mapping
+from dataclasses import dataclass
+from types import MappingProxyType
+from typing import Final, Self
+
+from ..base.encoding import as_array, as_bytes, pack, unpack
+from ..base.errors import ProofError, RuleViolation, Temporary
+from ..block import SEALED_HEADER_BYTES, Header, SealedHeader, unpack_header
+from ..chain import UNLIMITED_REORG, HeaderNode, context_headers, header_context
+from ..kinds import SEALING_ROLE
+from ..params import Genesis
+from ..proof_of_work import block_work
+from ..state import RoleEntry
+from ..state_transition import genesis_block
+from ..validation import check_header, check_producer, check_seal, check_time
+from .saved_headers import SavedHeaders
+from .state_proof import (
+    ROLES_ROOT,
+    EntryProof,
+    HeaderProof,
+    RoleProof,
+    check_ancestor,
+    check_role_entry,
+    check_sub_roots,
+    read_sub_roots,
+)
+
+MAX_PROVEN_HEADER_BYTES: Final = 81_920
+"""Size limit of an encoded header together with the proof of its signer's role. The largest such proof fits."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProvenHeader:
+    """A signed header, with the proof that its signer had the producer role."""
+
+    sealed: SealedHeader
+    sub_roots: tuple[bytes, ...]
+    """The six Merkle roots (of roles, block hashes and so on) that are hashed into the parent block's state root."""
+    role: EntryProof | None
+    """Proof of the signer's producer role. None if it was sent earlier and the roles have not changed since."""
+
+    def encode(self) -> bytes:
+        """Return canonical MessagePack."""
+        role = None if self.role is None else self.role.values()
+        return pack([self.sealed.encode(), b"".join(self.sub_roots), role])
+
+    @classmethod
+    def decode(cls, data: bytes) -> Self:
+        """Decode a header with its role proof. Raises DecodeError if it is malformed."""
+        sealed, roots, role = as_array(unpack(data, max_bytes=MAX_PROVEN_HEADER_BYTES), "proven header", 3)
+        return cls(
+            sealed=SealedHeader.decode(as_bytes(sealed, "sealed header", size=SEALED_HEADER_BYTES)),
+            sub_roots=read_sub_roots(roots),
+            role=None if role is None else EntryProof.of(role),
+        )
+
+
+class LightNode(HeaderNode):
+    """A header that the light client has accepted, kept together with its encoded bytes."""
+
+    __slots__ = ("encoded",)
+
+    def __init__(self, header: Header, parent: HeaderNode | None, *, chainwork: int) -> None:
+        """Create the node for a header that the caller has checked."""
+        super().__init__(
+            block_hash=header.hash,
+            height=header.height,
+            time_ms=header.time_ms,
+            producer=header.producer,
+            chainwork=chainwork,
+            parent=parent,
+        )
+        self.encoded = header.encode()
+
+    @property
+    def state_root(self) -> bytes:
+        """The header's state root, against which the role proofs of its children are checked."""
+        return unpack_header(self.encoded)[4]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TrustedStart:
+    """A block from which a light client can start instead of the genesis, because the user trusts its hash."""
+
+    sealed: SealedHeader
+    ancestors: tuple[Header, ...]
+    """The headers just before the trusted block, oldest first, which are needed to validate its successors.
+
+    There are `context_headers` minus one of them, or fewer near the start of the chain.
+    """
+    sub_roots: tuple[bytes, ...]
+    """The six Merkle roots (of roles, block hashes and so on) that are hashed into the trusted block's state root."""
+    first: Header
+    """Header of block 1, the anchor from which the difficulty of all later blocks is computed."""
+    first_path: tuple[bytes, ...]
+    """Merkle proof that block 1 is an ancestor of the trusted block. Empty if the trusted block is block 1."""
+
+    def check(self, genesis: Genesis, trusted_hash: bytes) -> None:
+        """Verify every field against ``trusted_hash``. Raises ProofError or RuleViolation on a mismatch."""
+        block = self.sealed.header
+        if block.hash != trusted_hash or block.height < 1:
+            raise ProofError("trusted block", expected=trusted_hash.hex(), got=block.hash.hex())
+        check_seal(self.sealed, genesis.network_id)
+        wanted = min(context_headers(genesis.params) - 1, block.height)
+        if len(self.ancestors) != wanted:
+            raise ProofError("ancestors of the trusted block", expected=wanted, got=len(self.ancestors))
+        for parent, child in itertools.pairwise((*self.ancestors, block)):
+            if (child.previous, child.height) != (parent.hash, parent.height + 1):
+                raise ProofError("ancestors", expected=child.previous.hex(), got=parent.hash.hex())
+        check_sub_roots(block.state_root, self.sub_roots, "the trusted block")
+        if block.height == 1:
+            if self.first != block:
+                raise ProofError("block 1", expected=block.hash.hex(), got=self.first.hash.hex())
+            return
+        if self.first.height != 1:
+            raise ProofError("block 1", expected="height 1", got=self.first.height)
+        check_ancestor(
+            self.sub_roots,
+            below=block.height,
+            height=1,
+            block_hash=self.first.hash,
+            path=self.first_path,
+        )
+
+
+class LightClient:
+    """Follows the best chain of headers signed by authorised producers.
+
+    Create one with :meth:`from_genesis`, :meth:`from_trusted` or :meth:`from_kept`.
+    """
+
+    def __init__(
+        self,
+        genesis: Genesis,
+        base: LightNode,
+        *,
+        max_reorg: int = UNLIMITED_REORG,
+        pinned: Mapping[int, bytes] = MappingProxyType({}),
+    ) -> None:
+        """Start at the header ``base``. Only its descendants are ever followed.
+
+        As in a full node, ``max_reorg`` limits the depth of a reorganisation, and ``pinned`` maps heights to
+        the block hashes that the user requires there.
+        """
+        self.genesis = genesis
+        self._max_reorg = max_reorg
+        self._pinned = pinned
+        self.nodes: dict[bytes, LightNode] = {base.hash: base}
+        self._active: list[LightNode] = [base]
+        self._entries: dict[tuple[bytes, bytes], RoleEntry] = {}
+        """Cache of proven producer role histories, keyed by (Merkle root of all roles, producer's public key)."""
+
+    @classmethod
+    def from_genesis(
+        cls,
+        genesis: Genesis,
+        *,
+        max_reorg: int = UNLIMITED_REORG,
+        pinned: Mapping[int, bytes] = MappingProxyType({}),
+    ) -> Self:
+        """Create a light client that starts at block 0."""
+        block, _ = genesis_block(genesis)
+        return cls(genesis, LightNode(block.header, None, chainwork=0), max_reorg=max_reorg, pinned=pinned)
+
+    @classmethod
+    def from_trusted(
+        cls,
+        genesis: Genesis,
+        start: TrustedStart,
+        trusted_hash: bytes,
+        *,
+        max_reorg: int = UNLIMITED_REORG,
+        pinned: Mapping[int, bytes] = MappingProxyType({}),
+    ) -> Self:
+        """Create a light client that starts at a block that the user trusts. Work is counted from there.
+
+        Raises:
+            ProofError, RuleViolation: ``start`` does not match ``trusted_hash``.
+        """
+        start.check(genesis, trusted_hash)
+        below: LightNode | None = None
+        for header in start.ancestors:
+            below = LightNode(header, below, chainwork=0)
+        base = LightNode(start.sealed.header, below, chainwork=0)
+        base.anchor_time_ms = start.first.time_ms
+        return cls(genesis, base, max_reorg=max_reorg, pinned=pinned)
+
+    @classmethod
+    def from_kept(cls, genesis: Genesis, kept: SavedHeaders, *, max_reorg: int = UNLIMITED_REORG) -> Self:
+        """Resume a light client from the headers that :meth:`keep` returned.
+
+        Raises:
+            ProofError: the headers are from another network, or there are too few.
+        """
+        if kept.network_id != genesis.network_id:
+            raise ProofError("network", expected=genesis.network_id.hex(), got=kept.network_id.hex())
+        # The first headers serve only as context for validating new ones; the client starts after them.
+        below = 0 if kept.headers[0].height == 0 else context_headers(genesis.params) - 1
+        if len(kept.headers) <= below:
+            raise ProofError("kept headers", expected=f"more than {below}", got=len(kept.headers))
+        line: LightNode | None = None
+        for header in kept.headers[:below]:
+            line = LightNode(header, line, chainwork=0)
+        base = LightNode(kept.headers[below], line, chainwork=kept.chainwork)
+        base.anchor_time_ms = kept.first_time_ms if base.height else None
+        client = cls(genesis, base, max_reorg=max_reorg)
+        for header in kept.headers[below + 1 :]:
+            client._take(header, client.tip)
+        return client
+
+    def keep(self, count: int) -> SavedHeaders:
+        """Return the last ``count`` headers of the best chain, to be saved so that the client can resume.
+
+        The older headers that are needed to validate their successors are included too.
+        """
+        first = max(self.base.height, self.tip.height - count + 1)
+        base = self._active[first - self.base.height]
+        below = itertools.islice(base.ancestors(), context_headers(self.genesis.params))
+        line = [node for node in below if isinstance(node, LightNode)][::-1]
+        # If the saved headers start at block 0, work is counted from there.
+        return SavedHeaders(
+            network_id=self.genesis.network_id,
+            first_time_ms=self.tip.anchor_time_ms or self.genesis.time_ms,
+            chainwork=0 if line[0].height == 0 else base.chainwork,
+            headers=tuple(
+                Header.decode(node.encoded) for node in (*line, *self._active[first + 1 - self.base.height :])
+            ),
+        )
+
+    @property
+    def tip(self) -> LightNode:
+        """The newest header of the best chain."""
+        return self._active[-1]
+
+    @property
+    def base(self) -> LightNode:
+        """The header at which this light client started."""
+        return self._active[0]
+
+    def at(self, height: int) -> LightNode | None:
+        """Return the best chain's header at a height, or None if that is before the start or after the tip."""
+        place = height - self.base.height
+        return self._active[place] if 0 <= place < len(self._active) else None
+
+    def accept(self, item: ProvenHeader, *, now_ms: int) -> LightNode:
+        """Check a header and its producer's role, store it, and switch to its branch if that has the most work.
+
+        Raises:
+            Temporary: missing-parent, time-too-new or unknown-version. The header may be offered again.
+            RuleViolation: any header rule, bad-seal, below-checkpoint or unauthorized-producer.
+            ProofError, DecodeError: the proof of the producer's role is invalid or has not been sent.
+        """
+        header, params = item.sealed.header, self.genesis.params
+        known, parent = self.nodes.get(header.hash), self.nodes.get(header.previous)
+        if known is not None:
+            # Cache its role proof anyway, because the following headers may omit theirs.
+            if parent is not None and item.role is not None:
+                self._check_authority(item, parent)
+            return known
+        if parent is None:
+            raise Temporary("missing-parent", expected="a known parent", got=header.previous.hex())
+        check_header(header, header_context(parent, params), params)
+        check_time(header, params, now_ms=now_ms)
+        pinned = self._pinned.get(header.height, header.hash)
+        if pinned != header.hash:
+            raise RuleViolation(
+                "below-checkpoint",
+                expected=f"block {pinned.hex()} at height {header.height}",
+                got=header.hash.hex(),
+            )
+        check_seal(item.sealed, self.genesis.network_id)
+        self._check_authority(item, parent)
+        return self._take(header, parent)
+
+    def _take(self, header: Header, parent: LightNode) -> LightNode:
+        node = LightNode(header, parent, chainwork=parent.chainwork + block_work(header.bits))
+        self.nodes[node.hash] = node
+        self._follow(node)
+        return node
+
+    def _check_authority(self, item: ProvenHeader, parent: LightNode) -> None:
+        producer = item.sealed.header.producer
+        check_sub_roots(parent.state_root, item.sub_roots, f"block {parent.height}")
+        at = (item.sub_roots[ROLES_ROOT], producer)
+        entry = self._entries.get(at)
+        if item.role is not None:
+            entry = check_role_entry(item.sub_roots, SEALING_ROLE, producer, item.role)
+        if entry is None:
+            raise ProofError(
+                f"role of block {item.sealed.height}'s producer {producer.hex()}",
+                expected="a proof, since none was given under this sub-root of roles",
+                got="none",
+            )
+        check_producer(entry, producer, height=item.sealed.height)
+        # Cache only after the check, or proofs about arbitrary non-producer keys could fill the memory.
+        self._entries[at] = entry
+
+    def _follow(self, node: LightNode) -> None:
+        if node.chainwork <= self.tip.chainwork:
+            return
+        branch: list[LightNode] = []
+        item: HeaderNode | None = node
+        while isinstance(item, LightNode) and self.at(item.height) is not item:
+            branch.append(item)
+            item = item.parent
+        fork = node.height - len(branch)
+        if self.tip.height - fork <= self._max_reorg:
+            del self._active[fork + 1 - self.base.height :]
+            self._active.extend(reversed(branch))
+
+    # Checking proofs against the best chain.
+
+    def check_on_chain(self, header: Header) -> int:
+        """Return the number of blocks from `header` to the tip, counting both.
+
+        Raises ProofError if the header is not on the best chain.
+        """
+        node = self.at(header.height)
+        if node is None or node.hash != header.hash:
+            raise ProofError(
+                f"block {header.height}",
+                expected=f"one of the headers, which end at block {self.tip.height}"
+                if node is None
+                else node.hash.hex(),
+                got=header.hash.hex(),
+            )
+        return self.tip.height - node.height + 1
+
+    def check_role(self, proof: RoleProof) -> RoleEntry:
+        """Verify a role proof against the best chain and return the role's history. Raises ProofError or DecodeError."""
+        self.check_on_chain(proof.anchor.header)
+        return proof.check()
+
+    def check_ancestor(self, proof: HeaderProof) -> None:
+        """Raise ProofError unless `proof` shows that an old header is on the best chain.
+
+        That header may be older than the block at which this light client started.
+        """
+        self.check_on_chain(proof.anchor.header)
+        proof.check()

@@ -1,0 +1,103 @@
+"""Describes the node on which an image was not found, and decides whether that answer is conclusive.
+
+The results *not found* and *altered* depend on the node knowing every registration. A node that is syncing,
+isolated, pruned or on another network may not, and the audit then says that it cannot tell.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Final
+
+from .revocation import Cause, Reason, Severity
+
+STALE_MS: Final = 3_600_000
+"""A node whose tip is older than this may have missed blocks, since even an idle network mines empty ones."""
+
+NAMED_DIGITS: Final = 16
+"""Number of hex digits shown when a network id is abbreviated in a sentence."""
+
+OTHER_NODE: Final = "ask another node"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Search:
+    """The status that a node reported when it was asked for an image and did not find it."""
+
+    asked: str
+    """A description of the node that was asked, such as its address."""
+    network_name: str
+    network_id: bytes
+    height: int
+    """Height of the node's tip."""
+    time_ms: int
+    """Timestamp of the node's tip."""
+    now_ms: int
+    """The current time according to the node's clock."""
+    peers: int
+    is_sole_producer: bool = False
+    """Whether the node has the only producer's key, so that it cannot miss blocks even without peers."""
+    syncing: bool = False
+    pruned_below: int = 0
+    """Height below which the node has pruned image records. 0 or 1 if it has pruned none."""
+    clock_trouble: str = ""
+    """A description of what is wrong with the node's clock. Empty if nothing is."""
+    unproven: str = ""
+    """Why the node could not prove a registration that it reported. Empty if that did not happen."""
+
+    @property
+    def where(self) -> str:
+        """A phrase that names the network, the newest block and the node that was searched."""
+        return (
+            f"network {self.network_name} ({self.network_id.hex()[:NAMED_DIGITS]}…), up to block "
+            f"{self.height} of {format_iso_time(self.time_ms)}, according to {self.asked}"
+        )
+
+    def facts(self) -> dict[str, object]:
+        """Return the network, the newest block and the node that was searched, for JSON output."""
+        return {
+            "network": {"name": self.network_name, "id": self.network_id.hex()},
+            "height": self.height,
+            "time_ms": self.time_ms,
+            "asked": self.asked,
+        }
+
+    def gaps(self, network_id: bytes | None) -> tuple[Reason, ...]:
+        """Return the reasons why the searched node may have missed a registration, such as being out of date.
+
+        `network_id` is the network that the auditor trusts, if any.
+        """
+        return tuple(
+            Reason(cause=Cause.SEARCH_INCOMPLETE, severity=Severity.CAUTION, text=text, remedy=remedy)
+            for text, remedy in self._gaps(network_id)
+        )
+
+    def _gaps(self, network_id: bytes | None) -> Iterator[tuple[str, str]]:
+        if network_id not in {None, self.network_id}:
+            yield "the node that was asked is on another network", "ask a node of the network that you named"
+        if self.unproven:
+            yield f"the node names a registration but cannot prove it: {self.unproven}", OTHER_NODE
+        if self.syncing:
+            yield "the node that was asked is still fetching blocks", "try again when it has caught up"
+        if not self.peers and not self.is_sole_producer:
+            yield "the node that was asked has no peers, so it may have missed blocks", OTHER_NODE
+        if self.clock_trouble:
+            yield f"the node that was asked has a wrong clock: {self.clock_trouble}", OTHER_NODE
+        elif self.now_ms - self.time_ms > STALE_MS:
+            yield (
+                f"the newest block of the node that was asked dates from {format_iso_time(self.time_ms)}",
+                OTHER_NODE,
+            )
+        if self.pruned_below > 1:
+            text = f"the node that was asked has pruned the records below block {self.pruned_below}"
+            yield text, "ask a node that keeps all records"
+
+
+def format_iso_time(time_ms: int) -> str:
+    """Format a Unix time as ISO 8601 in UTC, or as milliseconds if it is out of the calendar's range."""
+    try:
+        return datetime.fromtimestamp(time_ms / 1_000, tz=UTC).isoformat(timespec="seconds")
+    except (OverflowError, ValueError, OSError):
+        return f"{time_ms} ms"

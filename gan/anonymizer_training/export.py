@@ -1,0 +1,71 @@
+"""Writes trained networks as a model folder that `FacePainter` reads."""
+
+from __future__ import annotations
+
+import importlib.util
+import io
+import json
+import warnings
+from pathlib import Path
+from typing import Final
+
+import numpy as np
+import torch
+from torch import Tensor, nn
+
+from ...media.anonymization.face_crop import VALUES
+from ...media.anonymization.model_v2 import CODE, FORMAT, FORMAT_FILE
+from ...media.anonymization.onnx_network import PAINTER_FILE, PROBE_FILE
+from ...media.files.atomic_write import write_file
+from ..errors import MissingPackageError
+from .networks import Probe
+from .sampler import FaceSampler
+
+OPSET: Final = 13
+"""The newest ONNX operator set that OpenCV 4.10 reads."""
+
+
+def require_onnx() -> None:
+    """Raise `MissingPackageError` unless the export can run, so that this is known before hours of training."""
+    if importlib.util.find_spec("onnx") is None:
+        raise MissingPackageError(
+            "the package onnx is not installed", hint="pip install 'facechain-node[onnx]'"
+        )
+
+
+def export_networks(probe: Probe, sampler: FaceSampler, folder: Path) -> None:
+    """Write both networks, for one face at a time and with float16 weights."""
+    face = torch.zeros(1, 3, 48, 40)
+    write_file(folder / PROBE_FILE, _to_onnx(probe, faces=face))
+    write_file(
+        folder / PAINTER_FILE,
+        _to_onnx(sampler, values=torch.zeros(1, len(VALUES)), code=torch.zeros(1, CODE), background=face),
+    )
+    write_file(folder / FORMAT_FILE, json.dumps({"format": FORMAT}).encode() + b"\n")
+
+
+def _to_onnx(network: nn.Module, **inputs: Tensor) -> bytes:
+    import onnx
+
+    file = io.BytesIO()
+    with warnings.catch_warnings():
+        # The newer exporter needs more packages and writes operator sets that OpenCV 4.10 does not read.
+        warnings.simplefilter("ignore", DeprecationWarning)
+        torch.onnx.export(
+            network,
+            tuple(inputs.values()),
+            file,  # type: ignore[arg-type]
+            input_names=list(inputs),
+            opset_version=OPSET,
+            dynamo=False,
+        )
+    model = onnx.load_from_string(file.getvalue())
+    for weight in model.graph.initializer:
+        if weight.data_type == onnx.TensorProto.FLOAT:
+            name, half = weight.name, onnx.numpy_helper.to_array(weight).astype(np.float16)
+            weight.CopyFrom(onnx.numpy_helper.from_array(half, f"{name}.half"))
+            model.graph.node.insert(
+                0, onnx.helper.make_node("Cast", [weight.name], [name], to=onnx.TensorProto.FLOAT)
+            )
+    onnx.checker.check_model(model)
+    return bytes(model.SerializeToString())

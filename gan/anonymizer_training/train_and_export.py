@@ -1,0 +1,108 @@
+"""Turns a data set into a finished model folder: labels, training, export, and a record of the run."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import asdict
+from pathlib import Path
+from typing import Final
+
+import numpy as np
+
+from ...media.anonymization.face_crop import AGE, BINARY, CROP, VALUES
+from ...media.anonymization.painter import FacePainter
+from ...media.files.atomic_write import write_file
+from ..allocator import keep_large_blocks
+from ..faces.sheets import sample_grid
+from ..model.checkpoints import state_to_resume
+from ..training.run_lock import lock_run_folder
+from .examples import Examples, open_training_data
+from .export import export_networks, require_onnx
+from .fairface import Network
+from .sampler import FaceSampler
+from .training import Plan, Progress, Training
+
+RECORD_FILE: Final = "training.json"
+SAMPLES_FILE: Final = "samples.png"
+SAMPLE_FACES: Final = 12
+
+
+def train_anonymizer(
+    data: Path,
+    out: Path,
+    detector: Network,
+    *,
+    steps: int,
+    probe_steps: int,
+    enlarger_steps: int | None = None,
+    seed: int = 0,
+    resume: bool = False,
+    progress: Progress = lambda _done, _losses: None,
+) -> dict[str, object]:
+    """Train on FairFace or on aligned crops, write the model into `out`, and return the record written with it.
+
+    Held-out faces are never used. Validation faces appear only on the sample sheet and in the probe's accuracy.
+
+    Raises:
+        ConfigError: `out` is in use, holds a run although `resume` is not set, or holds no matching run although it is.
+        DatasetError: the data cannot be read, has too few people, or lacks attributes.
+        MissingPackageError: onnx is not installed.
+    """
+    require_onnx()
+    keep_large_blocks()
+    with lock_run_folder(out):
+        state = state_to_resume(out, resume=resume)
+        faces = open_training_data(data, detector)
+        plan = Plan(
+            probe_steps=probe_steps,
+            painter_steps=steps,
+            enlarger_steps=enlarger_steps or steps,
+            seed=seed,
+            data_digest=faces.digest,
+        )
+        training = Training(plan, out, state)
+        examples = training.train_probe(faces.training, progress)
+
+        def show_progress(done: int, losses: Mapping[str, float]) -> None:
+            _write_samples(export_model(training, examples, out), faces.validation, out)
+            progress(done, losses)
+
+        training.train_painter(examples, show_progress)
+        painter = export_model(training, examples, out)
+        record = asdict(plan) | {
+            "training_faces": len(examples.crops),
+            "validation_faces": len(faces.validation.crops),
+            "held_out_faces": faces.held_out_faces,
+            "processor_seconds": round(training.processor_seconds),
+            **probe_accuracy(painter, faces.validation),
+            "model_digest": painter.digest,
+        }
+        write_file(out / RECORD_FILE, json.dumps(record, indent=2).encode() + b"\n")
+    return record
+
+
+def export_model(training: Training, examples: Examples, out: Path) -> FacePainter:
+    """Write the networks as they are now into a model folder, and open it."""
+    export_networks(training.probe, FaceSampler(training, examples), out)
+    return FacePainter(out)
+
+
+def probe_accuracy(painter: FacePainter, examples: Examples) -> dict[str, float]:
+    """Return for each attribute the share of labelled faces that the probe gets right; for age, within one group."""
+    described, labels = painter.describe(examples.crops[:, *CROP]), examples.values
+    right = np.column_stack(
+        [described[:, BINARY].round() == labels[:, BINARY].round(), np.abs(described - labels)[:, AGE] <= 0.5]
+    )
+    shares = right.sum(axis=0) / np.isfinite(labels[:, BINARY.start :]).sum(axis=0)
+    return {
+        f"{name}_accuracy": round(float(share), 3)
+        for name, share in zip(VALUES[BINARY.start :], shares, strict=True)
+    }
+
+
+def _write_samples(painter: FacePainter, examples: Examples, out: Path) -> None:
+    """Write a row of real faces above three rows of replacements."""
+    crops, rng = examples.crops[:SAMPLE_FACES, *CROP], np.random.default_rng(0)
+    rows = [crops, *(painter.replace(crops, rng=rng) for _ in range(3))]
+    write_file(out / SAMPLES_FILE, sample_grid(np.concatenate(rows), columns=len(crops)))

@@ -1,0 +1,171 @@
+"""Runs the three stages of the anonymizer's training, with checkpoints and sample sheets.
+
+The random numbers of a step depend only on the seed and the step's number, so a resumed run ends like an unbroken one.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path
+from typing import Final
+
+import numpy as np
+import torch
+
+from ...media.anonymization.face_crop import (
+    AGE,
+    FACE,
+    MALE,
+    POSE,
+    TONE,
+    Crops,
+    Floats,
+    mirrored,
+    read_estimates,
+    to_planes,
+)
+from ..errors import ConfigError, TrainingDivergedError
+from ..model.checkpoints import (
+    STATE_FILE,
+    checkpoint_folder,
+    drop_old_states,
+    load_state,
+    save_state,
+    state_tensors,
+)
+from .batches import Chances, as_tensor, painter_chances, probe_chances
+from .examples import Examples
+from .networks import Probe
+from .training_steps import EnlargerTrainer, PainterTrainer, ProbeTrainer
+
+CHECKPOINT_STEPS: Final = 500
+ENLARGER_SHARPNESS_MIN: Final = 0.0
+"""The enlarger learns from the sharper half of the faces."""
+
+Progress = Callable[[int, Mapping[str, float]], None]
+"""Called at each checkpoint with the number of steps done and the mean losses since the previous checkpoint."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Plan:
+    """The options and data that decide the result of a run."""
+
+    probe_steps: int
+    painter_steps: int
+    enlarger_steps: int
+    seed: int
+    data_digest: str
+
+
+class Training:
+    """The networks of a run and the number of steps done. `state` is a checkpoint to continue from.
+
+    Raises:
+        ConfigError: the checkpoint belongs to another plan.
+    """
+
+    def __init__(self, plan: Plan, folder: Path, state: Path | None = None) -> None:
+        self.plan, self._folder = plan, folder
+        with torch.random.fork_rng(devices=[]):
+            torch.manual_seed(plan.seed)
+            self._probing = ProbeTrainer()
+            self.painting = PainterTrainer(self._probing.probe)
+            self.enlarging = EnlargerTrainer(self.painting, self._probing.probe)
+        self.probe = self._probing.probe
+        self._parts = self._probing.parts | self.painting.parts | self.enlarging.parts
+        self.done = 0
+        self.processor_seconds = 0.0
+        if state is not None:
+            self._restore(load_state(state))
+
+    def train_probe(self, examples: Examples, progress: Progress) -> Examples:
+        """Take the remaining steps of the first stage. Return the examples with the probe's estimates filled in.
+
+        Raises:
+            TrainingDivergedError: a loss is no longer finite.
+        """
+        for losses in self._stage(self._probing, examples, probe_chances(examples), 0, self.plan.probe_steps):
+            progress(self.done, losses)
+        self.probe.eval().requires_grad_(requires_grad=False)
+        return replace(examples, values=complete(self.probe, examples.crops, examples.values))
+
+    def train_painter(self, examples: Examples, progress: Progress) -> None:
+        """Take the remaining steps of the painter and the enlarger, on the examples that `train_probe` returned.
+
+        Raises:
+            TrainingDivergedError: a loss is no longer finite.
+        """
+        plan, sharp = self.plan, painter_chances(examples, sharpness_min=ENLARGER_SHARPNESS_MIN)
+        for stage in (
+            self._stage(
+                self.painting, examples, painter_chances(examples), plan.probe_steps, plan.painter_steps
+            ),
+            self._stage(
+                self.enlarging, examples, sharp, plan.probe_steps + plan.painter_steps, plan.enlarger_steps
+            ),
+        ):
+            for losses in stage:
+                progress(self.done, losses)
+
+    def _stage(
+        self,
+        trainer: ProbeTrainer | PainterTrainer | EnlargerTrainer,
+        examples: Examples,
+        chances: Chances,
+        start: int,
+        steps: int,
+    ) -> Iterator[dict[str, float]]:
+        """Take the remaining steps of a stage, and yield the mean losses after each checkpoint."""
+        while self.done < start + steps:
+            started, history = time.process_time(), []
+            for _ in range(min(CHECKPOINT_STEPS, start + steps - self.done)):
+                rng = np.random.default_rng([self.plan.seed, self.done])
+                history.append(trainer.step(examples, chances, rng, self.done - start, steps))
+                self.done += 1
+                if not math.isfinite(sum(history[-1].values())):
+                    raise TrainingDivergedError(
+                        f"training diverged at step {self.done}", hint="try another --seed"
+                    )
+            self.processor_seconds += time.process_time() - started
+            state = {
+                "plan": asdict(self.plan),
+                "done": self.done,
+                "processor_seconds": self.processor_seconds,
+            }
+            parts = {name: part.state_dict() for name, part in self._parts.items()}
+            save_state(checkpoint_folder(self._folder, self.done) / STATE_FILE, state | parts)
+            drop_old_states(self._folder)
+            yield {name: sum(row[name] for row in history) / len(history) for name in history[0]}
+
+    def _restore(self, state: Mapping[str, object]) -> None:
+        if state.get("plan") != asdict(self.plan):
+            raise ConfigError(
+                f"the run in {self._folder} was started with other data or options: {state.get('plan')}",
+                hint="repeat them, or train into a new folder",
+            )
+        for name, part in self._parts.items():
+            part.load_state_dict(state_tensors(state, name))
+        self.done, self.processor_seconds = int(str(state["done"])), float(str(state["processor_seconds"]))
+
+
+@torch.no_grad()
+def estimate(probe: Probe, crops: Crops) -> Floats:
+    """Return the probe's steering values (N, 10) for padded crops, not rounded."""
+    parts = (to_planes(crops[start : start + 64, *FACE]) for start in range(0, len(crops), 64))
+    return read_estimates(np.concatenate([probe(as_tensor(part)).numpy() for part in parts]))
+
+
+def complete(probe: Probe, crops: Crops, values: Floats) -> Floats:
+    """Return the values that the painter learns from.
+
+    Pose, sex and age are the mean of the label and the probe's estimate, which grades them and evens out noise. Smile and
+    glasses are the probe's estimate alone.
+    """
+    result = (estimate(probe, crops) + mirrored(estimate(probe, crops[:, :, ::-1]))) / 2
+    for columns in (POSE, [MALE, AGE]):
+        result[:, columns] = np.nanmean([result[:, columns], values[:, columns]], axis=0)
+    result[:, TONE] = values[:, TONE]
+    return result

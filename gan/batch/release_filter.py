@@ -1,0 +1,245 @@
+"""The release filter rejects generated images that are too close to a real face of the training set.
+
+This module has the interface, the calibration and the pixel-based filter, which is built in memory from the
+training faces and never written to disk. It recognises copies and near copies of a photograph. It is a safety
+net, not a proof: at 32x32 it seldom recognises *another* photograph of the same person (its stage record has
+the measured rate, and `face_filter` does better). Only aggregates are published, never the decision for a
+single image.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Protocol, Self
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ..data.datasets import FaceSet, Pixels
+from ..errors import FilterError
+
+FEATURES = "within-class-whitened-pca"
+COMPONENTS = 128
+SHRINKAGE = 0.1
+RIDGE = 1e-6
+DEFAULT_FALSE_MATCH_RATE = 1e-5
+MAX_FALSE_MATCH_RATE = 1e-4
+MIN_IDENTITIES = 20
+MAX_CALIBRATION_PAIRS = 20_000_000
+BLOCK = 512
+
+Floats = NDArray[np.float32]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FilterDecision:
+    """A release filter's decision on N images: `accepted` (N,) is true for those that may be released."""
+
+    accepted: NDArray[np.bool_]
+
+
+class ReleaseFilter(Protocol):
+    """The check that every generated image must pass before it is clustered, stored or signed."""
+
+    @property
+    def name(self) -> str:
+        """The filter's short name, which is recorded on the chain."""
+
+    def check(self, images: Pixels) -> FilterDecision:
+        """Decide which of the uint8 images (N, H, W, 3) may be released."""
+
+    def facts(self) -> dict[str, object]:
+        """Return the thresholds and measured rates for the `filter` stage record. They describe no single face."""
+
+
+class ImageEmbedder(Protocol):
+    """Maps images to the feature space in which a `ReferenceFilter` compares them."""
+
+    def embed(self, images: Pixels) -> Floats:
+        """Map uint8 images (N, H, W, 3) to unit vectors (N, C)."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PixelEmbedder:
+    """Maps pixels to unit vectors by PCA, whitened by the variation between images of the same person."""
+
+    mean: Floats
+    matrix: Floats
+
+    @classmethod
+    def fit(cls, faces: FaceSet) -> Self:
+        """Fit the projection to real faces. People with two or more images provide the within-person variation."""
+        flat = _flatten(faces.images).astype(np.float64)
+        mean = flat.mean(axis=0)
+        centred = flat - mean
+        variances, directions = np.linalg.eigh(centred.T @ centred / len(centred))
+        kept = min(COMPONENTS, len(faces) - 1, len(variances))
+        basis = directions[:, np.argsort(variances)[::-1][:kept]]
+        whitening = _within_class_whitening(centred @ basis, faces.identities)
+        return cls(mean=mean.astype(np.float32), matrix=(basis @ whitening).astype(np.float32))
+
+    def embed(self, images: Pixels) -> Floats:
+        """Map uint8 images (N, H, W, 3) to unit vectors (N, C)."""
+        points = (_flatten(images) - self.mean) @ self.matrix
+        lengths = np.linalg.norm(points, axis=1, keepdims=True)
+        unit: Floats = (points / np.maximum(lengths, 1e-12)).astype(np.float32)
+        return unit
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FilterCalibration:
+    """A release filter's threshold, and its error rates as measured on held-out people."""
+
+    threshold: float
+    """Cosine similarity from which two faces count as a match."""
+    false_match_rate: float
+    """Share of pairs of different people whose similarity reaches the threshold."""
+    impostor_pairs: int
+    true_match_rate: float
+    """Share of pairs of photographs of the same person whose similarity reaches the threshold."""
+    genuine_pairs: int
+    unrelated_rejected: float
+    """Share of real faces of people outside the training set that the release filter would reject."""
+
+
+class ReferenceFilter:
+    """A release filter that rejects an image whose cosine similarity to any training face reaches a threshold.
+
+    Mirrored training faces count too.
+
+    Args:
+        training: faces the generator saw.
+        held_out: faces of other people, for calibration.
+        false_match_rate: target share of different-person pairs that match; at most `MAX_FALSE_MATCH_RATE`.
+
+    Raises:
+        FilterError: too few people to calibrate with, or a target out of range.
+    """
+
+    def __init__(
+        self,
+        training: FaceSet,
+        held_out: FaceSet,
+        *,
+        false_match_rate: float = DEFAULT_FALSE_MATCH_RATE,
+    ) -> None:
+        _check_inputs(training, held_out, false_match_rate)
+        self._embedder, self._references = self._enrol(training)
+        self._count = len(training)
+        self._identities = len(set(training.identities))
+        self.calibration = self._calibrate(held_out, false_match_rate)
+
+    @property
+    def name(self) -> str:
+        return "top-1-similarity"
+
+    def check(self, images: Pixels) -> FilterDecision:
+        return FilterDecision(accepted=self._nearest(images) < self.calibration.threshold)
+
+    def facts(self) -> dict[str, object]:
+        calibration = self.calibration
+        return {
+            "features": FEATURES,
+            "references": self._count,
+            "reference_identities": self._identities,
+            "threshold": calibration.threshold,
+            "false_match_rate": calibration.false_match_rate,
+            "impostor_pairs": calibration.impostor_pairs,
+            "true_match_rate": calibration.true_match_rate,
+            "genuine_pairs": calibration.genuine_pairs,
+            "unrelated_real_faces_rejected": calibration.unrelated_rejected,
+        }
+
+    def _enrol(self, training: FaceSet) -> tuple[ImageEmbedder, Floats]:
+        """Return the embedder, and the embeddings of the training faces followed by those of their mirror images."""
+        embedder = PixelEmbedder.fit(training)
+        views = (training.images, training.images[:, :, ::-1])
+        return embedder, np.concatenate([embedder.embed(images) for images in views])
+
+    def _nearest(self, images: Pixels) -> Floats:
+        """Return each image's highest cosine similarity to any training face."""
+        best = [np.empty(0, dtype=np.float32)]
+        for start in range(0, len(images), BLOCK):
+            points = self._embedder.embed(images[start : start + BLOCK])
+            best.append((points @ self._references.T).max(axis=1))
+        return np.concatenate(best)
+
+    def _calibrate(self, held_out: FaceSet, target: float) -> FilterCalibration:
+        probes = self._embedder.embed(held_out.images)
+        plain = self._references[: self._count]
+        probe_count = max(1, min(len(probes), MAX_CALIBRATION_PAIRS // len(plain)))
+        spread = probes[:: max(1, len(probes) // probe_count)][:probe_count]
+        impostors = np.sort((spread @ plain.T).ravel())
+        allowed = int(len(impostors) * target)
+        threshold = float(np.nextafter(impostors[len(impostors) - 1 - allowed], np.float32(2)))
+        genuine = _genuine_scores(probes, held_out.identities)
+        nearest = (spread @ self._references.T).max(axis=1)
+        return FilterCalibration(
+            threshold=threshold,
+            false_match_rate=float((impostors >= threshold).mean()),
+            impostor_pairs=len(impostors),
+            true_match_rate=float((genuine >= threshold).mean()) if len(genuine) else 0.0,
+            genuine_pairs=len(genuine),
+            unrelated_rejected=float((nearest >= threshold).mean()),
+        )
+
+
+def _check_inputs(training: FaceSet, held_out: FaceSet, rate: float) -> None:
+    if not 0 < rate <= MAX_FALSE_MATCH_RATE:
+        raise FilterError(
+            f"the false-match rate must be above 0 and at most {MAX_FALSE_MATCH_RATE}, not {rate}"
+        )
+    for faces, role in ((training, "training"), (held_out, "held-out")):
+        people = len(set(faces.identities) - {""})
+        if people < MIN_IDENTITIES:
+            raise FilterError(
+                f"too few {role} identities to calibrate the release filter: {people} of the "
+                f"{MIN_IDENTITIES} needed",
+                hint="name more people in labels.csv",
+            )
+    shared = (set(training.identities) & set(held_out.identities)) - {""}
+    if shared:
+        raise FilterError(
+            f"{len(shared)} people are on both sides of the split into training and held-out faces"
+        )
+    pairs = len(training) * len(held_out)
+    if pairs * rate < 1:
+        raise FilterError(
+            f"too few impostor pairs for this false-match rate: {pairs} of the {round(1 / rate)} needed",
+            hint="use more faces or a higher rate",
+        )
+
+
+def _within_class_whitening(points: NDArray[np.float64], identities: tuple[str, ...]) -> NDArray[np.float64]:
+    _, person, counts = np.unique(np.array(identities), return_inverse=True, return_counts=True)
+    means = np.zeros((len(counts), points.shape[1]))
+    np.add.at(means, person, points)
+    means /= counts[:, None]
+    several = counts[person] > 1
+    residuals = (points - means[person])[several]
+    freedom = int(several.sum()) - int((counts > 1).sum())
+    if freedom < 1:
+        raise FilterError("no person has two images", hint="add several images of some people")
+    scatter = residuals.T @ residuals / freedom
+    spread = np.diag(points.var(axis=0))
+    covariance = (1 - SHRINKAGE) * scatter + SHRINKAGE * spread
+    covariance += RIDGE * float(np.trace(spread)) / len(spread) * np.eye(len(spread))
+    whitening: NDArray[np.float64] = np.linalg.cholesky(np.linalg.inv(covariance))
+    return whitening
+
+
+def _genuine_scores(probes: Floats, identities: tuple[str, ...]) -> Floats:
+    people: dict[str, list[int]] = {}
+    for number, who in enumerate(identities):
+        if who:
+            people.setdefault(who, []).append(number)
+    scores = []
+    for members in people.values():
+        upper = np.triu_indices(len(members), 1)
+        scores.append((probes[members] @ probes[members].T)[upper])
+    return np.concatenate(scores).astype(np.float32) if scores else np.empty(0, dtype=np.float32)
+
+
+def _flatten(images: Pixels) -> Floats:
+    flat: Floats = images.reshape(len(images), -1).astype(np.float32) / np.float32(255)
+    return flat

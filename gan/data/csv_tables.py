@@ -1,0 +1,189 @@
+"""Read CSV tables as people and spreadsheets write them, detecting the encoding, delimiter and header row.
+
+The header is recognised by the columns that the caller needs, so title rows may precede it. An ambiguous
+encoding, such as a legacy code page, is rejected with the line number and a remedy.
+"""
+
+from __future__ import annotations
+
+import codecs
+import csv
+import io
+import re
+import unicodedata
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import IO, Final
+
+from ..errors import DatasetError
+from .files import File
+
+MAX_TABLE_BYTES: Final = 2**30
+MAX_LINE_CHARACTERS: Final = 2**20
+SAMPLE_BYTES: Final = 2**16
+"""Number of bytes at the start of a table that are searched for its header."""
+
+TITLE_ROWS: Final = 20
+"""Maximum number of rows that may precede a table's header row."""
+
+SHOWN_BYTES: Final = 40
+"""Number of bytes that an error message shows on each side of an undecodable byte."""
+
+DELIMITERS: Final = (",", ";", "\t", "|")
+_BYTE_ORDER_MARKS: Final = (
+    (codecs.BOM_UTF8, "utf-8-sig"),
+    (codecs.BOM_UTF32_LE, "utf-32"),
+    (codecs.BOM_UTF32_BE, "utf-32"),
+    (codecs.BOM_UTF16_LE, "utf-16"),
+    (codecs.BOM_UTF16_BE, "utf-16"),
+)
+"""Byte-order marks and their encodings. UTF-32 precedes UTF-16, because its mark starts with the same bytes."""
+
+_ODD_WHITESPACE: Final = re.compile(r"[\0\t\r\n\u00a0\ufeff]+")
+"""Matches control characters and special spaces that spreadsheets leave in cells. They are read as one space."""
+
+Columns = frozenset[str]
+IsHeader = Callable[[Columns], bool]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CsvRow:
+    """One line of a table.
+
+    Attributes:
+        line: number of the row's last line in the file, from 1.
+        cells: the stripped values, by lower-case column name.
+    """
+
+    line: int
+    cells: Mapping[str, str]
+
+    def value(self, names: Sequence[str]) -> str:
+        """Return the cell in the first of these columns that exists, or "" if none does."""
+        return next((self.cells[name] for name in names if name in self.cells), "")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Dialect:
+    encoding: str
+    delimiter: str
+    titles: int
+
+
+def read_table(file: File, is_header: IsHeader) -> Iterator[CsvRow] | None:
+    """Return the rows below the first line that `is_header` accepts, or None if there is no such line.
+
+    Raises:
+        DatasetError: the table is too large, or its text cannot be read for certain.
+    """
+    if file.size_bytes > MAX_TABLE_BYTES:
+        raise DatasetError(f"{file.path} is too large; the limit is {MAX_TABLE_BYTES} bytes")
+    with file.open() as opened:
+        sample = opened.read(SAMPLE_BYTES)
+    form = _detect_dialect(sample, is_header)
+    return None if form is None else _rows(file, form)
+
+
+def read_text(file: File, max_bytes: int) -> str:
+    """Read a text file of at most `max_bytes`, detecting its encoding.
+
+    Raises:
+        DatasetError: it is larger than that, or its text cannot be read for certain.
+    """
+    data = file.read(max_bytes)
+    encoding = _encoding(data)
+    try:
+        return data.decode(encoding)
+    except UnicodeDecodeError as error:
+        raise _unreadable(file, encoding, "text") from error
+
+
+def first_line(file: File) -> str:
+    """Return a file's first line, for the error message when a table lacks the expected columns."""
+    with file.open() as opened:
+        sample = opened.read(SAMPLE_BYTES)
+    lines = sample.decode(_encoding(sample), "replace").split("\n", 1)
+    return lines[0].strip()
+
+
+def _encoding(sample: bytes) -> str:
+    """Detect an encoding from a byte-order mark or from the zero bytes of UTF-16. The default is UTF-8."""
+    for mark, encoding in _BYTE_ORDER_MARKS:
+        if sample.startswith(mark):
+            return encoding
+    start = sample[:64]
+    if start[1::2].count(0) > len(start) // 4:
+        return "utf-16-le"
+    return "utf-16-be" if start[::2].count(0) > len(start) // 4 else "utf-8"
+
+
+def _detect_dialect(sample: bytes, is_header: IsHeader) -> _Dialect | None:
+    encoding = _encoding(sample)
+    text = codecs.getincrementaldecoder(encoding)("replace").decode(sample)
+    for delimiter in DELIMITERS:
+        reader = csv.reader(io.StringIO(text, newline=None), delimiter=delimiter, skipinitialspace=True)
+        try:
+            for titles, cells in zip(range(TITLE_ROWS + 1), reader, strict=False):
+                if is_header(frozenset(map(_column, cells))):
+                    return _Dialect(encoding=encoding, delimiter=delimiter, titles=titles)
+        except csv.Error:
+            continue
+    return None
+
+
+def _column(name: str) -> str:
+    return _plain(name).lower()
+
+
+def _plain(cell: str) -> str:
+    """Normalise a cell: replace special whitespace with spaces, strip it, and apply Unicode NFC."""
+    return unicodedata.normalize("NFC", _ODD_WHITESPACE.sub(" ", cell).strip())
+
+
+def _lines(file: File, opened: IO[bytes], encoding: str) -> Iterator[str]:
+    with io.TextIOWrapper(opened, encoding=encoding, newline=None) as text:
+        for number, line in enumerate(iter(lambda: text.readline(MAX_LINE_CHARACTERS + 1), ""), 1):
+            if len(line) > MAX_LINE_CHARACTERS:
+                raise DatasetError(
+                    f"{file.path} line {number} is too long; the limit is {MAX_LINE_CHARACTERS} characters"
+                )
+            yield line
+
+
+def _rows(file: File, form: _Dialect) -> Iterator[CsvRow]:
+    with file.open() as opened:
+        text = _lines(file, opened, form.encoding)
+        reader = csv.reader(text, delimiter=form.delimiter, skipinitialspace=True, strict=True)
+        try:
+            for _ in range(form.titles):
+                next(reader)
+            columns = [_column(name) for name in next(reader)]
+            for cells in reader:
+                if any(map(_plain, cells)):
+                    values = map(_plain, cells)
+                    yield CsvRow(line=reader.line_num, cells=dict(zip(columns, values, strict=False)))
+        except UnicodeDecodeError as error:
+            raise _unreadable(file, form.encoding) from error
+        except csv.Error as error:
+            raise DatasetError(
+                f"{file.path} line {reader.line_num} cannot be read as CSV: {error}"
+            ) from error
+
+
+def _unreadable(file: File, encoding: str, form: str = "CSV") -> DatasetError:
+    """Return an error that shows the first line that is invalid in `encoding`. The real code page cannot be detected."""
+    number, start, line = 1, 0, b""
+    with file.open() as opened:
+        for number, raw in enumerate(_lines(file, opened, "latin-1"), 1):  # noqa: B007 - used after the loop
+            line = raw.encode("latin-1")
+            try:
+                line.decode(encoding)
+            except UnicodeDecodeError as error:
+                start = error.start
+                break
+    around = line[max(0, start - SHOWN_BYTES) : start + SHOWN_BYTES]
+    return DatasetError(
+        f"{file.path} line {number} cannot be read as UTF-8: "
+        f"{around.strip().decode('ascii', 'backslashreplace')}",
+        hint=f"save it as '{form} UTF-8'",
+    )

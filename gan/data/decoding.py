@@ -1,0 +1,178 @@
+"""Decode one image of a data set, crop it to its central square and resize it, within a memory limit.
+
+A very large photograph is shrunk during decoding if its format allows that, and otherwise directly
+afterwards.
+"""
+
+from __future__ import annotations
+
+import math
+import warnings
+from types import MappingProxyType
+from typing import TYPE_CHECKING, Final
+
+import numpy as np
+from numpy.typing import NDArray
+from PIL import Image, ImageChops
+from PIL.JpegImagePlugin import get_sampling
+from PIL.TiffImagePlugin import BITSPERSAMPLE, IMAGEWIDTH, ROWSPERSTRIP, TILELENGTH, TILEWIDTH, TiffImageFile
+
+from ...media.pixels.open_image import (
+    ORIENTATION,
+    TURNS,
+    ImageUnreadable,
+    find_orientation,
+    is_negative,
+    open_with_pillow,
+    to_rgb,
+)
+from ..errors import DatasetError
+
+if TYPE_CHECKING:
+    from PIL.ImageFile import ImageFile
+
+Pixels = NDArray[np.uint8]
+
+RESIZER: Final = "pillow-bicubic-antialias"
+MAX_SOURCE_PIXELS: Final = 4096 * 4096
+"""Images with more pixels are shrunk by an integer factor before they are cropped and resized."""
+
+MAX_DECODER_BYTES: Final = 512 * 2**20
+"""Maximum memory that decoding one image may use, not counting the file itself."""
+
+PIXEL_BYTES: Final = 4
+"""Bytes of memory that Pillow uses per pixel."""
+
+DECODER_PIXEL_BYTES: Final = MappingProxyType({"WEBP": 17, "AVIF": 10, "HEIF": 10})
+"""Bytes per pixel for formats whose decoder needs extra memory, measured at 100 megapixels."""
+
+COEFFICIENT_BYTES: Final = MappingProxyType({0: 6, 1: 4, 2: 3})
+"""Extra bytes per pixel that a progressive JPEG needs during decoding, by Pillow's code for its subsampling."""
+
+MOST_COEFFICIENT_BYTES: Final = 8
+
+SHRUNK_COPIES: Final = 3
+"""Number of shrunk copies that are in memory next to the decoded image: converted, rotated and cropped."""
+
+LONG_SAMPLES: Final = frozenset({"I", "F"})
+"""Pillow's modes for 32-bit greyscale images: integer and floating point."""
+
+SHRINKING: Final = (1, 2, 4, 8)
+"""Factors by which a JPEG can be shrunk while it is decoded."""
+
+STRIP_ROWS: Final = 16
+"""Number of output rows that are computed at a time when a large image is shrunk."""
+
+
+def decode_image(name: str, data: bytes, resolution: int | None) -> Pixels:
+    """Decode a file to upright uint8 RGB (H, W, 3). With a resolution, crop its central square and resize it.
+
+    Raises:
+        DatasetError: the file is not an image, is damaged, or needs too much memory to decode.
+    """
+    try:
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore")  # about metadata, mostly
+            with open_with_pillow(data) as image:
+                colour = _decode(name, image, resolution)
+    except ImageUnreadable as error:
+        reason = "it is not an image" if error.code == "image-format" else error.message
+        raise DatasetError(
+            f"{name} cannot be decoded: {reason}",
+            hint="or save the file as JPEG"
+            if error.code == "image-library"
+            else "remove or repair this file",
+        ) from error
+    except (OSError, ValueError, SyntaxError) as error:
+        raise DatasetError(f"{name} cannot be decoded: {error}", hint="remove or repair this file") from error
+    return fit(colour, resolution)
+
+
+def fit(picture: Image.Image, resolution: int | None) -> Pixels:
+    """Crop an image to its central square and resize it to `resolution`. With None, return it unchanged."""
+    if resolution is not None and picture.size != (resolution, resolution):
+        picture = _square(picture).resize((resolution, resolution), Image.Resampling.BICUBIC)
+    return np.asarray(picture, dtype=np.uint8)
+
+
+def _decode(name: str, image: ImageFile, resolution: int | None) -> Image.Image:
+    """Return the image upright and in RGB, shrunk if it is very large."""
+    if image.mode in LONG_SAMPLES:
+        raise DatasetError(
+            f"{name} has samples of 32 bits, whose black and white levels are not defined",
+            hint="save it with 8 or 16 bits",
+        )
+    factor = _shrink_factor(image.size)
+    if factor > 1 and resolution is None:
+        raise DatasetError(
+            f"{name} is too large: {image.width}x{image.height} is more than {MAX_SOURCE_PIXELS} pixels"
+        )
+    drafted = 1
+    if factor > 1 and image.format in {"JPEG", "MPO"}:
+        drafted = min(factor, SHRINKING[-1])
+    _check_memory(name, image, drafted)
+    if drafted > 1:
+        image.draft("RGB", (image.width // drafted, image.height // drafted))
+    factor = _shrink_factor(image.size)
+    turn = find_orientation(image)
+    colour = _shrunk(image, factor) if factor > 1 else to_rgb(image)
+    return colour if turn is None else colour.transpose(turn)
+
+
+def _shrunk(image: Image.Image, factor: int) -> Image.Image:
+    """Return an RGB copy of `image` with its width and height divided by `factor`.
+
+    It works in strips to save memory. Pillow cannot shrink palette or 16-bit images directly, and would make
+    a full copy of an image with an alpha channel.
+    """
+    width, height = image.size
+    small = Image.new("RGB", (math.ceil(width / factor), math.ceil(height / factor)))
+    for row in range(0, small.height, STRIP_ROWS):
+        strip = image.crop((0, row * factor, width, min(height, (row + STRIP_ROWS) * factor)))
+        small.paste(to_rgb(strip).reduce(factor), (0, row))
+    return ImageChops.invert(small) if is_negative(image) else small  # a strip has no tags
+
+
+def _shrink_factor(size: tuple[int, int]) -> int:
+    """Return the smallest power of two that shrinks an image of this size to at most `MAX_SOURCE_PIXELS`."""
+    factor = 1
+    while size[0] * size[1] > MAX_SOURCE_PIXELS * factor**2:
+        factor *= 2
+    return factor
+
+
+def _check_memory(name: str, image: ImageFile, drafted: int) -> None:
+    """Estimate the memory that decoding needs from the header, and raise `DatasetError` if it is too much."""
+    pixels = image.width * image.height
+    needed = pixels * DECODER_PIXEL_BYTES.get(image.format or "", PIXEL_BYTES) // drafted**2
+    if "progressive" in image.info:
+        needed += pixels * COEFFICIENT_BYTES.get(get_sampling(image), MOST_COEFFICIENT_BYTES)
+    if isinstance(image, TiffImageFile):
+        needed += _tiff_bytes(image)
+    shrunk = pixels // _shrink_factor(image.size) ** 2
+    needed = max(needed, PIXEL_BYTES * (pixels // drafted**2 + SHRUNK_COPIES * shrunk))
+    if needed > MAX_DECODER_BYTES:
+        raise DatasetError(
+            f"{name} is too large: decoding its {image.width}x{image.height} pixels takes {needed >> 20} "
+            f"MiB, and the limit is {MAX_DECODER_BYTES >> 20} MiB",
+            hint="save it smaller, or as a JPEG that is not progressive",
+        )
+
+
+def _tiff_bytes(image: TiffImageFile) -> int:
+    """Return the extra bytes that decoding a TIFF needs: Pillow rotates a full copy and unpacks whole strips or tiles."""
+    pixels = image.width * image.height
+    turned = pixels * PIXEL_BYTES if image.getexif().get(ORIENTATION) in TURNS else 0
+    if image.info["compression"] == "raw":
+        return turned
+    tags = image.tag_v2
+    width, rows = tags.get(TILEWIDTH, tags[IMAGEWIDTH]), tags.get(TILELENGTH, tags.get(ROWSPERSTRIP))
+    piece = min(width * rows, pixels) if isinstance(width, int) and isinstance(rows, int) else pixels
+    samples = 1 if len(image.getbands()) == 1 else PIXEL_BYTES
+    return turned + piece * samples * int(tags.get(BITSPERSAMPLE, (1,))[0]) // 8
+
+
+def _square(image: Image.Image) -> Image.Image:
+    side = min(image.size)
+    left, top = (image.width - side) // 2, (image.height - side) // 2
+    return image.crop((left, top, left + side, top + side))

@@ -1,0 +1,178 @@
+"""Determine which person each image shows: from identity tables, CelebA's list, or one folder per person.
+
+If the evidence is unclear, the images stay unnamed and the user gets a warning. A wrong guess could put
+photographs of one person into both the training and the held-out set.
+"""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from pathlib import PurePosixPath
+from typing import Final
+
+from .csv_tables import Columns, CsvRow, first_line, read_table, read_text
+from .files import File
+from .ingest_statistics import UNUSED_TABLE, IngestStatistics
+from .row_matching import FILE_COLUMNS, TableValues, fill_gaps
+
+LABELS_NAME: Final = "labels.csv"
+OTHER_LABELS: Final = frozenset({"labels.tsv", "labels.txt", "labels.csv.csv", "labels.csv.txt"})
+"""Other names that `labels.csv` gets from spreadsheets, or from Windows when it hides file suffixes."""
+
+PERSON_COLUMNS: Final = ("identity", "person", "person_id", "subject")
+CELEBA_IDENTITIES: Final = "identity_CelebA.txt"
+_CELEBA: Final = re.compile(r"identity_celeba.*\.(txt|csv)", re.IGNORECASE)
+_CELEBA_LINE: Final = re.compile(r"(\S+\.\w+)[\s,;]+(\d+)")
+MAX_LIST_BYTES: Final = 2**26
+
+NO_PERSON: Final = re.compile(
+    r"(training|train|testing|test|validation|valid|val|images?|imgs?|pictures?|photos?|faces?|data|raw"
+    r"|part|batch|set|split|fold|shard|chunk|public|private|male|female|men|women|real|fake"
+    r"|angry|anger|disgust|disgusted|fear|fearful|happy|happiness|sad|sadness|surprised?|neutral|contempt)"
+    r"[ _-]?\d*",
+    re.IGNORECASE,
+)
+"""Matches folder names that are not people, such as `train`, `images` or `happy`."""
+
+NAME_ENDS: Final = " _.-"
+"""Characters that separate a person's name from the rest of a file or folder name."""
+
+MAX_IMAGES_PER_PERSON: Final = 500
+"""Maximum mean number of images per folder at which each folder may still be assumed to hold one person."""
+
+
+class IdentityResolver:
+    """Collects a data set's identity tables, then assigns a person to each image."""
+
+    def __init__(self, census: IngestStatistics) -> None:
+        self._census = census
+        self._celeba: dict[str, str] = {}
+        self._tables: list[TableValues[str]] = []
+
+    def take(self, file: File) -> bool:
+        """Read `file` if its name is that of an identity table. Return False for any other file."""
+        name = PurePosixPath(file.path).name
+        if _CELEBA.fullmatch(name):
+            lines = read_text(file, MAX_LIST_BYTES).splitlines()
+            pairs = map(_CELEBA_LINE.fullmatch, map(str.strip, lines))
+            self._celeba |= {pair[1]: f"celeba_{pair[2]}" for pair in pairs if pair}
+        elif name.lower() in {LABELS_NAME, *OTHER_LABELS}:
+            rows = read_table(file, _is_header)
+            if rows is None:
+                self._census.leave(UNUSED_TABLE)
+                self._census.remarks.append(
+                    f"{file.path} names nobody: it needs the columns file and identity, but starts with {first_line(file)[:80]!r}"
+                )
+                return True
+            named = self._read(file, rows)
+            rank = 0 if name.lower() in OTHER_LABELS else len(self._tables)  # later tables decide
+            self._tables.insert(rank, TableValues(folder=file.path[: -len(name)], values=named))
+        else:
+            return False
+        self._census.tables += 1
+        return True
+
+    def _read(self, file: File, rows: Iterable[CsvRow]) -> dict[str, str]:
+        identities: dict[str, str] = {}
+        disputed = []
+        for row in rows:
+            image, who = row.value(FILE_COLUMNS), row.value(PERSON_COLUMNS)
+            if image in identities and _normalise_name(identities[image]) != _normalise_name(who):
+                disputed.append(row.line)
+            identities[image] = who
+        if disputed:
+            self._census.remarks.append(
+                f"{file.path} assigns a different person to an already listed image in {len(disputed):,} of "
+                f"its rows, first in line {disputed[0]}: the last row counts"
+            )
+        return {image: who for image, who in identities.items() if who}
+
+    def name(self, paths: Sequence[str], copies: Sequence[tuple[str, int]] = ()) -> tuple[str, ...]:
+        """Return the person in each image, or "" if unknown, and add warnings to the ingest statistics.
+
+        `copies` has the path of each duplicate and the index of its original. An unnamed original gets the
+        identity of its duplicate.
+        """
+        has_tables = bool(self._tables or self._celeba)
+        every = [*paths, *(path for path, _ in copies)]
+        identities = self._by_tables(every) if has_tables else _by_names_of_files(every)
+        named = identities[: len(paths)]
+        for (_, number), who in zip(copies, identities[len(paths) :], strict=True):
+            named[number] = named[number] or who
+        if not has_tables:
+            if len(set(named) - {""}) < 2 or 2 * named.count("") >= len(named):
+                named = _by_numbering(paths)
+            if people := set(named) - {""}:
+                self._census.remarks.append(
+                    f"{len(people):,} people, one for each folder ({LABELS_NAME} would override this)"
+                )
+        missing = named.count("")
+        if missing:
+            who = (
+                "no people are named"
+                if missing == len(named)
+                else f"{missing:,} of {len(named):,} images have no person named"
+            )
+            self._census.remarks.append(
+                f"{who}: photographs of one person may be both trained on and held out "
+                f"(a {LABELS_NAME} with the columns file and identity names people)"
+            )
+        return tuple(named)
+
+    def _by_tables(self, paths: Sequence[str]) -> list[str]:
+        by_path = dict(self._celeba)
+        for table in self._tables:
+            by_path.update(table.paths())
+        identities = [by_path.get(path) or by_path.get(path.rpartition("/")[2]) or None for path in paths]
+        for table in (TableValues(folder="", values=self._celeba), *self._tables):
+            if None in identities:
+                fill_gaps(table, paths, identities)
+        spellings: dict[str, str] = {}
+        return [spellings.setdefault(_normalise_name(who), who) if who else "" for who in identities]
+
+
+def _is_header(columns: Columns) -> bool:
+    return not (columns.isdisjoint(FILE_COLUMNS) or columns.isdisjoint(PERSON_COLUMNS))
+
+
+def _normalise_name(name: str) -> str:
+    """Normalise a person's name, so that two spellings cannot end up on different sides of a split."""
+    plain = " ".join(unicodedata.normalize("NFKC", name).casefold().split())
+    return re.sub(r"^(\d+)\.0+$", r"\1", plain)  # pandas writes 7.0 where a column has gaps
+
+
+def _by_names_of_files(paths: Sequence[str]) -> list[str]:
+    """Return each image's folder name if files there start with that name, as in the LFW data set, otherwise ""."""
+    places = [(place.parent.name, place.name) for place in map(PurePosixPath, paths)]
+    people = {who for who, file in places if file.startswith(tuple(who + sign for sign in NAME_ENDS))}
+    return [who if who in people and not NO_PERSON.fullmatch(who) else "" for who, _ in places]
+
+
+def _by_numbering(paths: Sequence[str]) -> list[str]:
+    """Guess each image's person from its folder name, if file numbering restarts in each folder.
+
+    Without such numbering, every result is "". The same applies if the parent folders differ too, because
+    either level could then name the people (`Ann/summer`, `aligned/Ann`).
+    """
+    places = [PurePosixPath(path) for path in paths]
+    people = {place.parent.name for place in places}
+    above = {
+        tuple(filter(_may_be_person, folder.parent.parts)) for folder in {place.parent for place in places}
+    }
+    nobody = [""] * len(paths)
+    if len(people) < 2 or len(above) > 1 or any(not name or NO_PERSON.fullmatch(name) for name in people):
+        return nobody
+    where: dict[str, set[str]] = defaultdict(set)
+    for place in places:
+        where[place.name].add(place.parent.name)
+    repeated = {who for owners in where.values() if len(owners) > 1 for who in owners}
+    is_numbered_anew = 2 * len(repeated) > len(people) and len(paths) <= MAX_IMAGES_PER_PERSON * len(people)
+    return [place.parent.name for place in places] if is_numbered_anew else nobody
+
+
+def _may_be_person(folder: str) -> bool:
+    """Return False for a folder that is named like a part of a data set, such as `vggface2_train`."""
+    return not any(map(NO_PERSON.fullmatch, re.split(f"[{NAME_ENDS}]", folder)))

@@ -1,0 +1,83 @@
+"""Match the rows of a label table to image files, although tables write paths in many ways.
+
+Spelling, leading folders and the suffix may differ. If several rows match an image and disagree, none is
+used.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Hashable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final, Generic, TypeVar
+
+from ...media.files.file_names import comparable_path
+
+Value = TypeVar("Value", bound=Hashable)
+
+FILE_COLUMNS: Final = ("file", "filename", "file_name", "file name", "path", "image", "image_id")
+"""Accepted names for the table column that contains an image's file name."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TableValues(Generic[Value]):
+    """The values that one label table assigns to files.
+
+    Attributes:
+        folder: the table's folder, either "" or ending in a slash.
+        values: each row's value, by the file name as the row writes it.
+    """
+
+    folder: str
+    values: Mapping[str, Value]
+
+    def paths(self) -> Iterator[tuple[str, Value]]:
+        """Yield each row's file path, relative to the data set's root, with its value."""
+        return ((self.folder + file, value) for file, value in self.values.items())
+
+
+def fill_gaps(table: TableValues[Value], paths: Sequence[str], found: list[Value | None]) -> None:
+    """Fill in missing labels from table rows whose file path matches an image's path only approximately.
+
+    `found` has one label or None for each of `paths`, and is changed in place. A table applies to its own
+    folder and the subfolders. If it names no file there, it applies to the whole data set.
+    """
+    present = set(paths)
+    spelled = set(map(comparable_path, paths))
+    is_beside = any(comparable_path(path) in spelled for path, _ in table.paths())
+    folder = comparable_path(table.folder) + "/" if table.folder and is_beside else ""
+    rows: dict[str, list[tuple[str, Value]]] = defaultdict(list)
+    for path, value in table.paths():
+        if path not in present:
+            row = comparable_path(path.removeprefix(table.folder))
+            for spelling in {row, _without_suffix(row)}:
+                rows[_file_name(spelling)].append((spelling, value))
+    for number, path in enumerate(paths):
+        spelling = comparable_path(path)
+        if found[number] is None and spelling.startswith(folder):
+            inside = spelling.removeprefix(folder)
+            own = _unique_match(rows, inside)
+            found[number] = _unique_match(rows, _without_suffix(inside)) if own is None else own
+
+
+def _unique_match(rows: Mapping[str, list[tuple[str, Value]]], path: str) -> Value | None:
+    """Look up the label of the image at `path` in table rows that are grouped by file name.
+
+    A row matches if one of the two paths ends with the other. Returns None if no row matches, or if the
+    matching rows disagree.
+    """
+    values = {
+        value
+        for row, value in rows.get(_file_name(path), ())
+        if f"/{path}".endswith(f"/{row}") or f"/{row}".endswith(f"/{path}")
+    }
+    return values.pop() if len(values) == 1 else None
+
+
+def _file_name(path: str) -> str:
+    return path.rpartition("/")[2]
+
+
+def _without_suffix(path: str) -> str:
+    return re.sub(r"\.[^./]*$", "", path)

@@ -1,0 +1,57 @@
+"""Detect images that repeat an earlier image of a data set after conversion, resizing or a change of metadata.
+
+Identical pixels are detected under any file name. Merely similar pixels are compared only among files of the
+same name, because comparing all pairs of a large set takes longer than decoding it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections import defaultdict
+from pathlib import PurePosixPath
+from typing import Final
+
+import numpy as np
+
+from ...media.files.file_names import comparable_path
+from .decoding import Pixels
+
+CONTRAST_SHARE: Final = 1 / 8
+"""Largest RMS difference of a duplicate, as a share of the original's standard deviation.
+
+That is about 7 grey levels for a face, and 0 for an image of one colour.
+"""
+
+NAMESAKES_MAX: Final = 4
+"""Maximum number of same-named images kept for duplicate checks. Thousands of images can share a file name."""
+
+
+class DuplicateIndex:
+    """An index of the distinct images seen so far. They all have the same size and are numbered from 0."""
+
+    def __init__(self) -> None:
+        self._frames: list[Pixels] = []
+        self._by_pixels: dict[bytes, int] = {}
+        self._by_name: dict[str, list[int]] = defaultdict(list)
+
+    def place(self, path: str, frame: Pixels) -> int:
+        """Return the number of the image that `frame` duplicates. If it is new, add it and return its new number."""
+        pixels = hashlib.sha256(frame.tobytes()).digest()
+        if pixels in self._by_pixels:
+            return self._by_pixels[pixels]
+        file = PurePosixPath(comparable_path(path))
+        namesakes = [self._by_name[name] for name in (file.stem, f"{file.parent.name}/{file.stem}")]
+        for number in sorted(set().union(*namesakes)):
+            if _is_copy(frame, self._frames[number]):
+                return number
+        number = self._by_pixels[pixels] = len(self._frames)
+        self._frames.append(frame)
+        for numbers in namesakes:
+            if len(numbers) < NAMESAKES_MAX:
+                numbers.append(number)
+        return number
+
+
+def _is_copy(frame: Pixels, original: Pixels) -> bool:
+    levels = original.astype(np.float32)
+    return bool(np.square(frame - levels).mean() <= CONTRAST_SHARE**2 * levels.var(axis=(0, 1)).mean())

@@ -1,0 +1,286 @@
+"""Load the expression classifier's data set into one greyscale array, from a folder, zip archive or FER2013 table.
+
+The `labels` module interprets class names and splits.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+from PIL import Image
+
+from ..data.decoding import Pixels
+from ..data.files import File, list_files, one_file
+from ..data.image_loader import ImageLoader, TrainingSplit
+from ..data.ingest_statistics import COPY, NO_CLASS, UNDECIDED, IngestStatistics
+from ..errors import DatasetError
+from .classes import CLASS_NUMBERS
+from .labels import (
+    ALIASES,
+    SELECTION,
+    TRAINING,
+    UNKNOWN_USAGE,
+    ExpressionLabel,
+    LabelResolver,
+    class_number,
+    read_votes,
+    usage_by_folder,
+)
+from .pixel_tables import TABLE_SUFFIX, read_faces
+
+__all__ = [
+    "ALIASES",
+    "PREPARATION",
+    "SELECTION",
+    "TRAINING",
+    "UNKNOWN_USAGE",
+    "UNLABELLED",
+    "LabelledFaces",
+    "class_number",
+    "open_faces",
+    "to_grey",
+    "with_selection",
+]
+
+UNLABELLED: Final = -1
+SELECTION_BYTES: Final = 26
+"""A training image moves to the validation split if its hash's first byte is below this, which is about 10%."""
+
+FER_TABLES: Final = ("fer2013.csv", "icml_face_data.csv")
+
+PREPARATION: Final = "central square, pillow-bicubic-antialias, grey by ITU-R 601 luma"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LabelledFaces:
+    """Grey faces with their classes.
+
+    Attributes:
+        images: (N, R, R) uint8.
+        labels: (N,) class numbers; `UNLABELLED` if unknown.
+        usages: each image's split, such as "Training", or "" if unknown.
+        names: path of each image inside its source.
+        file_hashes: SHA-256 of each file, 32 bytes.
+        digest: SHA-256 over every name and file, hex.
+        source: last component of where it came from.
+        census: counts of the files that were used and left out.
+    """
+
+    images: Pixels
+    labels: NDArray[np.int64]
+    usages: tuple[str, ...]
+    names: tuple[str, ...]
+    file_hashes: tuple[bytes, ...]
+    digest: str
+    source: str
+    census: IngestStatistics = field(default_factory=IngestStatistics, compare=False)
+
+    def __len__(self) -> int:
+        return len(self.names)
+
+    def subset(self, chosen: NDArray[np.bool_]) -> LabelledFaces:
+        """Return the images where `chosen` (N,) is true. The subset keeps the whole data set's digest."""
+        keep = np.flatnonzero(chosen)
+        return replace(
+            self,
+            images=self.images[keep],
+            labels=self.labels[keep],
+            usages=tuple(self.usages[i] for i in keep),
+            names=tuple(self.names[i] for i in keep),
+            file_hashes=tuple(self.file_hashes[i] for i in keep),
+        )
+
+    def of_usage(self, *usages: str) -> LabelledFaces:
+        """Return the images that belong to one of these splits."""
+        return self.subset(np.array([usage in usages for usage in self.usages], dtype=np.bool_))
+
+    def copies_of(self, others: LabelledFaces) -> NDArray[np.bool_]:
+        """Return a mask (N,) of the images whose exact pixels also occur in `others`."""
+        known = {hashlib.sha256(image.tobytes()).digest() for image in others.images}
+        return np.array(
+            [hashlib.sha256(image.tobytes()).digest() in known for image in self.images], dtype=np.bool_
+        )
+
+    def class_counts(self) -> dict[str, int]:
+        """Return the number of images of each class, in class order."""
+        return {name: int((self.labels == number).sum()) for name, number in CLASS_NUMBERS.items()}
+
+    def usage_counts(self) -> dict[str, int]:
+        """Return the number of images in each split, sorted by the split's name."""
+        return dict(sorted(Counter(self.usages).items()))
+
+
+def open_faces(
+    path: Path,
+    *,
+    resolution: int,
+    need_labels: bool = True,
+    progress: Callable[[int], object] = lambda _: None,
+) -> LabelledFaces:
+    """Decode a data set into grey images of one size, with their labels.
+
+    Args:
+        path: folder, zip or table; classes and splits come from folders (`train/happy/…`), from a `labels.csv` (file,
+            name or label, usage), or from FER2013's own tables.
+        resolution: side length in pixels of the returned images; other sizes are resized, see `PREPARATION`.
+        need_labels: whether an image without a class is an error; otherwise labels are not looked for.
+        progress: called with the number of images decoded so far.
+
+    Raises:
+        DatasetError: nothing there, an image or table cannot be read, a class is unknown or missing.
+    """
+    if not path.exists():
+        raise DatasetError(f"data set not found: {path}", hint="name a folder or a zip archive")
+    census = IngestStatistics()
+    intake = ImageLoader(
+        resolution=resolution, census=census, once_anywhere=False, finish=to_grey, progress=progress
+    )
+    labels = LabelResolver(census)
+    rows: dict[int, ExpressionLabel] = {}
+    for file in _files(path, census):
+        side = _side(usage_by_folder(file.path))
+        if intake.take(file, side) or _take_table(file, intake, census, rows, need_labels=need_labels):
+            continue
+        if not need_labels or not labels.take(file):
+            census.leave_file(file.path)
+    if labels.votes and not census.pictures and not intake.has_problems:
+        raise DatasetError(
+            f"{path} has FERPlus' votes but no faces",
+            hint=f"put {FER_TABLES[0]} into one folder with the votes, and name that folder",
+        )
+    images = intake.frames(path)
+    image_labels = _labels_of(intake, labels, rows) if need_labels else [_NO_LABEL] * len(images)
+    faces = LabelledFaces(
+        images=images,
+        labels=np.array(
+            [UNLABELLED if label.number is None else label.number for label in image_labels], np.int64
+        ),
+        usages=tuple(label.usage for label in image_labels),
+        names=tuple(intake.names),
+        file_hashes=tuple(intake.file_hashes),
+        digest=intake.digest,
+        source=path.name,
+        census=census,
+    )
+    return _without_undecided(_without_copies_of_rows(faces, rows)) if need_labels else faces
+
+
+_NO_LABEL: Final = ExpressionLabel(number=None, usage=UNKNOWN_USAGE)
+
+
+def _side(usage: str) -> TrainingSplit:
+    return None if usage == UNKNOWN_USAGE else usage == TRAINING
+
+
+def _files(path: Path, census: IngestStatistics) -> Iterator[File]:
+    """List the files of an expression data set, which is a folder, a zip archive or a single CSV table.
+
+    FERPlus's table has only labels, so it is followed by the FER2013 pixel table from the same folder, if
+    any.
+    """
+    if not path.is_file() or path.suffix.lower() != TABLE_SUFFIX:
+        return list_files(path, census)
+    table = one_file(path)
+    if read_votes(table) is None:
+        return iter((table,))
+    beside = [one_file(other) for other in map(path.with_name, FER_TABLES) if other.is_file()]
+    return iter((table, *beside[:1]))
+
+
+def _take_table(
+    file: File,
+    intake: ImageLoader,
+    census: IngestStatistics,
+    labels: dict[int, ExpressionLabel],
+    *,
+    need_labels: bool,
+) -> bool:
+    """Read a CSV file that stores one image per row, adding the images to `intake` and their labels to `labels`.
+
+    Returns False if `file` is not such a table.
+    """
+    rows = read_faces(file)
+    if rows is None:
+        return False
+    census.tables += 1
+    for number, row in enumerate(rows):
+        if need_labels and row.label is None:
+            census.leave(NO_CLASS)
+            continue
+        side = _side((row.label or _NO_LABEL).usage)
+        if intake.take_row(file, number, row.frame, side) and row.label is not None:
+            labels[len(intake.names) - 1] = row.label
+    return True
+
+
+def _labels_of(
+    intake: ImageLoader, labels: LabelResolver, rows: Mapping[int, ExpressionLabel]
+) -> list[ExpressionLabel]:
+    """Return the label of each image in `intake`.
+
+    `rows` has the labels of images from CSV pixel tables, by image index. FERPlus's votes override these, if
+    present. All other images are looked up in `labels` by their path.
+    """
+    if rows and labels.votes:
+        if len(rows) != len(labels.votes):
+            raise DatasetError(
+                f"FERPlus' votes are about other faces: there are {len(labels.votes)} votes for {len(rows)} "
+                "rows"
+            )
+        rows = dict(zip(rows, labels.votes, strict=True))
+    others = [number for number in range(len(intake.paths)) if number not in rows]
+    by_path = dict(zip(others, labels.find([intake.paths[number] for number in others]), strict=True))
+    return [rows[number] if number in rows else by_path[number] for number in range(len(intake.paths))]
+
+
+def _without_undecided(faces: LabelledFaces) -> LabelledFaces:
+    """Drop the faces that have no class, and count them as left out."""
+    return _without(faces, faces.labels == UNLABELLED, UNDECIDED)
+
+
+def _without_copies_of_rows(faces: LabelledFaces, rows: Mapping[int, ExpressionLabel]) -> LabelledFaces:
+    """Drop image files that duplicate a row of a pixel table, such as those that FERPlus's script exports."""
+    if len(rows) in {0, len(faces)}:
+        return faces
+    keys = [(image.tobytes(), _side(usage)) for image, usage in zip(faces.images, faces.usages, strict=True)]
+    in_rows = {keys[number] for number in rows}
+    copies = [number not in rows and key in in_rows for number, key in enumerate(keys)]
+    return _without(faces, np.array(copies, dtype=np.bool_), COPY)
+
+
+def _without(faces: LabelledFaces, leaving: NDArray[np.bool_], kind: str) -> LabelledFaces:
+    for _ in range(int(leaving.sum())):
+        faces.census.pictures -= 1
+        faces.census.leave(kind)
+    return faces.subset(~leaving) if leaving.any() else faces
+
+
+def with_selection(faces: LabelledFaces) -> LabelledFaces:
+    """Move a tenth of the training images to the validation split if the data set has none, as on Kaggle.
+
+    The choice depends on a hash of the pixels, so identical images stay together.
+    """
+    if SELECTION in faces.usages or TRAINING not in faces.usages:
+        return faces
+    usages = [
+        SELECTION
+        if usage == TRAINING and hashlib.sha256(image.tobytes()).digest()[0] < SELECTION_BYTES
+        else usage
+        for usage, image in zip(faces.usages, faces.images, strict=True)
+    ]
+    faces.census.remarks.append(
+        f"the data set has no validation images, so {usages.count(SELECTION):,} training images choose the checkpoint"
+    )
+    return replace(faces, usages=tuple(usages))
+
+
+def to_grey(pixels: Pixels) -> Pixels:
+    """Convert RGB (H, W, 3) to greyscale (H, W) with ITU-R 601 luma. Grey pixels keep their value."""
+    return np.asarray(Image.fromarray(pixels).convert("L"), dtype=np.uint8)

@@ -1,0 +1,47 @@
+"""Read the producer's JSON files with a size limit, and serialise JSON in one canonical form."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+from .errors import ReportError
+
+PNG_BYTES_MAX = 8 * 2**20
+DOCUMENT_BYTES_MAX = 16 * 2**20
+
+
+def read_document(path: Path) -> dict[str, Any] | None:
+    """Return the JSON object in a file, or None if the file does not exist.
+
+    Raises:
+        ReportError: the file is too large, or no JSON object.
+    """
+    if not path.is_file():
+        return None
+    try:
+        loaded = json.loads(read_bounded(path, DOCUMENT_BYTES_MAX))
+    except (ValueError, RecursionError) as error:
+        raise ReportError(f"{path} is damaged: it is not valid JSON ({error})") from error
+    if not isinstance(loaded, dict):
+        raise ReportError(f"{path} is damaged: it is not a JSON object")
+    return loaded
+
+
+def read_bounded(path: Path, most: int) -> bytes:
+    """Return a file's bytes.
+
+    Raises:
+        ReportError: the file is larger than `most` bytes.
+    """
+    size = path.stat().st_size
+    if size > most:
+        raise ReportError(f"{path} is too large: it has {size} bytes, and the limit is {most}")
+    return path.read_bytes()
+
+
+def canonical_json(value: object) -> bytes:
+    """Serialise a value as compact UTF-8 JSON with sorted keys and one trailing newline."""
+    text = json.dumps(value, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
+    return text.encode() + b"\n"

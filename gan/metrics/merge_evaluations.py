@@ -1,0 +1,57 @@
+"""Merge an evaluation with an earlier one of the same generator, for example to add a slow network with fewer faces.
+
+Each metric records its own sample size, so one document can hold the results of both.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
+
+from ..errors import ReportError
+from ..json_files import read_document
+from .discriminator import DiscriminatorMetrics
+from .evaluate import REPORT_FILE, Evaluation
+from .measure import MetricResult
+
+MATCHING_FIELDS: Final = ("generator_sha256", "data_sha256", "split", "resizer", "seed")
+"""The fields that must be equal for two evaluations to be merged."""
+
+
+def join_earlier(found: Evaluation, earlier: Mapping[str, Any]) -> Evaluation:
+    """Return the evaluation `found`, preceded by those metrics of `earlier` that it does not have itself.
+
+    Raises:
+        ReportError: the document is damaged, or of another generator, data set, split or seed.
+    """
+    for name in MATCHING_FIELDS:
+        if earlier.get(name) != found.facts[name]:
+            raise ReportError(
+                f"the earlier evaluation has another {name}: {earlier.get(name)} instead of "
+                f"{found.facts[name]}"
+            )
+    own = {measure.name for measure in found.measures}
+    stored = earlier.get("discriminator")
+    try:
+        measures = [MetricResult.from_json(item) for item in earlier["measures"]]
+        judgement = DiscriminatorMetrics.from_json(stored) if isinstance(stored, dict) else None
+    except (KeyError, TypeError, ValueError) as error:
+        raise ReportError(
+            f"the earlier evaluation is damaged ({error!r})", hint="run facechain evaluate again"
+        ) from error
+    kept = tuple(measure for measure in measures if measure.name not in own)
+    return replace(found, measures=(*kept, *found.measures), judgement=found.judgement or judgement)
+
+
+def read_earlier(folder: Path) -> dict[str, Any]:
+    """Return the document that `evaluate --out` wrote into a folder.
+
+    Raises:
+        ReportError: there is none, or it is damaged.
+    """
+    document = read_document(folder / REPORT_FILE)
+    if document is None:
+        raise ReportError(f"there is no earlier evaluation in {folder}: {REPORT_FILE} is missing")
+    return document

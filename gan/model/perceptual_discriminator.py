@@ -1,0 +1,115 @@
+"""A discriminator that looks at images through a network trained on ImageNet, and at their pixels.
+
+Seen through such features, generated faces differ from photographs in ways that a discriminator of pixels takes hundreds of
+thousands of images to find (Sauer et al. 2021, Kumari et al. 2022). Only small heads learn; spectral and batch normalisation
+hold them instead of R1 and R2.
+"""
+
+from __future__ import annotations
+
+import torch
+from torch import Tensor, nn
+from torch.nn import functional
+from torch.nn.utils.parametrizations import spectral_norm
+
+from .config import BASE_RESOLUTION, DiscriminatorConfig
+from .efficientnet import DEPTHWISE, PROJECT, fuse_block, fused, normalized, open_efficientnet
+from .layers import RGB, initialize
+
+ENLARGED = 2
+"""Factor by which images are upscaled for EfficientNet, whose first layer halves their side again."""
+DEVIATIONS = (14.7, 13.3, 10.2, 3.8)
+"""Standard deviation of each EfficientNet stage's features, measured on 32x32 faces."""
+HEAD_WIDTH = 64
+
+
+class PerceptualDiscriminator(nn.Module):
+    """Scores images (N, 3, R, R) with one head per EfficientNet stage and one on pixels. A positive sum means real."""
+
+    def __init__(self, config: DiscriminatorConfig) -> None:
+        super().__init__()
+        self.config = config
+        self.sight = FrozenFeatures(config.resolution * ENLARGED)
+        sides = [config.resolution * ENLARGED >> halvings for halvings in range(2, 2 + len(DEVIATIONS))]
+        heads = [_feature_head(*shape, config) for shape in zip(self.sight.channels, sides, strict=True)]
+        self.heads = nn.ModuleList([*heads, _pixel_head(config)])
+
+    def forward(self, images: Tensor) -> Tensor:
+        """Return the scores in float32, also under autocast."""
+        seen = [*self.sight(images), images]
+        maps = [head(part) for head, part in zip(self.heads, seen, strict=True)]
+        return torch.stack([scores.float().mean(dim=(1, 2, 3)) for scores in maps]).sum(dim=0)
+
+
+class FrozenFeatures(nn.Module):
+    """A frozen EfficientNet-Lite1 that returns the feature maps of its stages, for images of a fixed side.
+
+    Evaluation uses EfficientNet-Lite0, which has different weights.
+
+    Raises:
+        MissingPackageError: its code or weights are not installed.
+    """
+
+    def __init__(self, side: int) -> None:
+        super().__init__()
+        network, _ = open_efficientnet(1, side=side, extra="perceptual")
+        parts = dict(network.named_children())
+        self._side = side
+        self.stem = fused(parts["_conv_stem"], parts["_bn0"])
+        stages: list[list[nn.Module]] = []
+        self.channels: list[int] = []
+        """Number of output channels of each stage. The stages have a quarter of the side, an eighth, and so on."""
+        for block in parts["_blocks"].children():
+            convolutions = fuse_block(block)
+            if not stages or (convolutions[DEPTHWISE].stride[0] > 1 and len(stages[0]) > 1):
+                stages.append([])
+                self.channels.append(0)
+            stages[-1].append(block)
+            self.channels[-1] = convolutions[PROJECT].out_channels
+        self.stages = nn.ModuleList(nn.Sequential(*stage) for stage in stages)
+        self.requires_grad_(requires_grad=False)
+
+    def forward(self, images: Tensor) -> list[Tensor]:
+        """Return one feature map per stage for images in [-1, 1], scaled to a standard deviation of about 1."""
+        large = functional.interpolate(
+            images, size=(self._side, self._side), mode="bilinear", align_corners=False
+        )
+        passed = functional.relu6(self.stem(normalized(large.add(1).div(2))))
+        features = []
+        for stage, deviation in zip(self.stages, DEVIATIONS, strict=True):
+            passed = stage(passed)
+            features.append(passed / deviation)
+        return features
+
+
+def _feature_head(channels: int, side: int, config: DiscriminatorConfig) -> nn.Module:
+    layers: list[nn.Module] = [nn.Conv2d(channels, HEAD_WIDTH, 1), nn.LeakyReLU(config.leak)]
+    while side > BASE_RESOLUTION:
+        layers += _halving(HEAD_WIDTH, HEAD_WIDTH, 3, config)
+        side //= 2
+    last = nn.Conv2d(HEAD_WIDTH, 2 * HEAD_WIDTH, 3, padding=1)
+    layers += [last, nn.BatchNorm2d(2 * HEAD_WIDTH), nn.LeakyReLU(config.leak)]
+    return _spectral_norm_head([*layers, nn.Conv2d(2 * HEAD_WIDTH, 1, 1)], config)
+
+
+def _pixel_head(config: DiscriminatorConfig) -> nn.Module:
+    layers: list[nn.Module] = []
+    for channels, width in zip((RGB, *config.widths), config.widths, strict=False):
+        layers += _halving(channels, width, 4, config)
+    return _spectral_norm_head([*layers, nn.Conv2d(config.widths[-1], 1, 1)], config)
+
+
+def _halving(channels: int, width: int, kernel: int, config: DiscriminatorConfig) -> list[nn.Module]:
+    layers: list[nn.Module] = [nn.Conv2d(channels, width, kernel, stride=2, padding=1)]
+    if channels != RGB:  # a batch norm on the first layer would hide brightness and colour
+        layers.append(nn.BatchNorm2d(width))
+    return [*layers, nn.LeakyReLU(config.leak)]
+
+
+def _spectral_norm_head(layers: list[nn.Module], config: DiscriminatorConfig) -> nn.Module:
+    head = nn.Sequential(*layers)
+    initialize(head, config.init, leak=config.leak)
+    for layer in layers:
+        if isinstance(layer, nn.Conv2d):
+            spectral_norm(layer)
+    return head

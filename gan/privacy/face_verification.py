@@ -1,0 +1,54 @@
+"""Measure how often a face verifier matches generated faces to training people, compared with real strangers.
+
+Among thousands of training faces a verifier finds a match for many strangers too. Only a generated rate above theirs
+suggests that the generator draws the people it was trained on.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from ..batch.face_filter import FaceFilter
+from ..data.datasets import FaceSet, Pixels
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VerifierRates:
+    """How often a face verifier matches generated faces, strangers and the same person, all at one threshold."""
+
+    generated_accepted: float
+    strangers_accepted: float
+    same_person_accepted: float
+    """Share of pairs of photographs of the same held-out person that match. It shows the verifier's sensitivity."""
+    method: str
+
+    def facts(self) -> dict[str, object]:
+        """Return the aggregate statistics for the privacy record."""
+        return {
+            "verifier": self.method,
+            "verifier_accepts_generated": round(self.generated_accepted, 4),
+            "verifier_accepts_strangers": round(self.strangers_accepted, 4),
+            "verifier_accepts_same_person": round(self.same_person_accepted, 4),
+        }
+
+
+def verify_faces(
+    generated: Pixels, training: FaceSet, held_out: FaceSet, *, false_match_rate: float
+) -> VerifierRates:
+    """Compare generated faces and held-out people with every training face.
+
+    Raises:
+        FilterError: there are too few people to calibrate the verifier.
+        MissingPackageError: the face embedding is not installed.
+    """
+    verifier = FaceFilter(training, held_out, false_match_rate=false_match_rate)
+    calibration = verifier.calibration
+    return VerifierRates(
+        generated_accepted=float((~verifier.check(generated).accepted).mean()),
+        strangers_accepted=calibration.unrelated_rejected,
+        same_person_accepted=calibration.true_match_rate,
+        method=(
+            f"dlib's face embedding, {verifier.framing.name}, false-match rate {false_match_rate:g}, "
+            f"{calibration.impostor_pairs // len(training)} faces of strangers"
+        ),
+    )

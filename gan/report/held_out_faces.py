@@ -1,0 +1,37 @@
+"""Pick photographs of held-out people, for a report in which the operator asked to see real faces."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+
+import numpy as np
+
+from ..data.datasets import FaceSet, Pixels, split_by_identity
+from ..errors import ReportError
+from ..json_files import read_document
+from ..model.checkpoints import GENERATOR_FILE, load_generator
+from ..training.runs import DATASET_FILE, DEFAULT_HOLDOUT_SHARE
+
+
+def pick_held_out_faces(run: Path, open_faces: Callable[[int], FaceSet]) -> Pixels:
+    """Return the first face of each held-out person, in the data set's order.
+
+    Args:
+        run: the run folder; its `dataset.json` says which people were held out.
+        open_faces: gives the data set at a resolution.
+
+    Raises:
+        ReportError: the run was trained on other data, or held nobody out.
+    """
+    side = load_generator(run / GENERATOR_FILE).config.generator.resolution
+    faces = open_faces(side)
+    known = read_document(run / DATASET_FILE) or {}
+    if known.get("digest", faces.digest) != faces.digest:
+        raise ReportError(f"the run {run} was trained on other data than {faces.source}")
+    share = float(known.get("heldout_share", DEFAULT_HOLDOUT_SHARE))
+    _, held_out = split_by_identity(faces, holdout_share=share)
+    if not len(held_out):
+        raise ReportError(f"nobody was held out of the run {run}, whose hold-out share is {share}")
+    _, first = np.unique(np.asarray(held_out.identities), return_index=True)
+    return held_out.images[np.sort(first)]

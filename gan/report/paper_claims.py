@@ -1,0 +1,120 @@
+"""List the PPSA-GAN paper's claims, with a comment on each and the metrics that the report shows next to it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PaperClaim:
+    """One statement of the paper."""
+
+    topic: str
+    paper: str
+    """The result as the paper reports it."""
+    remark: str
+    """A comment on why the paper's result is implausible, or on how to interpret it. May be empty."""
+    figures: tuple[str, ...] = ()
+    """Names of this run's metrics to show next to the claim. A trailing * matches any suffix."""
+
+
+CLAIMS: Final = (
+    PaperClaim(
+        topic="Inception score",
+        paper="13.99",
+        remark="Other models of CelebA score 1.7 to 3.9, and CIFAR-10's own images 11.24: a set without "
+        "ImageNet's classes cannot reach it. Compare this run's score only with that of the real faces.",
+        figures=("inception_score", "is_*"),
+    ),
+    PaperClaim(
+        topic="Fréchet distance",
+        paper="35.50, called the state of the art",
+        remark="SNGAN has 5.71 and diffusion GANs 1.69 on CelebA at 64x64; the paper gives neither the number "
+        "of images, nor the resizing method, nor the weights, and its formula lacks a square. "
+        "Distances in the features of another network are not comparable.",
+        figures=("fid", "fd_*"),
+    ),
+    PaperClaim(
+        topic="Kernel distance, precision, recall, density, coverage",
+        paper="none",
+        remark="Precision says how many generated faces look real, recall how many real faces have a counterpart.",
+        figures=("kid", "kd_*", "precision_*", "recall_*", "density_*", "coverage_*"),
+    ),
+    PaperClaim(
+        topic="The discriminator's accuracy, precision, recall and F1 (figure 8, table 4)",
+        paper="accuracy .947, precision .948, recall .938, F1 .943; matrix 99,120 / 1,240 / 101,359 / 880",
+        remark="The matrix gives .9895, .9879, .9914 and .9897, not what is printed, and adds up to 202,599 "
+        "images as if all were real. If a discriminator recognises fakes so well, the generator is "
+        "poor. This run's figures all come from one matrix.",
+        figures=("discriminator",),
+    ),
+    PaperClaim(
+        topic="UACI of generated and real images",
+        paper=".345, “high similarity”",
+        remark="Two images of independent noise also score a third (33.5 in percent, the unit used here). An "
+        "unconditional generator has no corresponding real image, so three kinds of random pairs are "
+        "shown for comparison.",
+        figures=("uaci", "effect_uaci"),
+    ),
+    PaperClaim(
+        topic="Entropy of the images",
+        paper="7.28 ± .17 against 7.31 ± .19, p > .05",
+        remark="With 202,599 images in each set, that is t = 53, so the difference is significant. An effect "
+        "size shows whether it is large.",
+        figures=("pixel_entropy", "effect_entropy"),
+    ),
+    PaperClaim(
+        topic="Moments of the histogram",
+        paper="close",
+        remark="Matching moments do not show that faces are realistic: even the mean face matches them. "
+        "Kurtosis here is excess kurtosis.",
+        figures=("effect_mean", "effect_deviation", "effect_skewness", "effect_kurtosis"),
+    ),
+    PaperClaim(
+        topic="Reconstruction error, time to encode and decode",
+        paper="MSE .0037; 11.6 and 18.2 ms",
+        remark="There is no encoder and there are no pairs: neither can be measured. The times to encode an "
+        "image as PNG and to compute its commitment are shown instead.",
+        figures=("codec",),
+    ),
+    PaperClaim(
+        topic="Training",
+        paper="8 h 27 min, 200 images a second on an RTX 3090",
+        remark="At .77 GFLOP an image that is 0.4% of the card's capacity, so loading the data was the "
+        "bottleneck.",
+        figures=("training",),
+    ),
+    PaperClaim(
+        topic="Generation",
+        paper="24.8 ms an image",
+        remark="That is for one image at a time. In a larger batch, an image takes a fraction of that.",
+        figures=("speed",),
+    ),
+    PaperClaim(
+        topic="Clustering into 125",
+        paper="32 min for 202,599 images",
+        remark="The paper's algorithm clusters the real images; here the generated ones are clustered. "
+        "Clusters group similar faces and do not anonymise anyone.",
+        figures=("clustering",),
+    ),
+    PaperClaim(
+        topic="Mining",
+        paper="1 h 14 min at four zeros",
+        remark="For all images that would be 3 million hashes a second, which the printed code does not reach; and the printed "
+        "string leaves the previous hash out, so that its blocks form no chain.",
+        figures=("mining",),
+    ),
+    PaperClaim(
+        topic="“Privacy-preserving”, “anonymised”",
+        paper="claimed",
+        remark="No noise, no bound, no filter and no test is described. See the section Privacy for this run.",
+        figures=("privacy",),
+    ),
+    PaperClaim(
+        topic="Seven expressions",
+        paper="described, no result",
+        remark="CelebA has no labels of expressions, so an accuracy on generated faces cannot exist.",
+        figures=("expression",),
+    ),
+)

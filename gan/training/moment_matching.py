@@ -1,0 +1,165 @@
+"""Train the generator to match the mean and covariance of real faces' features instead of fooling the discriminator.
+
+A discriminator scores one face at a time, so it tolerates a generator with too little diversity; a covariance
+does not. The discriminator is still trained, for evaluation, but the generator gets no gradient from it.
+
+Two frozen networks, the teachers, provide the features. An ImageNet classifier alone exaggerates eyes and
+brows, and a face recogniser counteracts that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import KW_ONLY, asdict, dataclass
+
+import torch
+from torch import Tensor, nn
+
+from ..data.datasets import HALF_RANGE, Pixels
+from ..device import Device
+from ..errors import DatasetError
+from ..model.checkpoints import state_tensors
+from ..model.config import TrainingConfig
+from ..model.face_embedding import FaceEmbedding
+from ..model.pooled_features import PooledFeatures
+from .distributed import ALONE, ProcessGroup
+from .moments import (
+    COVARIANCE_IMAGES,
+    IMAGES_PER_AXIS,
+    LEAST,
+    GaussianTransport,
+    GeneratedMoments,
+    RealMoments,
+)
+from .step import Trainer, derive
+
+REAL_IMAGES = 3_000
+"""Number of randomly chosen training faces from which the target moments are computed."""
+IMAGES_AT_ONCE = {"cpu": 2, "cuda": 32}
+"""Number of upscaled images per forward pass, by device. A CPU's cache holds the activations of only a few."""
+
+
+@dataclass(frozen=True, slots=True)
+class Teacher:
+    """A frozen network in whose features the generator matches moments."""
+
+    network: nn.Module
+    _: KW_ONLY
+    axes_max: int
+    share: float
+    """Weight of this network's gradient after normalisation, which is needed because the networks' scales differ."""
+    cpu_images: int = IMAGES_AT_ONCE["cpu"]
+    """Number of images per forward pass on a CPU."""
+
+    def parts(self, images: Tensor) -> Sequence[Tensor]:
+        """Split images into chunks for one forward pass each."""
+        kind = images.device.type
+        return torch.split(images, self.cpu_images if kind == "cpu" else IMAGES_AT_ONCE[kind])
+
+    def features(self, images: Tensor) -> Tensor:
+        """Return the features (N, D) of any number of images."""
+        return torch.cat([self.network(part) for part in self.parts(images)])
+
+
+class MatchingTrainer(Trainer):
+    """Trains the generator to match the mean and covariance of real faces' features in frozen networks.
+
+    The reported `g_loss` is the sum, over those networks, of the Fréchet distance per feature.
+    """
+
+    def __init__(
+        self,
+        config: TrainingConfig,
+        images: Pixels,
+        device: Device,
+        *,
+        group: ProcessGroup = ALONE,
+        compiled: bool = False,
+    ) -> None:
+        super().__init__(config, images, device, group=group, compiled=compiled)
+        if len(images) < IMAGES_PER_AXIS:
+            raise DatasetError(
+                f"too few faces to match moments: {len(images)} of the {IMAGES_PER_AXIS} needed"
+            )
+        self._teachers = self._open_teachers()
+        self._moments: dict[str, tuple[RealMoments, GeneratedMoments]] = {}
+
+    def _open_teachers(self) -> dict[str, Teacher]:
+        """Load the frozen feature networks: EfficientNet and dlib's face embedding.
+
+        The face embedding gets uncropped images, as it did when the built-in generator was trained.
+        """
+        where = self.device.torch_device
+        return {
+            "patterns": Teacher(PooledFeatures(self.config.matching_side).to(where), axes_max=128, share=1.0),
+            "persons": Teacher(FaceEmbedding().to(where), axes_max=48, share=0.3),
+        }
+
+    def _update_both(self, real: Tensor, fake: Tensor, noise: Tensor) -> None:
+        self._update_discriminator(real, fake.detach(), noise)
+        self._update_generator(real, fake)
+
+    def _update_generator(self, real: Tensor, fake: Tensor) -> None:
+        if not self._moments:
+            self._measure()
+        gradient = sum(self._teacher_gradient(name, fake.detach()) for name in self._teachers)
+        self._g_adam.zero_grad(set_to_none=True)
+        fake.backward(gradient / len(fake))  # type: ignore[no-untyped-call]
+        self.group.average_gradients(self.generator.parameters())
+        self._g_adam.step()
+
+    def _teacher_gradient(self, name: str, fake: Tensor) -> Tensor:
+        """Return the gradient, with respect to the images `fake`, of the loss in the feature network `name`.
+
+        This also updates the running mean and covariance of that network's features.
+        """
+        teacher, (goal, running) = self._teachers[name], self._moments[name]
+        transport = GaussianTransport(running, goal)
+        gradients, seen = [], []
+        for part in teacher.parts(fake):
+            points = goal.place(teacher.network(part.requires_grad_()))
+            seen.append(points.detach())
+            gradients.append(torch.autograd.grad(points, part, transport.excess(seen[-1]))[0])
+        gradient = torch.cat(gradients)
+        power = gradient.square().mean()
+        newest = GeneratedMoments.of(torch.cat(seen), goal, around=running.mean)
+        self.group.average([newest.mean, newest.covariance, power])
+        self._moments[name] = goal, running.moved_to(newest, images=self.config.batch)
+        self._sums["g_loss"] += transport.distance / len(running.mean)
+        return gradient * teacher.share / power.sqrt().clamp_min(LEAST)
+
+    @torch.no_grad()
+    def _measure(self) -> None:
+        """Compute the target moments and the generator's initial moments, before the generator's first update."""
+        draw = torch.Generator().manual_seed(derive(self.config.seed, "matching", 0))
+        where = self.device.torch_device
+        chosen = torch.randperm(len(self._images), generator=draw)[:REAL_IMAGES]
+        real = self._images[chosen.to(where)] / HALF_RANGE - 1.0
+        if self.config.flip:
+            real[::2] = real[::2].flip(3)
+        count = min(COVARIANCE_IMAGES, len(real))
+        latents = torch.randn(count, self.config.generator.latent_dimension, generator=draw).to(where)
+        fake = torch.cat([self.generator(part) for part in torch.split(latents, self.config.batch)])
+        for name, teacher in self._teachers.items():
+            goal = RealMoments.of(teacher.features(real), axes_max=teacher.axes_max)
+            points = goal.place(teacher.features(fake))
+            self._moments[name] = goal, GeneratedMoments.of(points, goal, around=points.mean(dim=0))
+
+    def state(self) -> dict[str, object]:
+        """Return the training state, including the feature moments if they have been computed."""
+        state = super().state()
+        for name, (goal, running) in self._moments.items():
+            state |= {f"real_{name}": asdict(goal), f"generated_{name}": asdict(running)}
+        return state
+
+    def restore(self, state: Mapping[str, object]) -> None:
+        """Resume from a saved training state, reusing its feature means and covariances."""
+        super().restore(state)
+        where = self.device.torch_device
+        for name in self._teachers:
+            if f"real_{name}" in state:
+                goal, running = (
+                    {field: value.to(where) for field, value in state_tensors(state, part).items()}
+                    for part in (f"real_{name}", f"generated_{name}")
+                )
+                self._moments[name] = RealMoments(**goal), GeneratedMoments(**running)

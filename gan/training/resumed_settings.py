@@ -1,0 +1,58 @@
+"""Read the settings with which a run was started. A resumed run keeps them and ignores conflicting options."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from ..errors import ConfigError
+from ..json_files import DOCUMENT_BYTES_MAX, read_bounded, read_document
+from ..model.config import TrainingConfig, from_json, override
+from .runs import CONFIG_FILE, DATASET_FILE, DEFAULT_HOLDOUT_SHARE
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ResumedSettings:
+    """The configuration and hold-out share with which a run was started."""
+
+    config: TrainingConfig
+    holdout_share: float
+
+    def overruled(self, given: Mapping[str, object], assignments: Iterable[str] = ()) -> list[str]:
+        """Describe each option of `facechain train` that the resumed run ignores, with the value that it uses instead.
+
+        `given` maps option names to values, and `assignments` are the arguments of `--set`.
+        """
+        config = self.config
+        own: dict[str, object] = {
+            "--preset": config.preset,
+            "--images": config.total_images,
+            "--seed": config.seed,
+            "--holdout-share": self.holdout_share,
+            "--from": config.start_sha256 or "random weights",
+            "--dp-epsilon": config.privacy.epsilon,
+            "--dp-delta": config.privacy.delta,
+            "--dp-unit": str(config.privacy.unit),
+        }
+        return [
+            *(f"{name} {value} (it has {own[name]})" for name, value in given.items() if value != own[name]),
+            *(f"--set {text}" for text in assignments if override(config, (text,)) != config),
+        ]
+
+
+def read_resumed_settings(run: Path) -> ResumedSettings | None:
+    """Return the settings that a run folder stores, or None if it has none.
+
+    Raises:
+        ConfigError: they are damaged.
+    """
+    path = run / CONFIG_FILE
+    if not path.is_file():
+        return None
+    try:
+        config = from_json(read_bounded(path, DOCUMENT_BYTES_MAX).decode())
+    except (ConfigError, UnicodeDecodeError) as error:
+        raise ConfigError(f"{path} is damaged: {error}") from error
+    share = (read_document(run / DATASET_FILE) or {}).get("heldout_share", DEFAULT_HOLDOUT_SHARE)
+    return ResumedSettings(config=config, holdout_share=float(share))

@@ -1,0 +1,140 @@
+"""Load the pretrained weights that a new run starts from (`facechain train --from`).
+
+A generator file provides only the generator, and the discriminator starts from random weights. A run folder
+provides both networks and the weight average of its newest checkpoint, but no optimiser state or schedule.
+Several generators that were fine-tuned from each other can be averaged. Their mean is usually better than
+each of them, because the noise of their last batches cancels out (Wortsman et al. 2022).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import torch
+
+from ...consensus.kinds import StageType
+from ..errors import ConfigError, PrivacyError
+from ..faces.embedded import ASSETS
+from ..json_files import read_document
+from ..model.checkpoints import (
+    CHECKPOINTS,
+    GENERATOR_FILE,
+    LoadedGenerator,
+    load_generator,
+    load_state,
+    newest_state,
+)
+from ..model.config import TrainingConfig, differences, hash_of_parts
+from ..stages import STAGE_FILE, read_stages
+
+EMBEDDED = "embedded"
+DATASET_FILE = "dataset.json"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StartingWeights:
+    """The pretrained weights that a new run starts from."""
+
+    generator: LoadedGenerator
+    """The generator with the moving average of the weights."""
+    state: Mapping[str, object] | None
+    """The training state of the same checkpoint, if there is one."""
+    parts: str = ""
+    """Space-separated hashes of the files that were averaged into `generator`. Empty if it comes from one file."""
+    folders: tuple[Path, ...] = ()
+    """The folders that the weights came from. Their records may name the data set that they were trained on."""
+
+    @property
+    def sha256(self) -> str:
+        """The hash that identifies these weights in `TrainingConfig.start_sha256`."""
+        return hash_of_parts(self.parts) if self.parts else self.generator.digest.hex()
+
+    def of(self, config: TrainingConfig) -> TrainingConfig:
+        """Return a copy of `config` that records the hashes of these pretrained weights as its starting point."""
+        return replace(config, start_sha256=self.sha256, start_parts=self.parts)
+
+    def check_public(self, private_digest: str) -> None:
+        """Reject weights that were trained on the private data set. Overlap with another data set cannot be detected.
+
+        Raises:
+            PrivacyError: they were trained on it.
+        """
+        for folder in self.folders:
+            stages = read_stages(folder / STAGE_FILE)
+            digests = [stage.artifact.hex() for stage in stages if stage.stage_type is StageType.DATASET]
+            if private_digest in (*digests, (read_document(folder / DATASET_FILE) or {}).get("digest")):
+                raise PrivacyError(
+                    f"the generator in {folder} was trained on this data set, so the stated ε would not protect it",
+                    hint="start from a generator that was trained on other, public faces",
+                )
+
+    def check(self, config: TrainingConfig) -> None:
+        """Check that `config` names these weights and has the same architecture.
+
+        Raises:
+            ConfigError: it names other weights, or its networks have another shape.
+        """
+        if config.start_sha256 != self.sha256:
+            raise ConfigError(
+                f"start_sha256 is {config.start_sha256 or 'empty'}, but the starting weights have "
+                f"{self.sha256}"
+            )
+        if config.generator != self.generator.config.generator:
+            raise ConfigError(
+                "the run cannot start from this generator, whose shape differs "
+                f"({differences(self.generator.config.generator, config.generator)})",
+                hint="choose its preset",
+            )
+        if self.state is not None and config.discriminator != self.generator.config.discriminator:
+            raise ConfigError(
+                "the run cannot start from this discriminator, whose shape differs "
+                f"({differences(self.generator.config.discriminator, config.discriminator)})",
+                hint="start from the run's generator.safetensors: then the discriminator starts from scratch",
+            )
+
+
+def open_start(*names: str) -> StartingWeights:
+    """Load starting weights from a generator file, a run folder or `embedded`. Several generators are averaged.
+
+    Raises:
+        CheckpointError: the weights are missing or damaged.
+        ConfigError: the generators to average have different architectures.
+    """
+    starts = [_open(name) for name in names]
+    start = starts[0] if len(starts) == 1 else _mean([start.generator for start in starts])
+    return replace(start, folders=tuple(_folder(each.generator.path) for each in starts))
+
+
+def _folder(generator: Path) -> Path:
+    """Return the folder with the records of a generator file, which for a checkpoint is that of its run."""
+    folder = generator.resolve().parent
+    return folder.parent.parent if folder.parent.name == CHECKPOINTS else folder
+
+
+def _mean(generators: Sequence[LoadedGenerator]) -> StartingWeights:
+    first = generators[0]
+    for other in generators[1:]:
+        if other.config.generator != first.config.generator:
+            raise ConfigError(
+                f"cannot average {first.path} and {other.path}: the generators have different shapes"
+            )
+    weights = [generator.module.state_dict() for generator in generators]
+    mean = {name: torch.stack([part[name].float() for part in weights]).mean(dim=0) for name in weights[0]}
+    first.module.load_state_dict(mean)
+    return StartingWeights(
+        generator=first, state=None, parts=" ".join(each.digest.hex() for each in generators)
+    )
+
+
+def _open(name: str) -> StartingWeights:
+    path = ASSETS if name == EMBEDDED else Path(name)
+    newest = newest_state(path) if path.is_dir() else None
+    if newest is not None:
+        return StartingWeights(
+            generator=load_generator(newest.with_name(GENERATOR_FILE)), state=load_state(newest)
+        )
+    return StartingWeights(
+        generator=load_generator(path / GENERATOR_FILE if path.is_dir() else path), state=None
+    )

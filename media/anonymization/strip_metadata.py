@@ -1,0 +1,115 @@
+"""Decodes an image to its visible pixels, and writes a new file that contains only those.
+
+Nothing but pixels passes from the old file to the new one, so no kind of metadata, thumbnail or trailer can
+be overlooked. Orientation and colour profile are applied to the pixels instead.
+"""
+
+from __future__ import annotations
+
+import io
+from dataclasses import dataclass
+from typing import Any, Final
+
+import numpy as np
+from PIL import Image, ImageCms
+
+from ..formats.identification import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format
+from ..pixels.frames import decoding, open_checked, read_frames, stored_orientation
+from ..pixels.limits import ImageRejected, check_container
+from ..pixels.open_image import GREY_16, turn_upright
+from ..pixels.pixel_hashing import is_lossy
+from ..pixels.samples import OPAQUE, RGBA, turned
+from .alignment import Array
+
+QUALITY: Final = 92
+GREY_MODES: Final = ("1", "L", "LA")
+REDUCED: Final = "Its 16 bits a sample were reduced to 8."
+PROFILE_UNUSABLE: Final = "Its colour profile could not be applied, so colours may have changed."
+
+_OPTIONS: Final[dict[Format, dict[str, Any]]] = {
+    JPEG: {"quality": QUALITY},
+    WEBP: {"quality": QUALITY},
+    AVIF: {"quality": QUALITY, "speed": 8},
+    HEIC: {"quality": QUALITY},
+    PNG: {"compress_level": 3},
+    TIFF: {"compression": "tiff_adobe_deflate"},
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BareImage:
+    """An image without metadata: upright sRGB pixels, 8 bits per sample. The arrays may be changed in place."""
+
+    rgb: Array
+    alpha: Array | None
+    format: Format
+    is_grey: bool
+    is_lossy: bool
+    notes: tuple[str, ...]
+
+    def encode(self) -> bytes:
+        """Encode the pixels in the format of the original file."""
+        image = Image.fromarray(self.rgb)
+        if self.is_grey:
+            image = image.convert("L")
+        if self.alpha is not None:
+            image.putalpha(Image.fromarray(self.alpha))
+        options = (
+            {"lossless": True} if self.format is WEBP and not self.is_lossy else _OPTIONS.get(self.format, {})
+        )
+        file = io.BytesIO()
+        with decoding():
+            (image.convert("RGBA") if image.mode == "LA" and self.format not in {PNG, TIFF} else image).save(
+                file, self.format.decoder, **options
+            )
+        return file.getvalue()
+
+
+def read_bare(data: bytes) -> BareImage:
+    """Decode a still image. Data appended to a JPEG, such as a second view or a video, is ignored.
+
+    Raises:
+        ImageRejected: the file is not an image, is damaged, exceeds a limit, or has several frames or pages.
+    """
+    with decoding():
+        found = check_container(data)
+        frames = read_frames(data)
+        samples = turned(next(frames), stored_orientation(data)).samples()
+        if next(frames, None) is not None:
+            raise ImageRejected(
+                "image-format",
+                expected="one still image (save each as a file of its own)",
+                got="made of several frames or pages",
+            )
+        header = open_checked(data)
+    notes: tuple[str, ...] = ()
+    if samples.dtype != np.uint8:
+        samples, notes = (samples >> 8).astype(np.uint8), (REDUCED,)
+    is_grey = found is not GIF and (header.mode in GREY_MODES or header.mode.startswith(GREY_16))
+    rgb = np.ascontiguousarray(samples[..., :3])
+    try:
+        rgb = _to_srgb(rgb, header)
+    except (ImageCms.PyCMSError, OSError, TypeError, ValueError):
+        notes += (PROFILE_UNUSABLE,)
+    alpha = None
+    if samples.shape[2] == RGBA and samples[..., 3].min() < OPAQUE:
+        alpha = samples[..., 3].copy()
+        rgb[alpha == 0] = OPAQUE  # fully transparent pixels often still hold what an editor erased
+    return BareImage(
+        rgb=rgb, alpha=alpha, format=found, is_grey=is_grey, is_lossy=is_lossy(data), notes=notes
+    )
+
+
+def _to_srgb(rgb: Array, header: Image.Image) -> Array:
+    """Convert pixels to sRGB with the file's ICC profile, which is dropped because it may name a device or a person."""
+    stored = header.info.get("icc_profile")
+    if not stored:
+        return rgb
+    profile = ImageCms.ImageCmsProfile(io.BytesIO(stored))
+    space = profile.profile.xcolor_space.strip()
+    if space == "CMYK":  # the decoder's RGB has lost the black channel
+        source = turn_upright(header)
+    else:
+        source = Image.fromarray(rgb[..., 0] if space == "GRAY" and header.mode != "RGB" else rgb)
+    converted = ImageCms.profileToProfile(source, profile, ImageCms.createProfile("sRGB"), outputMode="RGB")
+    return np.array(converted)

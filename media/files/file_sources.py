@@ -1,0 +1,312 @@
+"""Lists and reads the files in folders and zip archives, treating them as untrusted input.
+
+Names cannot escape the root, symbolic links are followed only on request, and the number and size of files
+are limited. Every source takes `error`, the exception class to raise, so that callers can use their own
+hierarchy.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import stat
+import zipfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import IO, BinaryIO, Final, Protocol
+
+from ..errors import FileRejected
+from ..formats.identification import MAX_FILE_BYTES
+from .bounded_read import read_file
+from .file_names import is_system_file, system_prefix_of
+from .zip_archive import ArchiveUnreadable, list_members, open_member
+
+FILES_MAX: Final = 2**21
+"""Maximum number of files in one folder or archive: twice the most images that one statement can register."""
+
+NAME_SHOWN_MAX: Final = 300
+"""Error messages cut a zip member's name to this length; an archive may declare 65,535 characters."""
+
+HEAD_BYTES: Final = 64
+"""How many bytes are read from the start of a file to identify its format."""
+
+METHODS: Final = frozenset({zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED})
+"""The accepted zip compression methods. LZMA would allocate any dictionary size that a member claims, up to 4 GiB."""
+
+_ENCRYPTED: Final = 0x1
+_LEADS_OUT: Final = re.compile(r"^/|^[A-Za-z]:/|(^|/)\.\.(/|$)")
+
+
+class Source(Protocol):
+    """A read-only collection of named files, such as a folder or a zip archive."""
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The files' paths relative to the root, sorted, with `/` as the separator."""
+        ...
+
+    @property
+    def litter(self) -> tuple[str, ...]:
+        """The hidden and system files and folders that were left out of `names`, sorted."""
+        ...
+
+    def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
+        """Return a file's bytes. Raise FileRejected if it is missing, damaged or longer than `max_bytes`."""
+        ...
+
+    def head(self, name: str) -> bytes:
+        """Return a file's first `HEAD_BYTES`. Raise FileRejected if it is missing or damaged."""
+        ...
+
+    def describe(self, name: str) -> str:
+        """Return a file's full path for messages, including the folder or archive."""
+        ...
+
+
+class FolderSource:
+    """A `Source` for the files in a folder and its subfolders."""
+
+    def __init__(
+        self,
+        root: Path,
+        *,
+        skip: Path | None = None,
+        follow_links: bool = False,
+        error: type[FileRejected] = FileRejected,
+    ) -> None:
+        """List the files below `root`, except those in the subfolder `skip`.
+
+        With `follow_links`, links to files are followed, and `head` returns nothing for broken links and
+        special files, so that only their suffix can make them count as images. Links to folders are never
+        followed.
+        """
+        self._root = root
+        self._follow_links = follow_links
+        self._error = error
+        self._prefix = str(root / "_")[:-1]
+        self._skipped = None if skip is None else os.path.relpath(skip.resolve(), root.resolve())
+        self._litter: set[str] = set()
+        self.refused: dict[str, FileRejected] = {}
+        """The error for each link or special file that will not be read. These files are still listed in `names`."""
+        self.names = tuple(sorted(self._walk()))
+        self.litter = tuple(sorted(self._litter))
+
+    def _walk(self) -> Iterator[str]:
+        """Yield the relative paths of all files below the root, in any order."""
+        count = 0
+        folders = [""]
+        while folders:
+            parent = folders.pop()
+            for entry in self._entries(self._root / parent):
+                name = parent + entry.name
+                if is_system_file(entry.name):
+                    self._litter.add(name)
+                elif name == self._skipped:
+                    continue
+                elif entry.is_dir(follow_symlinks=False):
+                    folders.append(f"{name}/")
+                else:
+                    if entry.is_symlink():
+                        if not (self._follow_links and os.path.isfile(entry)):  # noqa: PTH113 - never raises
+                            self.refused[name] = self._refuse_link(name)
+                    elif not entry.is_file():
+                        self.refused[name] = self._error(
+                            f"{self.describe(name)} is a pipe or device, not a regular file"
+                        )
+                    count += 1
+                    check_count(self._root, count, self._error)
+                    yield name
+
+    def _refuse_link(self, name: str) -> FileRejected:
+        if self._follow_links:
+            return self._error(f"{self.describe(name)} is a symbolic link that does not lead to a file")
+        return _link_error(self.describe(name), self._error)
+
+    def _entries(self, folder: Path) -> Iterator[os.DirEntry[str]]:
+        """List a folder. An unreadable one is an error, or half a batch would be registered as if it were complete."""
+        try:
+            with os.scandir(folder) as entries:
+                yield from entries
+        except OSError as error:
+            raise self._error(
+                f"cannot read the folder {folder}: {error.strerror}", advice="check its owner and permissions"
+            ) from error
+
+    def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
+        if name in self.refused:
+            raise self.refused[name]
+        return read_path(self.describe(name), max_bytes, self._error)
+
+    def head(self, name: str) -> bytes:
+        if self._follow_links and name in self.refused:
+            return b""
+        with self.open(name) as file:
+            return file.read(HEAD_BYTES)
+
+    @contextmanager
+    def open(self, name: str) -> Iterator[BinaryIO]:
+        """Open a file for reading. Raise FileRejected if it is missing or unreadable."""
+        if name in self.refused:
+            raise self.refused[name]
+        try:
+            with (self._root / name).open("rb") as file:
+                yield file
+        except OSError as error:
+            raise unreadable(self.describe(name), error, self._error) from error
+
+    def describe(self, name: str) -> str:
+        return self._prefix + name
+
+
+class ZipSource:
+    """A `Source` for the members of a zip archive, which is never unpacked to disk."""
+
+    def __init__(
+        self,
+        path: Path,
+        archive: zipfile.ZipFile,
+        *,
+        size_bytes: int | None = None,
+        lenient: bool = False,
+        error: type[FileRejected] = FileRejected,
+    ) -> None:
+        """List and check the members of a zip archive.
+
+        Pass the archive's `size_bytes` if `path` is only a name for messages. With `lenient`, every member
+        that `zipfile` can read is accepted, whatever its name, type or compression. A repeated name gets a
+        number and a NUL as a prefix, which `path_of` removes.
+        """
+        self._lenient = lenient
+        self.litter_count = 0
+        """Number of members that are hidden or system files, or are in such a folder."""
+        self._path = path
+        self._error = error
+        self._size_bytes = path.stat().st_size if size_bytes is None else size_bytes
+        self._archive = archive
+        self._members: dict[str, zipfile.ZipInfo] = {}
+        litter: set[str] = set()
+        for name, member in list_members(archive):
+            if not (name or lenient):
+                raise self._error(f"{path} has a member without a name", advice="pack the archive again")
+            if is_system_file(name.rstrip("/")):
+                litter.add(system_prefix_of(name.rstrip("/")))
+                self.litter_count += not name.endswith("/")
+                continue
+            if name.endswith("/"):
+                continue
+            if not lenient:
+                self._check(member, name)
+            self._members[f"{len(self._members)}\0{name}" if name in self._members else name] = member
+            check_count(path, len(self._members), error)
+        self.names = tuple(self._members)
+        self.litter = tuple(sorted(litter))
+
+    def _check(self, member: zipfile.ZipInfo, name: str) -> None:
+        problem = advice = None
+        if _LEADS_OUT.search(name):
+            problem = "has a path that leads out of the archive"
+        elif name in self._members:
+            problem = "has a duplicate name"
+        elif member.flag_bits & _ENCRYPTED:
+            problem = "is encrypted"
+        elif member.compress_size > self._size_bytes:
+            # Reading would allocate the size that the member claims.
+            problem = "claims a size larger than the archive"
+        elif member.compress_type not in METHODS:
+            problem = "is compressed by another method than deflate"
+            advice = "unpack the archive and name the folder"
+        if problem is not None:
+            raise self._error(f"{self.describe(name)} cannot be read, because it {problem}", advice=advice)
+
+    def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
+        size = self.size_of(name)
+        _check_size(size, max_bytes, self.describe(name), self._error)
+        with self.open(name) as file:
+            return file.read(size + 1)
+
+    def head(self, name: str) -> bytes:
+        with self.open(name) as file:
+            return file.read(HEAD_BYTES)
+
+    def path_of(self, name: str) -> str:
+        """Return a zip member's path, without the number that was prefixed to make a duplicate name unique."""
+        return name.rpartition("\0")[2]
+
+    def stored_name(self, name: str) -> str:
+        """Return a zip member's name as `zipfile` decodes it, without this module's correction of its encoding."""
+        return self._members[name].filename
+
+    def size_of(self, name: str) -> int:
+        """Return a member's declared uncompressed size. `zipfile` never returns more than that."""
+        return self._members[name].file_size
+
+    @contextmanager
+    def open(self, name: str) -> Iterator[IO[bytes]]:
+        """Open a member for streaming decompression. Raise FileRejected if it is damaged or a link."""
+        if not self._lenient and stat.S_ISLNK(self._members[name].external_attr >> 16):
+            raise _link_error(self.describe(name), self._error)
+        try:
+            with open_member(self._archive, self._members[name]) as file:
+                yield file
+        except ArchiveUnreadable as error:
+            raise self._error(
+                f"{self.describe(name)}: {error.message}", advice="pack the archive again"
+            ) from error
+
+    def describe(self, name: str) -> str:
+        return f"{self._path}/{self.path_of(name)[:NAME_SHOWN_MAX]}"
+
+
+class SubSource:
+    """A view of one subfolder of another `Source`, with names relative to that subfolder."""
+
+    def __init__(self, inner: Source, prefix: str) -> None:
+        self._inner = inner
+        self._prefix = prefix
+        self.names = tuple(name.removeprefix(prefix) for name in inner.names if name.startswith(prefix))
+        self.litter = inner.litter
+
+    def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
+        return self._inner.read(self._prefix + name, max_bytes=max_bytes)
+
+    def head(self, name: str) -> bytes:
+        return self._inner.head(self._prefix + name)
+
+    def describe(self, name: str) -> str:
+        return self._inner.describe(self._prefix + name)
+
+
+def read_path(path: str, max_bytes: int = MAX_FILE_BYTES, error: type[FileRejected] = FileRejected) -> bytes:
+    """Read a file from disk. Raise `error` if it is unreadable or longer than `max_bytes`."""
+    try:
+        _check_size(os.stat(path).st_size, max_bytes, path, error)  # noqa: PTH116 - a Path doubles the time
+        data = read_file(path, max_bytes)
+    except OSError as cause:
+        raise unreadable(path, cause, error) from cause
+    _check_size(len(data), max_bytes, path, error)  # the file may be a pipe, or may have grown
+    return data
+
+
+def unreadable(what: str, cause: OSError, error: type[FileRejected]) -> FileRejected:
+    """Convert an OSError from reading the file `what` into an `error`."""
+    return error(f"cannot read {what}: {cause.strerror}")
+
+
+def check_count(path: Path, count: int, error: type[FileRejected]) -> None:
+    """Raise `error` if a folder or archive has more than `FILES_MAX` files."""
+    if count > FILES_MAX:
+        raise error(f"{path} has more than {FILES_MAX:,} files", advice="split it into smaller parts")
+
+
+def _link_error(what: str, error: type[FileRejected]) -> FileRejected:
+    """Return the error for a symbolic link. Following it could publish any file on this machine."""
+    return error(
+        f"{what} is a symbolic link, which is not followed",
+        advice="put a copy in its place, or name it by itself",
+    )
+
+
+def _check_size(size_bytes: int, max_bytes: int, what: str, error: type[FileRejected]) -> None:
+    if size_bytes > max_bytes:
+        raise error(f"{what} is larger than the limit of {max_bytes:,} bytes")

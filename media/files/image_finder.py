@@ -1,0 +1,185 @@
+"""Finds the images in files, folders and zip archives. Every command that takes such paths finds them here.
+
+Bad input is never raised while searching. It becomes an entry whose `read` raises, so the other images are still handled.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from posixpath import splitext
+from typing import Final, NoReturn
+
+from ..errors import FileRejected
+from ..formats.identification import IMAGE_SUFFIXES, MAX_FILE_BYTES, format_of
+from .file_names import NUMBERING_FILE
+from .file_sources import HEAD_BYTES, Source, read_path
+from .nested_archives import open_container
+from .zip_archive import ARCHIVE_STARTS, is_archive_name
+
+SHOWN_MAX: Final = 20
+"""A message lists at most this many file names."""
+
+NAME_BYTES_MAX: Final = 255
+"""The longest file or folder name that common file systems accept."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FoundImage:
+    """An image found in the paths that the user gave.
+
+    An unreadable folder or archive is also represented by one of these; calling its `read` raises the error.
+    """
+
+    name: str
+    """The path shown in messages, including the enclosing folder or archive."""
+    given: Path
+    """The path that the user gave: the image itself, or the folder or archive that contains it."""
+    inside: str = ""
+    """The image's path inside the folder or archive `given`; empty if `given` is the image itself."""
+    read: Callable[[], bytes]
+    """A blocking function that returns the file's bytes or raises FileRejected."""
+
+    @property
+    def output_name(self) -> str:
+        """The relative path for this image's output file. It cannot escape the output folder."""
+        parts = (self.inside or self.given.name).split("/")
+        return "/".join(_shortened(part) for part in parts if part not in {"", ".", ".."}) or "image"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LeftOut:
+    """The files of one folder or archive that were skipped, as paths relative to it."""
+
+    path: Path
+    others: tuple[str, ...]
+    """Files that are not images."""
+    litter: tuple[str, ...]
+    """Hidden and system files and folders, such as `.DS_Store`."""
+
+
+@contextmanager
+def open_images(
+    paths: Iterable[Path | str] | Path | str,
+    *,
+    skip: Path | None = None,
+    follow_links: bool = False,
+    on_left_out: Callable[[LeftOut], object] | None = None,
+    error: type[FileRejected] = FileRejected,
+) -> Iterator[list[FoundImage]]:
+    """Yield a list of all images in the given paths. They can be read until the `with` block ends.
+
+    Args:
+        paths: one path or several. Folders and zip archives are searched; any other path is taken for an image.
+        skip: a folder that is not searched, such as the command's output folder.
+        follow_links: follow symbolic links to files inside a folder.
+        on_left_out: called for each folder or archive in which files were skipped.
+        error: the exception class that `read` raises.
+    """
+    with ExitStack() as stack:
+        images: list[FoundImage] = []
+        for path in map(Path, [paths] if isinstance(paths, Path | str) else paths):
+            if not is_folder_or_archive(path):
+                images.append(FoundImage(name=str(path), given=path, read=partial(_read_file, path, error)))
+                continue
+            try:
+                source = stack.enter_context(
+                    open_container(path, keep_broken=True, skip=skip, follow_links=follow_links, error=error)
+                )
+                names, others = split_images(path, source, error=error)
+            except FileRejected as refusal:
+                images.append(FoundImage(name=str(path), given=path, read=partial(_refuse, refusal)))
+                continue
+            if on_left_out is not None and (others or source.litter):
+                on_left_out(LeftOut(path=path, others=others, litter=source.litter))
+            images += (
+                FoundImage(
+                    name=source.describe(name), given=path, inside=name, read=partial(source.read, name)
+                )
+                for name in names
+            )
+        yield images
+
+
+def each_image(
+    paths: Iterable[Path],
+    *,
+    on_left_out: Callable[[LeftOut], object] | None = None,
+    error: type[FileRejected] = FileRejected,
+) -> Iterator[FoundImage]:
+    """Yield the images in the given paths, opening one path at a time. Read each image before requesting the next."""
+    for path in paths:
+        with open_images([path], on_left_out=on_left_out, error=error) as images:
+            yield from images
+
+
+def is_folder_or_archive(path: Path) -> bool:
+    """Return whether a path is a folder or a zip archive. The file's signature outranks its suffix."""
+    try:
+        if not path.is_file():
+            return path.is_dir()
+        with path.open("rb") as file:
+            head = file.read(HEAD_BYTES)
+    except OSError:
+        return False  # the error is reported when the file is read
+    return head.startswith(ARCHIVE_STARTS) or (is_archive_name(path.name) and format_of(head) is None)
+
+
+def split_images(
+    path: Path,
+    source: Source,
+    *,
+    beside: frozenset[str] = frozenset(),
+    error: type[FileRejected] = FileRejected,
+) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Split the file names of a folder or archive into (images, other files). Raise `error` if it has no image.
+
+    Both lists omit `NUMBERING_FILE` and the names in `beside`, which are companion files that the caller
+    reads itself.
+    """
+    images: list[str] = []
+    others: list[str] = []
+    for name in source.names:
+        if name not in beside and name.rpartition("/")[2] != NUMBERING_FILE:
+            (images if is_image(source, name) else others).append(name)
+    others.sort()
+    if not images:
+        raise error(f"{path} contains no image" + (f", only {join_names(others)}" if others else ""))
+    return tuple(images), tuple(others)
+
+
+def is_image(source: Source, name: str) -> bool:
+    """Return whether a file has an image's suffix or signature. The suffix suffices, so damaged images get reported."""
+    try:
+        return splitext(name)[1].lower() in IMAGE_SUFFIXES or format_of(source.head(name)) is not None
+    except FileRejected:
+        return True  # it may be an image, and reading it reports the problem
+
+
+def join_names(names: Sequence[str]) -> str:
+    """Join names for a message, replacing all but the first `SHOWN_MAX` with "and N more"."""
+    rest = len(names) - SHOWN_MAX
+    return ", ".join(names[:SHOWN_MAX]) + (f" and {rest:,} more" if rest > 0 else "")
+
+
+def _read_file(path: Path, error: type[FileRejected]) -> bytes:
+    if path.exists() and not path.is_file():  # a pipe or a device might never end
+        raise error(f"{path} is a pipe or device, not a regular file")
+    return read_path(str(path), MAX_FILE_BYTES, error)
+
+
+def _refuse(error: FileRejected) -> NoReturn:
+    raise error
+
+
+def _shortened(name: str) -> str:
+    """Shorten an overlong name to `NAME_BYTES_MAX`, keeping its suffix and adding a digest so that it stays unique."""
+    stored = name.encode(errors="surrogateescape")
+    if len(stored) <= NAME_BYTES_MAX:
+        return name
+    tail = f"-{hashlib.sha256(stored).hexdigest()[:16]}{splitext(name)[1][:8]}"
+    return stored[: NAME_BYTES_MAX - len(tail.encode(errors="replace"))].decode(errors="ignore") + tail

@@ -1,0 +1,291 @@
+"""Opens a folder or zip archive as a `Source`, presenting any zip archives inside it as subfolders."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import threading
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from tempfile import SpooledTemporaryFile
+from typing import IO, cast
+
+from ..errors import FileRejected
+from ..formats.identification import MAX_FILE_BYTES, format_of
+from .file_sources import FILES_MAX, FolderSource, Source, ZipSource, check_count, unreadable
+from .zip_archive import (
+    MAX_NESTED_BYTES,
+    MAX_NESTING,
+    NESTED_MEMORY_BYTES,
+    ArchiveUnreadable,
+    is_archive_name,
+    open_zip,
+)
+from .zip_bomb_limits import ADVICE, NestingBudget
+
+Location = tuple[tuple[FolderSource | ZipSource, str], ...]
+"""The place of a file in nested archives, as (folder or archive, name in it) pairs.
+
+The outermost archive comes first, and the file itself last.
+"""
+
+
+@contextmanager
+def open_container(
+    path: Path,
+    *,
+    keep_broken: bool = False,
+    skip: Path | None = None,
+    follow_links: bool = False,
+    error: type[FileRejected] = FileRejected,
+) -> Iterator[Source]:
+    """Open a folder or zip archive and all archives nested in it. Raise `error` on failure or beyond a limit.
+
+    With `keep_broken`, a nested archive that cannot be opened is listed as a file that raises when it is
+    read. For `skip` and `follow_links`, see `FolderSource`.
+    """
+    with ExitStack() as stack:
+        opener = _ArchiveOpener(path, stack, keep_broken=keep_broken, error=error)
+        yield opener.expand(
+            FolderSource(path, skip=skip, follow_links=follow_links, error=error)
+            if path.is_dir()
+            else opener.open_root()
+        )
+
+
+def walk_container(
+    path: Path, *, on_open: Callable[[FolderSource | ZipSource], object], error: type[FileRejected]
+) -> Iterator[Location]:
+    """Yield the files of a folder or zip archive and of its nested archives, opening one archive at a time.
+
+    Each file can be read only until the next is requested. Links to files are followed, and archives are read
+    leniently (see `ZipSource`). `on_open` receives the root and each archive. The digests of data sets depend on
+    the order: folders are sorted by path components, and archives as in `list_members`.
+    """
+    with ExitStack() as stack:
+        opener = _ArchiveOpener(path, stack, error=error, lenient=True)
+        root = FolderSource(path, follow_links=True, error=error) if path.is_dir() else opener.open_root()
+        yield from opener.walk(root, (), on_open)
+
+
+class _ArchiveOpener:
+    """Opens the nested zip archives below one path, under shared size limits. The ExitStack `stack` closes them."""
+
+    def __init__(
+        self,
+        root: Path,
+        stack: ExitStack,
+        *,
+        error: type[FileRejected],
+        keep_broken: bool = False,
+        lenient: bool = False,
+        budget: NestingBudget | None = None,
+    ) -> None:
+        self._lenient = lenient
+        self._root = root
+        self._stack = stack
+        self._keep_broken = keep_broken
+        self._error = error
+        self._budget = budget or NestingBudget()
+        # All nested archives are copied into one file, so neither memory nor descriptors grow with their
+        # number.
+        self._copies = stack.enter_context(SpooledTemporaryFile(NESTED_MEMORY_BYTES))  # noqa: SIM115
+        self._lock = threading.Lock()
+
+    def open_root(self) -> ZipSource:
+        """Open the root path as a zip archive."""
+        try:
+            return self._open_outer(self._root, self._stack.enter_context(self._root.open("rb")))
+        except OSError as cause:
+            raise unreadable(str(self._root), cause, self._error) from cause
+        except ArchiveUnreadable as cause:
+            raise self._refusal(str(self._root), cause) from cause
+
+    def expand(self, source: FolderSource | ZipSource, depth: int = 0) -> Source:
+        """Return a source in which nested archives appear as folders, or `source` itself if it has none."""
+        opened = {name: self._expand_member(source, name, depth) for name in self._archives_in(source, depth)}
+        if not opened:
+            return source
+        nested = NestedSource(source, opened)
+        check_count(self._root, len(nested.names), self._error)
+        return nested
+
+    def walk(
+        self,
+        source: FolderSource | ZipSource,
+        above: Location,
+        on_open: Callable[[FolderSource | ZipSource], object],
+    ) -> Iterator[Location]:
+        on_open(source)
+        archives = set(self._archives_in(source, len(above)))
+        names = list(source.names)
+        if isinstance(source, FolderSource):
+            names = sorted(set(names) - source.refused.keys(), key=lambda name: name.split("/"))
+        for name in names:
+            location = (*above, (source, name))
+            if name not in archives:
+                yield location
+                continue
+            with ExitStack() as stack:
+                opener = _ArchiveOpener(
+                    self._root, stack, error=self._error, lenient=True, budget=self._budget
+                )
+                yield from opener.walk(opener.open_member(source, name), location, on_open)
+
+    def _archives_in(self, source: FolderSource | ZipSource, depth: int) -> list[str]:
+        """Return the names of the zip files in a folder or archive, after checking the nesting and size limits."""
+        names = [
+            name for name in source.names if is_archive_name(name) and not _is_really_an_image(source, name)
+        ]
+        if names and depth == MAX_NESTING:
+            raise self._error(
+                f"{source.describe(names[0])} is nested in more than {MAX_NESTING} archives", advice=ADVICE
+            )
+        if isinstance(source, ZipSource):
+            try:
+                self._budget.reserve(map(source.size_of, names))
+            except ArchiveUnreadable as cause:
+                raise self._refusal(str(self._root), cause) from cause
+        return names
+
+    def _expand_member(
+        self, source: FolderSource | ZipSource, name: str, depth: int
+    ) -> Source | FileRejected:
+        try:
+            inner = self.open_member(source, name)
+        except FileRejected as refusal:
+            is_bomb = (
+                isinstance(refusal.__cause__, ArchiveUnreadable) and refusal.__cause__.code == "archive-bomb"
+            )
+            if is_bomb or not self._keep_broken:
+                raise
+            return refusal
+        return self.expand(inner, depth + 1)
+
+    def open_member(self, source: FolderSource | ZipSource, name: str) -> ZipSource:
+        """Open one of a source's files as an archive."""
+        what = Path(source.describe(name))
+        try:
+            if isinstance(source, ZipSource):
+                return self._open_inner(what, source, name)
+            return self._open_outer(what, self._stack.enter_context(source.open(name)))
+        except ArchiveUnreadable as cause:
+            raise self._refusal(str(what), cause) from cause
+
+    def _open_outer(self, what: Path, file: IO[bytes]) -> ZipSource:
+        size = file.seek(0, os.SEEK_END)
+        self._budget.add_outer(size)
+        archive = self._stack.enter_context(open_zip(file, max_members=FILES_MAX))
+        return ZipSource(what, archive, size_bytes=size, lenient=self._lenient, error=self._error)
+
+    def _open_inner(self, what: Path, source: ZipSource, name: str) -> ZipSource:
+        """Copy a nested archive out of its parent and open it, since a compressed stream is not seekable."""
+        if source.size_of(name) > MAX_NESTED_BYTES:
+            raise self._error(
+                f"{what} is a nested archive of more than {MAX_NESTED_BYTES:,} bytes", advice=ADVICE
+            )
+        with self._lock:
+            start = self._copies.seek(0, os.SEEK_END)
+        copy = _FileRegion(self._copies, self._lock, start)
+        with source.open(name) as file:
+            shutil.copyfileobj(file, copy)
+        archive = self._budget.open_inner(cast("IO[bytes]", copy), max_members=FILES_MAX)
+        return ZipSource(
+            what,
+            self._stack.enter_context(archive),
+            size_bytes=copy.size_bytes,
+            lenient=self._lenient,
+            error=self._error,
+        )
+
+    def _refusal(self, what: str, cause: ArchiveUnreadable) -> FileRejected:
+        advice = ADVICE if cause.code == "archive-bomb" else None
+        return self._error(f"{what}: {cause.message}", advice=advice)
+
+
+def _is_really_an_image(source: Source, name: str) -> bool:
+    """Return whether a file named `*.zip` is really an image."""
+    with suppress(FileRejected):
+        return format_of(source.head(name)) is not None
+    return False
+
+
+class _FileRegion:
+    """A file-like view of one region of a shared file. It is written once, and then read from any thread."""
+
+    def __init__(self, file: IO[bytes], lock: threading.Lock, start: int) -> None:
+        self._file = file
+        self._lock = lock
+        self._start = start
+        self._position = 0
+        self.size_bytes = 0
+
+    def write(self, data: bytes) -> int:
+        with self._lock:
+            self._file.seek(self._start + self.size_bytes)
+            self._file.write(data)
+        self.size_bytes += len(data)
+        return len(data)
+
+    def read(self, size: int = -1) -> bytes:
+        left = self.size_bytes - self._position
+        if left <= 0:
+            return b""
+        with self._lock:
+            self._file.seek(self._start + self._position)
+            data = self._file.read(left if size < 0 else min(size, left))
+        self._position += len(data)
+        return data
+
+    def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
+        position = offset + (0, self._position, self.size_bytes)[whence]
+        if position < 0:
+            raise OSError("a position before the start of the archive")
+        self._position = position
+        return position
+
+    def tell(self) -> int:
+        return self._position
+
+    def seekable(self) -> bool:
+        return True
+
+
+class NestedSource:
+    """A `Source` that lists the members of its zip archives as if each archive were a folder."""
+
+    def __init__(self, outer: Source, found: Mapping[str, Source | FileRejected]) -> None:
+        self._broken = {name: each for name, each in found.items() if isinstance(each, FileRejected)}
+        archives = {name: each for name, each in found.items() if not isinstance(each, FileRejected)}
+        self._locations: dict[str, tuple[Source, str]] = {}
+        for name in outer.names:
+            inner = archives.get(name)
+            if inner is None:
+                self._locations[name] = (outer, name)
+            else:
+                self._locations |= {f"{name}/{below}": (inner, below) for below in inner.names}
+        self.names = tuple(self._locations)
+        packed = (f"{name}/{below}" for name, inner in archives.items() for below in inner.litter)
+        self.litter = (*outer.litter, *packed)
+
+    def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
+        source, inside = self._locate(name)
+        return source.read(inside, max_bytes=max_bytes)
+
+    def head(self, name: str) -> bytes:
+        source, inside = self._locate(name)
+        return source.head(inside)
+
+    def _locate(self, name: str) -> tuple[Source, str]:
+        if name in self._broken:
+            raise self._broken[name]
+        return self._locations[name]
+
+    def describe(self, name: str) -> str:
+        source, inside = self._locations.get(name, (None, name))
+        return inside if source is None else source.describe(inside)
+
+    def is_packed(self, name: str) -> bool:
+        """Return whether a file is inside one of the nested archives."""
+        return self._locations[name][1] != name

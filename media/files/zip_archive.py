@@ -1,0 +1,175 @@
+"""Opens, lists and unpacks untrusted zip archives, refusing damaged ones and zip bombs.
+
+The caller opens the stream. The limits that nested archives share are in `zip_bomb_limits`.
+"""
+
+from __future__ import annotations
+
+import struct
+import zlib
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from io import SEEK_END, SEEK_SET
+from itertools import pairwise
+from typing import IO, Final, cast
+from zipfile import BadZipFile, ZipFile, ZipInfo
+
+from ...consensus.base.errors import ConsensusError
+from .file_names import member_paths
+
+ARCHIVE_SUFFIX: Final = ".zip"
+
+MAX_NESTING: Final = 3
+"""Maximum depth of archives inside archives."""
+
+MAX_NESTED_BYTES: Final = 2**32
+NESTED_MEMORY_BYTES: Final = 2**26
+"""Nested archives are kept in memory up to this total size, and in an anonymous temporary file beyond it."""
+
+ARCHIVE_STARTS: Final = (b"PK\x03\x04", b"PK\x05\x06")
+"""The signatures that start a zip archive with members and an empty one."""
+
+ENTRY_BYTES: Final = 256
+"""A zip archive's central directory may use this many bytes for each permitted member, on average."""
+
+_ENTRY_START: Final = b"PK\x01\x02"
+_LOCAL_HEADER_BYTES: Final = 30
+_NO_OVERLAP: Final = "members that do not overlap"
+_PIECE_BYTES: Final = 2**20
+
+END_RECORD_BYTES: Final = 22 + 65_535 + 20 + 56
+"""A zip archive's end record lies within this many bytes of its end, allowing for the longest comment and ZIP64."""
+
+UNPACK_ERRORS: tuple[type[Exception], ...] = (
+    *(BadZipFile, zlib.error, struct.error),
+    *(EOFError, OSError, ValueError, RuntimeError),
+)
+"""The exceptions that `zipfile` raises for a damaged or encrypted archive, or an unknown compression method."""
+
+with suppress(ImportError):  # Python can be built without lzma
+    from lzma import LZMAError
+
+    UNPACK_ERRORS += (LZMAError,)
+
+
+class ArchiveUnreadable(ConsensusError):
+    """A zip archive or one of its members is damaged or exceeds a limit."""
+
+    def __init__(self, code: str, *, expected: str, got: str) -> None:
+        """Create the error. `code` is ``archive-size`` (too many members), ``archive-bomb`` or ``archive-damaged``."""
+        damaged = f"the zip data is damaged or unsupported ({got})"
+        unsafe = f"the archive exceeds a safety limit: it must have {expected}, but has {got}"
+        super().__init__(code, damaged if code == "archive-damaged" else unsafe)
+        self.expected = expected
+        self.got = got
+
+
+def is_archive_name(path: str) -> bool:
+    return path.lower().endswith(ARCHIVE_SUFFIX)
+
+
+def open_zip(file: IO[bytes], *, max_members: int) -> ZipFile:
+    """Open a zip archive. Raise ArchiveUnreadable if it is damaged or has more than `max_members` members."""
+    with _unpacking("a zip archive"):
+        file.seek(max(0, file.seek(0, SEEK_END) - END_RECORD_BYTES))
+        _check_count(count_members(file.read()), max_members)
+        archive = ZipFile(cast("IO[bytes]", _CheckedDirectory(file, max_members)))
+    archive.fp = file
+    # Count again: archivers without ZIP64 support let the count in the end record overflow.
+    _check_count(len(archive.infolist()), max_members)
+    _check_no_overlap(archive.infolist())
+    return archive
+
+
+class _CheckedDirectory:
+    """A file wrapper that enforces the member limit while `ZipFile` reads the central directory.
+
+    `ZipFile` ignores the count in the end record. It reads the central directory in one call and creates an
+    object for each entry, so the entries are counted before that call returns.
+    """
+
+    def __init__(self, file: IO[bytes], max_members: int) -> None:
+        self._file = file
+        self._max_members = max_members
+
+    def tell(self) -> int:
+        return self._file.tell()
+
+    def seek(self, offset: int, whence: int = SEEK_SET) -> int:
+        return self._file.seek(offset, whence)
+
+    def read(self, size: int = -1) -> bytes:
+        if size > END_RECORD_BYTES:
+            self._check(size)
+        return self._file.read(size)
+
+    def _check(self, size: int) -> None:
+        max_bytes = max(_PIECE_BYTES, ENTRY_BYTES * self._max_members)
+        if size > max_bytes:
+            expected = f"a list of files of at most {max_bytes} bytes"
+            raise ArchiveUnreadable("archive-bomb", expected=expected, got=str(size))
+        start = self._file.tell()
+        pieces = (self._file.read(min(_PIECE_BYTES, size - done)) for done in range(0, size, _PIECE_BYTES))
+        count = sum(piece.count(_ENTRY_START) for piece in pieces)
+        _check_count(count, self._max_members)
+        if count * _LOCAL_HEADER_BYTES > start:
+            raise ArchiveUnreadable("archive-bomb", expected=_NO_OVERLAP, got=f"{count} in {start} bytes")
+        self._file.seek(start)
+
+
+def _check_no_overlap(members: list[ZipInfo]) -> None:
+    """Refuse members whose compressed data overlaps, a trick that lets a small zip bomb unpack to any size."""
+    for first, second in pairwise(sorted(members, key=lambda member: member.header_offset)):
+        if first.header_offset + _LOCAL_HEADER_BYTES + first.compress_size > second.header_offset:
+            raise ArchiveUnreadable(
+                "archive-bomb",
+                expected=_NO_OVERLAP,
+                got=f"{first.filename} and {second.filename} in the same place",
+            )
+
+
+def list_members(archive: ZipFile) -> list[tuple[str, ZipInfo]]:
+    """Return (decoded path, member) for each member of an archive. A folder's path ends in `/`.
+
+    Members are sorted by `ZipInfo.filename`, not by the decoded path. Data set digests and the order of a
+    batch's records depend on this order.
+    """
+    members = archive.infolist()
+    return sorted(zip(member_paths(members), members, strict=True), key=lambda pair: pair[1].filename)
+
+
+@contextmanager
+def open_member(archive: ZipFile, member: ZipInfo) -> Iterator[IO[bytes]]:
+    """Open a member for streaming decompression. Raise ArchiveUnreadable if its data is damaged."""
+    with _unpacking("a member that unpacks"), archive.open(member) as file:
+        yield file
+
+
+def count_members(end: bytes) -> int:
+    """Return the member count declared in a zip archive's last `END_RECORD_BYTES`, or 0 if there is no end record.
+
+    This lets the caller refuse a huge archive before `ZipFile` lists every member.
+    """
+    at = end.rfind(b"PK\x05\x06")
+    if at < 0 or len(end) < at + 22:
+        return 0
+    (count,) = struct.unpack_from("<H", end, at + 10)
+    long = end.rfind(b"PK\x06\x06", 0, at) if count == 0xFFFF else -1
+    if long >= 0 and len(end) >= long + 40:
+        (count,) = struct.unpack_from("<Q", end, long + 32)
+    return int(count)
+
+
+def _check_count(count: int, max_members: int) -> None:
+    if count > max_members:
+        raise ArchiveUnreadable("archive-size", expected=f"at most {max_members} files", got=str(count))
+
+
+@contextmanager
+def _unpacking(expected: str) -> Iterator[None]:
+    try:
+        yield
+    except UNPACK_ERRORS as error:
+        raise ArchiveUnreadable(
+            "archive-damaged", expected=expected, got=str(error) or "damaged data"
+        ) from error

@@ -1,0 +1,89 @@
+"""Limits the total size of archives nested in archives, to stop zip bombs.
+
+Each limit has a fixed part and a part that grows with the size of the archives on disk. The sizes that
+members declare can be relied on, because `zipfile` never unpacks more than that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import IO, Final
+from zipfile import ZipFile
+
+from ..formats.identification import MAX_FILE_BYTES
+from .zip_archive import MAX_NESTED_BYTES, ArchiveUnreadable, open_zip
+
+INNER_BYTES: Final = 2**27
+INNER_BYTES_RATIO: Final = 100
+"""Nested archives may total `INNER_BYTES` plus this many times the size of the archives on disk."""
+
+CONTENT_BYTES: Final = 2**29
+CONTENT_BYTES_RATIO: Final = 1_032
+"""Files in nested archives may unpack to `CONTENT_BYTES` plus this many times the outer archives' size on disk.
+
+The value is the best compression ratio that deflate can reach.
+"""
+
+INNER_FILES: Final = 2**15
+DISK_BYTES_PER_FILE: Final = 16
+"""Nested archives may contain `INNER_FILES` files in total, plus one more per this many bytes of archive on disk."""
+
+FILES_PER_ARCHIVE: Final = 8
+"""Each nested archive counts as this many files towards the file limit, because opening it costs about as much."""
+
+ADVICE: Final = "if you trust it, unpack it and name the folder"
+
+
+class NestingBudget:
+    """Tracks the bytes and files in the nested archives below one path that the user gave.
+
+    Its methods raise ArchiveUnreadable with the code ``archive-bomb`` when a limit is exceeded.
+    """
+
+    def __init__(self) -> None:
+        self._disk_bytes = 0
+        self._inner_bytes = 0
+        self._content_bytes = 0
+        self._files = 0
+
+    def add_outer(self, size_bytes: int) -> None:
+        """Increase the limits in proportion to the size of an archive on disk."""
+        self._disk_bytes += size_bytes
+
+    def reserve(self, sizes: Iterable[int]) -> None:
+        """Count nested archives, given by their sizes in bytes, towards the limits before any is unpacked.
+
+        An archive larger than `MAX_NESTED_BYTES` is refused separately and never unpacked, so its size does
+        not count.
+        """
+        for size in sizes:
+            self._inner_bytes += size if size <= MAX_NESTED_BYTES else 0
+            self._files += FILES_PER_ARCHIVE
+        limit = INNER_BYTES + INNER_BYTES_RATIO * self._disk_bytes
+        _check(self._inner_bytes, limit, "bytes of archives inside archives")
+        _check(self._files, self._files_max, "files in archives inside archives")
+
+    def open_inner(self, file: IO[bytes], *, max_members: int) -> ZipFile:
+        """Open a nested archive with `open_zip`, and charge its files to the budget."""
+        left = self._files_max - self._files
+        try:
+            archive = open_zip(file, max_members=min(left, max_members))
+        except ArchiveUnreadable as error:
+            if error.code == "archive-size" and left < max_members:
+                _check(self._files + int(error.got), self._files_max, "files in archives inside archives")
+            raise
+        members = archive.infolist()
+        self._files += len(members)
+        self._content_bytes += sum(min(member.file_size, MAX_FILE_BYTES) for member in members)
+        limit = CONTENT_BYTES + CONTENT_BYTES_RATIO * self._disk_bytes
+        _check(self._content_bytes, limit, "bytes unpacked from archives inside archives")
+        return archive
+
+    @property
+    def _files_max(self) -> int:
+        return INNER_FILES + self._disk_bytes // DISK_BYTES_PER_FILE
+
+
+def _check(used: int, limit: int, unit: str) -> None:
+    if used > limit:
+        raise ArchiveUnreadable("archive-bomb", expected=f"at most {limit} {unit}", got=f"{used} or more")

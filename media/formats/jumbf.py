@@ -1,0 +1,70 @@
+"""Parses JUMBF, the format of nested, labelled boxes in which C2PA stores its manifests.
+
+Unlike the parsers in `media.formats.chunks`, it refuses a truncated box.
+Sources: ISO/IEC 19566-5; ISO/IEC 18181-2 for the Brotli-compressed box `brob`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from ...consensus.base.errors import DecodeError
+from .chunks import media_boxes
+
+SUPERBOX: Final = b"jumb"
+HEADER_BYTES: Final = 8
+LABEL_BYTES_MAX: Final = 1024
+BOXES_MAX: Final = 5000
+"""Maximum number of boxes directly inside one JUMBF superbox (a box that contains other boxes)."""
+
+_LABEL_AT: Final = HEADER_BYTES + 17
+"""Offset of a superbox's label: after the description box's header, its type (16 bytes) and its flags (1 byte)."""
+
+
+def boxes(content: bytes) -> Iterator[tuple[bytes, bytes]]:
+    """Yield (type, content) of consecutive boxes. Raise DecodeError unless they fill `content` exactly."""
+    end = 0
+    for count, box in enumerate(media_boxes(content)):
+        if count == BOXES_MAX:
+            raise DecodeError("manifest", expected=f"at most {BOXES_MAX} boxes", got="more")
+        if box.end > len(content):
+            break
+        end = box.end
+        yield box.name, bytes(box.content)
+    if end != len(content):
+        raise DecodeError("manifest box", expected=f"a whole box at byte {end}", got="a part of one")
+
+
+def superboxes(content: bytes) -> Iterator[tuple[str, bytes]]:
+    """Yield (label, content) of each superbox in a sequence of boxes."""
+    return ((label_of(inner), inner) for kind, inner in boxes(content) if kind == SUPERBOX)
+
+
+def label_of(content: bytes) -> str:
+    """Return the label in a superbox's content, or "" if it has none."""
+    if content[4:HEADER_BYTES] != b"jumd":
+        return ""
+    end = min(int.from_bytes(content[:4], "big"), _LABEL_AT + LABEL_BYTES_MAX)
+    return content[_LABEL_AT:end].partition(b"\0")[0].decode(errors="replace")
+
+
+def first_box(content: bytes, kind: bytes) -> bytes | None:
+    """Return the content of the first box of type `kind`, or None."""
+    return next((inner for found, inner in boxes(content) if found == kind), None)
+
+
+def decompress(packed: bytes, bytes_max: int) -> bytes:
+    """Decompress a `brob` box. Raise DecodeError if it is damaged or expands beyond `bytes_max`."""
+    import brotli
+
+    decompressor = brotli.Decompressor()
+    try:
+        content: bytes = decompressor.process(packed, output_buffer_limit=bytes_max + 1)
+    except brotli.error as error:
+        raise DecodeError("compressed manifest", expected="Brotli", got="other data") from error
+    if len(content) > bytes_max:
+        raise DecodeError("compressed manifest", expected=f"at most {bytes_max} bytes", got="more")
+    if not decompressor.is_finished():
+        raise DecodeError("compressed manifest", expected="a whole Brotli stream", got="a part of one")
+    return content

@@ -1,0 +1,45 @@
+"""Recognises results of `facechain anonymize`, which must not be treated as generated images.
+
+A generated image is registered publicly with its perceptual hash, and the original photograph would match
+that hash. An unmarked result has no metadata, so it is recognised by the record in its folder. Its location
+counts rather than its hash, because a person may have covered a missed face by hand.
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from ..errors import MarkError
+
+RECORD_FILE: Final = "anonymization.json"
+_FORMAT_PREFIX: Final = "facechain-anonymization-"
+FORMAT_1: Final = f"{_FORMAT_PREFIX}1"
+FORMAT: Final = f"{_FORMAT_PREFIX}2"
+_START_BYTES: Final = 4_096
+
+
+def record_above(path: Path) -> Path | None:
+    """Return the record file that `facechain anonymize` left in the closest parent folder of `path`, or None.
+
+    If `path` is a symbolic link, the parent folders of its target are searched first.
+    """
+    places = (path.resolve(), Path(os.path.abspath(path)))  # noqa: PTH100 - this one must not follow links
+    for folder in dict.fromkeys(folder for place in places for folder in place.parents):
+        file = folder / RECORD_FILE
+        with suppress(OSError):
+            if file.is_file():
+                with file.open("rb") as opened:
+                    if _FORMAT_PREFIX.encode() in opened.read(_START_BYTES):  # not another program's file
+                        return file
+    return None
+
+
+def anonymized_image_error(reason: str) -> MarkError:
+    """Return the error for an attempt to mark an anonymised photograph as a generated image."""
+    return MarkError(
+        f"{reason}, and this mark would let it be published as AI-generated",
+        hint="to mark photographs with replaced faces, run `facechain anonymize --mark` on the originals",
+    )

@@ -1,0 +1,116 @@
+"""Reads manifests with the official C2PA library, configured so that it makes no network requests.
+
+Remote manifests, certificate status (OCSP) and identities that an image refers to are never fetched.
+"""
+
+from __future__ import annotations
+
+import io
+import json
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+from ..errors import GOT_CHARACTERS_MAX, MarkError
+from ..formats.identification import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, describe_bytes, format_of
+
+READABLE: Final = (PNG, JPEG, WEBP, TIFF, AVIF, HEIC, GIF)
+"""The image formats from which the C2PA library can read a manifest."""
+
+NOWHERE: Final = "nowhere.invalid"
+"""The only host that the C2PA library may contact by default. The name never resolves (RFC 6761, section 6.4)."""
+
+_REMOTE: Final = "Remote: "
+"""The prefix of the C2PA library's error for an image that only links to a remote manifest."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class C2paStore:
+    """An image's manifest store as the C2PA library reports it, or the URL of a remote manifest."""
+
+    content: dict[str, Any]
+    """The C2PA library's JSON report; empty for a remote manifest."""
+    elsewhere: str | None = None
+    """The URL of the remote manifest, if the image has only a link."""
+
+    @property
+    def active(self) -> dict[str, Any]:
+        """The newest manifest, which is the one that describes the image."""
+        result: dict[str, Any] = self.content.get("manifests", {}).get(
+            self.content.get("active_manifest"), {}
+        )
+        return result
+
+    def says(self, label: str) -> Iterator[dict[str, Any]]:
+        """Yield the data of the active manifest's assertions whose label starts with `label`, in any version."""
+        for item in self.active.get("assertions") or ():
+            if str(item.get("label")).startswith(label) and isinstance(item.get("data"), dict):
+                yield item["data"]
+
+    @property
+    def problems(self) -> tuple[str, ...]:
+        """The failure codes that the C2PA library reported."""
+        return tuple(str(item.get("code")) for item in self.content.get("validation_status") or ())
+
+    @property
+    def state(self) -> str:
+        """The validation state: `trusted`, `valid` (intact, but by an unknown signer), `invalid` or `elsewhere`."""
+        return (
+            "elsewhere" if not self.content else str(self.content.get("validation_state", "invalid")).lower()
+        )
+
+
+def open_context(*, roots: bytes = b"", time_stamp_url: str | None = None) -> Any:
+    """Return a C2PA library context that trusts the PEM `roots` and may contact only `time_stamp_url`."""
+    import c2pa
+
+    host = NOWHERE
+    if time_stamp_url is not None:
+        parts = urlsplit(time_stamp_url)
+        host = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
+    settings: dict[str, Any] = {
+        "verify": {"remote_manifest_fetch": False, "ocsp_fetch": False},
+        "core": {"allowed_network_hosts": [host], "decode_identity_assertions": False},
+        "builder": {"thumbnail": {"enabled": False}},
+    }
+    if roots:
+        settings["trust"] = {"trust_anchors": roots.decode()}
+    return c2pa.Context.from_dict(settings)
+
+
+def read_store(data: bytes, context: Any) -> C2paStore | None:
+    """Read an image's manifest store, or return None if it has none.
+
+    Raises:
+        MarkError: the file is not a supported image, or its manifest is too damaged to read.
+    """
+    result = format_of(data)
+    if result not in READABLE:
+        raise MarkError(
+            f"the file is {describe_bytes(data) if result is None else result.name}, "
+            f"but manifests are read only from {', '.join(item.name for item in READABLE)}"
+        )
+    return _read(result.media_type, data, context)
+
+
+def read_bare_store(store: bytes, context: Any) -> C2paStore:
+    """Read a manifest store that is detached from its image. Raise MarkError if it is too damaged to read."""
+    result = _read("application/c2pa", store, context)
+    if result is None:
+        raise MarkError("the manifest store is empty")
+    return result
+
+
+def _read(media_type: str, data: bytes, context: Any) -> C2paStore | None:
+    import c2pa
+
+    try:
+        with c2pa.Reader(media_type, io.BytesIO(data), context=context) as reader:
+            return C2paStore(content=json.loads(reader.json()))
+    except c2pa.C2paError.ManifestNotFound:
+        return None
+    except c2pa.C2paError as error:
+        if str(error).startswith(_REMOTE):
+            return C2paStore(content={}, elsewhere=str(error).rpartition(" ")[2])
+        raise MarkError(f"the image's manifest is damaged: {str(error)[:GOT_CHARACTERS_MAX]}") from error

@@ -1,0 +1,147 @@
+"""Encodes an in-memory image (a PIL image or an array) as a new file, optionally with a watermark.
+
+Of the image's metadata, only the colour profile is kept.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from types import MappingProxyType
+from typing import Final, Self
+
+import numpy as np
+from PIL import Image
+
+from ..errors import MarkError
+from ..formats.identification import JPEG, PNG, WEBP, Format
+from ..pixels.frames import open_checked
+from ..pixels.limits import check_size
+from ..reencoding.edited_file import EditedFile
+from ..reencoding.pixel_edits import encoded
+from ..reencoding.png import encode_png
+from ..watermark.embedding import check_readable, embed_unchecked
+
+FORMATS: Final = MappingProxyType({"png": PNG, "jpeg": JPEG, "jpg": JPEG, "webp": WEBP})
+DEFAULT_QUALITIES: Final = MappingProxyType({JPEG: 75, WEBP: 80})
+"""Pillow's default quality for each lossy format."""
+QUALITIES: Final = range(1, 101)
+RAISED_QUALITIES: Final = (50, 75, 90)
+"""The encoder qualities to try in turn if the watermark does not survive a lower one."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Encoding:
+    """The format and quality in which a new image file is written."""
+
+    format: Format = PNG
+    quality: int | None = None
+    """The encoder quality from 1 to 100, or None for a lossless format."""
+
+    @classmethod
+    def of(cls, name: str, quality: int | None = None) -> Self:
+        """Parse a format name such as "png" and a quality. Raise MarkError if either is not supported."""
+        image_format = FORMATS.get(name.lower())
+        if image_format is None:
+            raise MarkError(f"the format {name!a} is not supported", hint="choose png, jpeg or webp")
+        if quality is not None and image_format is PNG:
+            raise MarkError("a PNG has no quality", hint="leave it out, or choose jpeg or webp")
+        if quality is not None and quality not in QUALITIES:
+            raise MarkError(f"the quality {quality} is out of range", hint="choose 1 to 100")
+        return cls(format=image_format, quality=quality or DEFAULT_QUALITIES.get(image_format))
+
+    def encode(self, image: Image.Image) -> bytes:
+        """Encode an image from `plain_image` as a file."""
+        profile = image.info.get("icc_profile")
+        if self.format is PNG:
+            return encode_png(image, icc_profile=profile)
+        if self.format is JPEG and image.mode == "RGBA":
+            raise MarkError("a JPEG cannot hold the image's transparency", hint="choose png or webp")
+        try:
+            return encoded(image, self.format.decoder, quality=self.quality, icc_profile=profile)
+        except (OSError, ValueError) as error:  # such as a side that is too long for the format
+            raise MarkError(f"the image cannot be written as {self.format.name}: {error}") from error
+
+
+def plain_image(given: object) -> Image.Image:
+    """Convert a PIL image or an array to a new RGB image, or to RGBA if it has transparent pixels.
+
+    An array has the shape (height, width) or (height, width, 1, 3 or 4), and holds uint8 or floats from 0 to
+    1.
+
+    Raises:
+        MarkError: the input is of another type, or has more than 8 bits per sample.
+        ImageRejected: the image is empty or too large.
+    """
+    image = given if isinstance(given, Image.Image) else _image_of_array(given)
+    check_size(*image.size)
+    if image.mode.startswith(("I", "F")):
+        raise MarkError(
+            f"an image of mode {image.mode} would lose precision", hint="save it as a PNG and pass the bytes"
+        )
+    try:
+        plain = image.convert("RGBA" if image.has_transparency_data else "RGB")
+    except (OSError, ValueError) as error:  # Pillow decodes an opened file lazily, so it can fail here
+        raise MarkError(f"the image cannot be converted to RGB: {error}") from error
+    if plain.mode == "RGBA" and plain.getchannel("A").getextrema() == (255, 255):
+        plain = plain.convert("RGB")
+    plain.info = {
+        "icc_profile": image.info.get("icc_profile") if image.mode in {"RGB", "RGBA", "P"} else None
+    }
+    return plain
+
+
+def _image_of_array(given: object) -> Image.Image:
+    if not hasattr(given, "__array__"):
+        raise MarkError(
+            f"a value of type {type(given).__name__} cannot be marked",
+            hint="pass a PIL image, an array or the bytes of an image file",
+        )
+    try:
+        samples = np.asarray(given)
+    except (TypeError, RuntimeError) as error:
+        raise MarkError(f"the array cannot be read: {error}") from error
+    if samples.ndim == 3 and samples.shape[2] == 1:
+        samples = samples[..., 0]
+    if not samples.size or not (samples.ndim == 2 or (samples.ndim == 3 and samples.shape[2] in {3, 4})):
+        raise MarkError(
+            f"the array is not one image: its shape is {samples.shape}, not (height, width, channels)"
+        )
+    if samples.dtype.kind == "f":
+        low, high = float(samples.min()), float(samples.max())
+        if not -0.5 < low <= high < 1.5:  # decoders overshoot a little; other scales and NaN are mistakes
+            raise MarkError(
+                f"the array's values are out of range ({low:g} to {high:g})", hint="scale them to 0 to 1"
+            )
+        samples = np.rint(samples.clip(0, 1).astype(np.float32) * 255).astype(np.uint8)
+    if samples.dtype != np.uint8:
+        raise MarkError(f"the array's type {samples.dtype} is not supported", hint="use uint8 or floats")
+    return Image.fromarray(samples)
+
+
+def write_new_file(
+    image: Image.Image, encoding: Encoding, code: bytes | None
+) -> tuple[EditedFile, Image.Image]:
+    """Encode an RGB image with the watermark `code`, if any. Return the file and its decoded image.
+
+    The watermark is read back from the file, and the quality is raised if it did not survive.
+
+    Raises:
+        MarkError: the image cannot carry a watermark, or already has one.
+    """
+    if code is not None:
+        image, info = embed_unchecked(image, code), image.info
+        image.info = info
+    higher = [quality for quality in RAISED_QUALITIES if quality > (encoding.quality or QUALITIES[-1])]
+    notes: tuple[str, ...] = ()
+    while True:
+        data = encoding.encode(image)
+        shown = image if encoding.format is PNG else open_checked(data)
+        try:
+            if code is not None:
+                check_readable(shown.convert("L"), code)
+            return EditedFile(data=data, notes=notes), shown
+        except MarkError:
+            if not higher:
+                raise
+        encoding = replace(encoding, quality=higher.pop(0))
+        notes = (f"It was encoded at quality {encoding.quality}, which the watermark needs.",)

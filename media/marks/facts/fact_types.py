@@ -1,0 +1,207 @@
+"""Frozen types for what a file's metadata claims about its origin. All names in them are untrusted input."""
+
+from __future__ import annotations
+
+from dataclasses import asdict, dataclass
+from enum import StrEnum
+from typing import Any, Final
+
+ACTIVE: Final = "active"
+PARENT: Final = "parentOf"
+CERTIFICATE_CODES: Final = "signingCredential."
+"""The prefix of C2PA's status codes about a signer's certificate."""
+
+
+class Presence(StrEnum):
+    """Whether a file has a C2PA manifest."""
+
+    NONE = "none"
+    PRESENT = "present"
+    ELSEWHERE = "elsewhere"
+    """The file only has the URL of a remote manifest, which is never fetched."""
+    DAMAGED = "damaged"
+
+
+class CreationMethod(StrEnum):
+    """How an image was made, according to its C2PA manifests."""
+
+    GENERATED = "generated"
+    COMPOSITE = "composite"
+    """Parts of the image are generated."""
+    CAMERA = "camera"
+    OTHER = "other"
+    UNSTATED = "unstated"
+
+
+class Certificate(StrEnum):
+    """The state of a signer's certificate, regardless of whether its issuer is trusted."""
+
+    VALID = "valid"
+    EXPIRED = "expired"
+    """The certificate is not valid today, and no accepted time stamp shows that it was valid when it signed."""
+    UNSUITABLE = "unsuitable"
+    """The certificate is not meant for signing manifests."""
+    REVOKED = "revoked"
+    """An OCSP response in the file says that the certificate was revoked."""
+    UNCHECKED = "unchecked"
+
+
+class TimeStamp(StrEnum):
+    """The state of a signature's time stamp."""
+
+    NONE = "none"
+    TRUSTED = "trusted"
+    UNTRUSTED = "untrusted"
+    INVALID = "invalid"
+    UNCHECKED = "unchecked"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Step:
+    """One step in an image's history: a C2PA manifest, or an ingredient that has a source type but no manifest."""
+
+    id: str | None
+    """The C2PA manifest's label, or None for an ingredient that has no manifest.
+
+    Such an ingredient takes its signer and verification results from the manifest that lists it.
+    """
+    relationship: str = ACTIVE
+    """`active` for the newest manifest; otherwise its C2PA relationship: `parentOf`, `componentOf` or `inputTo`."""
+    used_by: int | None = None
+    """Index in `ManifestFacts.steps` of the manifest that lists this one as an ingredient; None for the newest."""
+    signer: str | None = None
+    organisation: str | None = None
+    software: tuple[str, ...] = ()
+    model: str | None = None
+    """The generator named in the `c2pa.ai-disclosure` assertion, with its version if an action states one."""
+    actions: tuple[str, ...] = ()
+    sources: tuple[str, ...] = ()
+    """The IPTC Digital Source Types that this manifest or ingredient states, as short names like `digitalCapture`."""
+    camera: str | None = None
+    """The camera's make and model, from the signed EXIF of a manifest without ingredients."""
+    signature_valid: bool | None = None
+    """Whether the manifest is unchanged since it was signed; None if that was not checked."""
+    certificate: Certificate = Certificate.UNCHECKED
+    signer_trusted: bool | None = None
+    time_stamp: TimeStamp = TimeStamp.UNCHECKED
+    time: str | None = None
+    """The time in the signature's time stamp, in ISO 8601."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ManifestFacts:
+    """The claims in a file's C2PA manifests, and the results of verifying them."""
+
+    presence: Presence
+    address: str | None = None
+    """The URL of a remote manifest, if `presence` is `ELSEWHERE`."""
+    reason: str | None = None
+    """Why the manifest cannot be read, if `presence` is `DAMAGED`."""
+    image_unchanged: bool | None = None
+    """Whether the file is unchanged since its newest manifest was signed; None if that is unknown."""
+    steps: tuple[Step, ...] = ()
+    """The C2PA manifests and ingredients in the image's history, newest first, each before its own ingredients."""
+    problems: tuple[str, ...] = ()
+    """The failure codes that the C2PA library reported."""
+    origin: CreationMethod = CreationMethod.UNSTATED
+    origin_index: int | None = None
+    """Index in `steps` of the C2PA manifest or ingredient that states how the image was made; None if none does."""
+    sources: tuple[str, ...] = ()
+    """The source types that determine `origin`; empty if it follows only from a camera's signed EXIF."""
+
+    @property
+    def active(self) -> Step | None:
+        """The newest C2PA manifest, the only one whose signature covers the file's bytes; None if there is none."""
+        return self.steps[0] if self.steps else None
+
+    @property
+    def origin_step(self) -> Step | None:
+        """The C2PA manifest or ingredient that states how the image was made; None if none does."""
+        return None if self.origin_index is None else self.steps[self.origin_index]
+
+    @property
+    def is_checked(self) -> bool:
+        """Whether signatures were verified, which requires the extra `c2pa`."""
+        return self.active is not None and self.active.signature_valid is not None
+
+    @property
+    def is_broken(self) -> bool:
+        """Whether the image or its manifests were changed after signing. A bad certificate is not a change."""
+        return self.active is not None and False in {self.image_unchanged, self.active.signature_valid}
+
+    @property
+    def is_well_formed(self) -> bool:
+        """Whether all C2PA checks passed, ignoring those of certificates."""
+        return all(code.startswith(CERTIFICATE_CODES) for code in self.problems)
+
+    @property
+    def is_origin_intact(self) -> bool:
+        """Whether the image is unchanged, and each manifest back to its origin has a valid signature and certificate."""
+        path = self._path_to_origin()
+        return (
+            bool(path and self.image_unchanged)
+            and self.is_well_formed
+            and all(step.signature_valid and step.certificate is Certificate.VALID for step in path)
+        )
+
+    @property
+    def is_origin_trusted(self) -> bool:
+        """Whether `is_origin_intact` is true and every signer back to the origin is trusted.
+
+        Trusting only the origin's signer would not be enough, because anyone can list a trusted manifest as a
+        parent.
+        """
+        return self.is_origin_intact and all(step.signer_trusted for step in self._path_to_origin())
+
+    def _path_to_origin(self) -> list[Step]:
+        path, index = [], self.origin_index
+        while index is not None:
+            path.append(self.steps[index])
+            index = self.steps[index].used_by
+        return path
+
+    def as_json(self) -> dict[str, Any]:
+        return {
+            "presence": self.presence.value,
+            "address": self.address,
+            "reason": self.reason,
+            "image_unchanged": self.image_unchanged,
+            "problems": list(self.problems),
+            "origin": self.origin.value,
+            "origin_step": self.origin_index,
+            "origin_trusted": self.is_origin_trusted,
+            "sources": list(self.sources),
+            "steps": [
+                {key: list(item) if isinstance(item, tuple) else item for key, item in asdict(step).items()}
+                for step in self.steps
+            ],
+        }
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Label:
+    """A record that an image file contains unsigned metadata left by a generator such as ComfyUI.
+
+    It never contains text from the file.
+    """
+
+    tool: str
+    field: str
+    """Where the metadata was found, such as `PNG text` or `EXIF`."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FileFacts:
+    """Everything that a file's metadata says about its origin."""
+
+    manifest: ManifestFacts
+    source_field: str | None = None
+    """The unsigned IPTC Digital Source Type in the file's XMP, as a short name."""
+    labels: tuple[Label, ...] = ()
+
+    def as_json(self) -> dict[str, Any]:
+        return {
+            "manifest": self.manifest.as_json(),
+            "source_field": self.source_field,
+            "labels": [asdict(label) for label in self.labels],
+        }

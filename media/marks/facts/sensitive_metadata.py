@@ -1,0 +1,52 @@
+"""Finds metadata that the owner of an image may not want to publish: prompts, workflows and GPS positions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+from typing import Final
+
+from ...metadata import xmp
+from ...metadata.blocks import MetadataBlock, MetadataKind, find_blocks
+from ...metadata.exif import exif_texts
+from ...metadata.tiff import Tiff
+from .generator_labels import EXIF_FIELDS_MAX, is_prompt_field, read_labels
+
+PROMPTS: Final = "prompts or workflows"
+POSITIONS: Final = "GPS positions"
+
+_GPS_DIRECTORY: Final = 0x8825
+_GPS_LATITUDE: Final = 2
+"""The EXIF tag GPSLatitude (EXIF 2.32, section 4.6.6)."""
+
+
+def find_disclosures(data: bytes) -> tuple[str, ...]:
+    """Return the kinds of private data in an image file's metadata: `PROMPTS`, GPS `POSITIONS`, both or neither."""
+    blocks = list(find_blocks(data))
+    if not blocks:
+        return ()
+    tools = {label.tool for label in read_labels(data)}
+    texts = [
+        *islice(exif_texts(data), EXIF_FIELDS_MAX),
+        *(item for block in blocks for item in _texts(block)),
+    ]
+    found = {
+        PROMPTS: any(is_prompt_field(key, text, tools) for key, text in texts),
+        POSITIONS: any(key == "GPSLatitude" for key, _ in texts) or any(map(_has_position, blocks)),
+    }
+    return tuple(what for what, is_found in found.items() if is_found)
+
+
+def _texts(block: MetadataBlock) -> Iterator[tuple[str, str]]:
+    if block.kind is MetadataKind.TEXT:
+        yield block.key, block.content.decode(errors="replace")
+    elif block.kind is MetadataKind.XMP:
+        yield from ((item.name, text) for item in xmp.properties(block.content) for text in item.values)
+
+
+def _has_position(block: MetadataBlock) -> bool:
+    tiff = Tiff.of(block.content) if block.kind is MetadataKind.EXIF else None
+    if tiff is None:
+        return False
+    pointers = filter(None, (page.fields.get(_GPS_DIRECTORY) for page in tiff.pages()))
+    return any(_GPS_LATITUDE in tiff.directory(tiff.first_number(item)).fields for item in pointers)

@@ -1,0 +1,172 @@
+"""Writes marked copies of images into an output folder, and assigns their watermark numbers.
+
+Several processes may write to one folder. They lock the folder to allocate numbers and to put a finished copy
+in place.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from pathlib import Path, PurePosixPath
+from typing import Final
+
+from ..files.atomic_write import write_file
+from ..files.file_sources import read_path
+from ..files.image_finder import FoundImage, LeftOut, open_images
+from ..files.result_folder import RESULT_GROWTH_MAX, ResultFolder
+from ..watermark.registration_code import NUMBERING_BYTES_MAX, NUMBERING_FILE, Numbering, watermark_code
+from .anonymized_guard import RECORD_FILE, anonymized_image_error, record_above
+from .marker import Marker
+
+MARKED_GROWTH_MAX: Final = RESULT_GROWTH_MAX
+MARKED: Final = "marked"
+FOUND: Final = "found"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MarkedFile:
+    """An image and its marked copy."""
+
+    source: str
+    copy: Path
+    result: str
+    """`"marked"` if this run wrote the copy, or `"found"` if an earlier run did."""
+    notes: tuple[str, ...] = ()
+    """Notes on what the copy could not preserve. Empty if an earlier run wrote the copy."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FailedFile:
+    """An image that could not be marked, with the reason."""
+
+    source: str
+    error: Exception
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MarkReport:
+    """The result of `mark_files`: the images that have a marked copy, and those that failed."""
+
+    files: tuple[MarkedFile, ...]
+    failed: tuple[FailedFile, ...]
+
+
+def mark_files(
+    paths: Iterable[Path | str] | Path | str,
+    out: Path | str,
+    marker: Marker,
+    *,
+    watermark: bool = False,
+    on_progress: Callable[[str, int, int], object] = lambda *_: None,
+    on_left_out: Callable[[LeftOut], object] | None = None,
+) -> MarkReport:
+    """Write a marked copy of each image below `out`. An image that fails does not stop the others.
+
+    No file is replaced, and a copy that an earlier call wrote is not signed again. Results of `anonymize` are
+    refused.
+
+    Args:
+        paths: one or several images, folders and zip archives. Links to files in a folder are followed.
+        out: the folder for the copies, which keep their paths within a folder or archive.
+        marker: signs the copies; see `open_marker`.
+        watermark: also embed a watermark, of the kind that the marker was opened with.
+        on_progress: called with the name of the step, the number of the image and the total.
+        on_left_out: called for each folder or archive in which files were skipped.
+    """
+    files: list[MarkedFile] = []
+    failed: list[FailedFile] = []
+    others: dict[Path, frozenset[str]] = {}
+
+    def keep(left_out: LeftOut) -> None:
+        others[left_out.path] = frozenset(left_out.others)
+        if on_left_out is not None:
+            on_left_out(left_out)
+
+    with open_images(paths, skip=Path(out), follow_links=True, on_left_out=keep) as images:
+        output = _MarkedFolder(out, marker, watermark=watermark)
+        output.reserve_numbers([image.output_name for image in images])
+        for number, image in enumerate(images, 1):
+            on_progress("mark", number, len(images))
+            try:
+                _check_not_anonymized(image, others.get(image.given, frozenset()))
+                files.append(output.write(image))
+            except Exception as error:
+                if not callable(getattr(error, "diagnostics", None)):
+                    raise
+                failed.append(FailedFile(source=image.name, error=error))
+    return MarkReport(files=tuple(files), failed=tuple(failed))
+
+
+def _check_not_anonymized(image: FoundImage, others: frozenset[str]) -> None:
+    """Raise MarkError if an image is in an output folder of `facechain anonymize`.
+
+    `others` lists the non-image files of the folder or archive in which the image was found.
+    """
+    is_packed = bool(image.inside) and image.given.is_file()
+    path = image.given if is_packed else image.given / image.inside
+    records = (str(folder / RECORD_FILE) for folder in PurePosixPath(image.inside).parents)
+    if (is_packed and not others.isdisjoint(records)) or record_above(path):
+        raise anonymized_image_error(f"{RECORD_FILE} in its folder shows that it is an anonymised photograph")
+
+
+class _MarkedFolder(ResultFolder):
+    """Writes the marked copies of one `mark_files` call into the output folder."""
+
+    def __init__(self, path: Path | str, marker: Marker, *, watermark: bool) -> None:
+        super().__init__(path)
+        self._marker = marker
+        self._has_watermarks = watermark
+        self._numbers: dict[str, tuple[bytes, int]] = {}
+        """The watermark seed and number reserved for each output name that is not yet written."""
+
+    def reserve_numbers(self, names: Sequence[str]) -> None:
+        """Allocate a watermark number for each output file name that does not exist yet.
+
+        A name that had a number before gets a new one, because an image with the old number may have been
+        delivered.
+        """
+        wanted = [name for name in names if self._has_watermarks and not self.has(name)]
+        if not wanted:
+            return
+        file = self.path / NUMBERING_FILE
+        with self.locked():
+            known = (
+                Numbering.decode(read_path(str(file), NUMBERING_BYTES_MAX))
+                if file.exists()
+                else Numbering(seed=secrets.token_bytes(32), numbers={})
+            )
+            numbering = known.renumbering(wanted)
+            write_file(file, numbering.encode())
+        self._numbers |= {name: (numbering.seed, numbering.numbers[name]) for name in wanted}
+
+    def write(self, image: FoundImage) -> MarkedFile:
+        """Write the marked copy of an image, unless an earlier run already did."""
+        data, target = image.read(), self.path / image.output_name
+        notes = None if self.has(image.output_name) else self._mark(image, data)
+        if notes is None:
+            self.read_existing(image, lambda marked: self._is_copy(marked, data))
+        return MarkedFile(
+            source=image.name, copy=target, result=FOUND if notes is None else MARKED, notes=notes or ()
+        )
+
+    def _mark(self, image: FoundImage, data: bytes) -> tuple[str, ...] | None:
+        """Mark an image, write its output file, and return notes on what the copy could not preserve.
+
+        Return None if another process wrote a file of that name meanwhile.
+        """
+        name = image.output_name
+        if name not in self._numbers:
+            self.reserve_numbers([name])
+        if self._has_watermarks and name not in self._numbers:
+            return None
+        seed, number = self._numbers.pop(name, (None, 0))
+        marked = self._marker.mark(data, None if seed is None else watermark_code(seed, number), seed=seed)
+        with self.locked():
+            return marked.notes if self.create(image, marked.data) else None
+
+    def _is_copy(self, marked: bytes, data: bytes) -> bool:
+        """Return whether `marked` is a marked copy of the image `data`, whatever its watermark number is."""
+        code = self._marker.watermark_of(marked) if self._has_watermarks else None
+        return (code is not None) == self._has_watermarks and self._marker.has_made(marked, data, code)

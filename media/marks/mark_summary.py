@@ -1,0 +1,111 @@
+"""Summarises an image's manifests, metadata labels and watermarks as JSON, for `facechain read`.
+
+The summary covers any signer's marks. The manifests are also included in full, as the C2PA library describes
+them.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from ..errors import MarkError
+from ..formats.identification import format_of
+from ..pixels.pixel_hashing import ImageRejected, decode_as_displayed, decode_image
+from ..watermark import read as read_watermark
+from ..watermark.reading import read_in_file
+from ..watermark.trustmark_reader import TrustMarkReader
+from .c2pa_reader import C2paStore, open_context, read_store
+from .facts import Certificate, ManifestFacts, Presence
+from .facts.reader import read_facts
+from .facts.trust_lists import NO_TRUST, TrustLists
+from .manifest_store import ACTIONS, REGISTRATION, SOFT_BINDING, maps_in
+
+
+def read_marks(data: bytes, *, roots: bytes = b"", trust: TrustLists = NO_TRUST) -> dict[str, Any] | None:
+    """Return an image's marks as JSON, or None if it has none. The PEM `roots` are added to `trust.signers`.
+
+    `manifest` summarises the C2PA manifest, and `source_field` is IPTC's Digital Source Type; either may be
+    None. `labels` names the generators that left unsigned metadata.
+
+    Raises:
+        MarkError: the file is not an image, or its manifest is too damaged to read.
+    """
+    facts = read_facts(data, trust=TrustLists(signers=roots + trust.signers, time_stamps=trust.time_stamps))
+    presence = facts.manifest.presence
+    if presence is Presence.DAMAGED:
+        raise MarkError(facts.manifest.reason or "the image's manifest is damaged")
+    store = C2paStore(content={})
+    if presence is Presence.PRESENT or format_of(data) is None:  # for a non-image, this raises the error
+        with open_context() as context:
+            store = read_store(data, context) or store
+    if presence is Presence.NONE and facts.source_field is None and not facts.labels:
+        return None
+    return facts.as_json() | {
+        "manifest": None if presence is Presence.NONE else _summary(facts.manifest, store),
+        "manifests": store.content.get("manifests", {}),
+    }
+
+
+def read_watermarks(data: bytes, trustmarks: TrustMarkReader) -> dict[str, str | None]:
+    """Read an image's watermark, and return a dict with three keys, of which at most one is not None.
+
+    `watermark` is facechain's code in hex, and `trustmark` is the code in an Adobe TrustMark.
+    `watermark_not_checked` says why the image could not be decoded.
+    """
+    result: dict[str, str | None] = dict.fromkeys(("watermark", "trustmark", "watermark_not_checked"))
+    try:
+        pixels = decode_image(data)
+    except ImageRejected as error:
+        preview = decode_as_displayed(data)
+        if preview is None:
+            return result | {"watermark_not_checked": error.message}
+        pixels = preview
+    if (watermark := read_in_file(data, pixels, read_watermark)) is not None:
+        return result | {"watermark": watermark.code.hex()}
+    trustmark = read_in_file(data, pixels, trustmarks.read)
+    return result | {"trustmark": None if trustmark is None else trustmark.hex()}
+
+
+def _summary(facts: ManifestFacts, store: C2paStore) -> dict[str, Any]:
+    active, step = store.active, facts.active
+    signature = active.get("signature_info", {})
+    checks = facts.as_json()
+    return {
+        "state": _state(facts),
+        "problems": checks["problems"],
+        "elsewhere": facts.address,
+        "signer": signature.get("common_name"),
+        "organisation": signature.get("issuer"),
+        "time": signature.get("time"),
+        "made_by": [str(item.get("name")) for item in active.get("claim_generator_info") or ()],
+        "sources": list(dict.fromkeys((*facts.sources, *(step.sources if step else ())))),
+        "actions": [
+            str(item.get("action"))
+            for assertion in store.says(ACTIONS)
+            for item in maps_in(assertion, "actions")
+        ],
+        "registration": next(store.says(REGISTRATION), None),
+        "fingerprints": [item.get("alg") for item in store.says(SOFT_BINDING)],
+        "earlier": [
+            {"title": item.get("title"), "has_manifest": "active_manifest" in item}
+            for item in active.get("ingredients") or ()
+        ],
+        **{
+            key: checks[key]
+            for key in ("image_unchanged", "origin", "origin_step", "origin_trusted", "steps")
+        },
+        **{
+            key: getattr(step, key, None)
+            for key in ("signature_valid", "certificate", "signer_trusted", "time_stamp")
+        },
+    }
+
+
+def _state(facts: ManifestFacts) -> str:
+    """Classify a manifest as `trusted`, `valid` (intact, but the signer is not trusted), `invalid` or `elsewhere`."""
+    step = facts.active
+    if step is None:
+        return "elsewhere"
+    if facts.is_broken or not facts.is_well_formed or step.certificate is Certificate.REVOKED:
+        return "invalid"
+    return "trusted" if step.signer_trusted else "valid"

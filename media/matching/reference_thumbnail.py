@@ -1,0 +1,42 @@
+"""Creates thumbnails ("references") of unpublished images, and compares other images with them.
+
+The author's node uses them to confirm matches without having the images themselves.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from io import BytesIO
+from typing import Final
+
+from ..pixels.pixel_hashing import ImageRejected, Pixels, decode_image
+from .comparison import Comparison, ComparisonOutcome, compare
+
+REFERENCE_SIDE_PIXELS: Final = 256
+REFERENCE_BYTES_MAX: Final = 2**17
+"""Maximum size of an unpublished image's JPEG thumbnail. Even pure noise compresses to half of this."""
+_QUALITY: Final = 85
+
+
+def make_reference(pixels: Pixels) -> bytes:
+    """Return a JPEG thumbnail without metadata, of at most `REFERENCE_SIDE_PIXELS` a side."""
+    from PIL import Image
+
+    image = Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb)
+    image.thumbnail((REFERENCE_SIDE_PIXELS, REFERENCE_SIDE_PIXELS), Image.Resampling.BICUBIC)
+    file = BytesIO()
+    image.save(file, "JPEG", quality=_QUALITY, subsampling=0)
+    return file.getvalue()
+
+
+def compare_with_reference(image: Pixels, reference: bytes) -> Comparison | None:
+    """Compare an image with the thumbnail of an unpublished one. Return None if the thumbnail is damaged.
+
+    The result omits where and how much they differ. Otherwise an attacker who has part of the image could
+    reconstruct the rest by trial and error.
+    """
+    try:
+        found = compare(image, decode_image(reference))
+    except ImageRejected:
+        return None
+    return replace(found, regions=(), changed_share=0.0 if found.outcome is ComparisonOutcome.SAME else 1.0)

@@ -1,0 +1,160 @@
+"""Computes the 256-bit perceptual hash by which edited copies of a registered image are found.
+
+The hash is only a search aid, never part of a consensus rule: a match is always recomputed from the pixels
+and reported with its distance.
+
+The luma plane is averaged down to 32 x 32 cells and transformed by a DCT-II. Each of the 256 lowest
+frequencies, excluding the constant ones, gives a bit by comparison with their median. All values are integers
+below 2**53, so the float64 matrix products are exact in any order of summation, and every machine computes
+the same bits.
+Source: ``docs/protocol.md``, section "Perceptual hash".
+"""
+
+from __future__ import annotations
+
+import math
+from functools import cache, lru_cache
+from typing import TYPE_CHECKING, Any
+
+from ...consensus.payloads import PERCEPTUAL_BYTES
+
+if TYPE_CHECKING:
+    import numpy as np
+    from numpy.typing import NDArray
+
+    from .pixel_hashing import Pixels
+
+HASH_BYTES = PERCEPTUAL_BYTES
+GRID = 32
+"""The image is averaged down to this many cells a side before the DCT."""
+
+BLOCK = 16
+"""The number of DCT frequencies kept in each direction: 16 x 16 = 256 bits."""
+
+IMAGES_AT_ONCE = 256
+"""Images hashed per array operation: enough to amortise the overhead, few enough to fit the CPU cache."""
+
+PIXELS_AT_ONCE = 2**15
+"""Images are averaged in strips of about this many pixels."""
+
+MATCH_DISTANCE = 48
+"""The greatest Hamming distance at which an image counts as a visual match of a registered one.
+
+Chosen from what tests/bench/bench_looks.py measures on 32 x 32 faces of the built-in generator (tables in
+docs/matching.md, section "Distances of the perceptual hash").
+"""
+
+MATCH_PAIRS_MEASURED = 1_999_000
+"""The number of pairs of different generated faces that were compared. None was within `MATCH_DISTANCE`."""
+
+MATCH_FALSE_RATE_BOUND = 3 / MATCH_PAIRS_MEASURED
+"""A 95% upper bound (rule of three) on the rate at which two different faces are within `MATCH_DISTANCE`."""
+
+LUMA_WEIGHTS = (299, 587, 114)
+"""The ITU-R BT.601 luma weights of red, green and blue, in thousandths."""
+
+LUMA_SCALE = sum(LUMA_WEIGHTS)
+CELL_SCALE = 256
+"""Each cell of the downscaled image stores its mean luma (0 to 255) times this factor, rounded down."""
+
+COSINE_SCALE = 4_096
+"""The DCT's cosines are multiplied by this and rounded, so that all arithmetic is on integers.
+
+The results need at most 50 bits, which float64 holds exactly.
+"""
+
+
+def perceptual_hash(pixels: Pixels) -> bytes:
+    """Return the 32-byte perceptual hash of an image of any size."""
+    import numpy as np
+
+    samples = np.frombuffer(pixels.rgb, dtype=np.uint8).reshape(1, pixels.height, pixels.width, 3)
+    return perceptual_hashes(samples)[0]
+
+
+def perceptual_hashes(images: NDArray[np.uint8]) -> list[bytes]:
+    """Return the 32-byte perceptual hash of each image in a uint8 array of shape (n, height, width, 3)."""
+    groups = (images[start : start + IMAGES_AT_ONCE] for start in range(0, len(images), IMAGES_AT_ONCE))
+    return [look for group in groups for look in _hash_group(group)]
+
+
+def _hash_group(images: NDArray[np.uint8]) -> list[bytes]:
+    import numpy as np
+
+    cells = _cells(images)
+    cells -= cells.sum(axis=(1, 2), keepdims=True, dtype=np.int32) // (GRID * GRID)
+    spectrum = cosines() @ (cells.astype(np.float64) @ cosines().T)
+    low = spectrum.reshape(len(images), BLOCK * BLOCK)
+    middle = np.sort(low, axis=1)[:, BLOCK * BLOCK // 2 - 1 : BLOCK * BLOCK // 2 + 1].sum(axis=1)
+    return [row.tobytes() for row in np.packbits(2 * low > middle[:, None], axis=1)]
+
+
+def is_distinctive(look: bytes) -> bool:
+    """Return False for the perceptual hash of a flat or striped image, which would match any other such image.
+
+    Normally half of the 256 frequencies are above their median. If almost none is, most of them are zero.
+    """
+    return int.from_bytes(look, "big").bit_count() > MATCH_DISTANCE
+
+
+def hamming(left: bytes, right: bytes) -> int:
+    """Count the differing bits of two perceptual hashes (0 to 256)."""
+    return (int.from_bytes(left, "big") ^ int.from_bytes(right, "big")).bit_count()
+
+
+def _cells(images: NDArray[np.uint8]) -> NDArray[np.int32]:
+    """Average each image's luma down to a grid, giving shape (n, GRID, GRID)."""
+    import numpy as np
+
+    height, width = images.shape[1:3]
+    if height == width == GRID:  # every sample is a cell
+        return (_luma(images) * np.uint32(CELL_SCALE) // np.uint32(LUMA_SCALE)).astype(np.int32)
+    across = _averaging(width).T
+    if height % GRID == 0:  # no row straddles two cells, so rows can be summed before computing luma
+        bands = images.reshape(len(images), GRID, -1, width, 3).sum(axis=2, dtype=np.uint32)
+        sums = GRID * (_luma(bands).astype(np.float64) @ across)
+    else:
+        down, rows = _averaging(height), max(1, PIXELS_AT_ONCE // (len(images) * width))
+        sums = np.zeros((len(images), GRID, GRID))
+        for top in range(0, height, rows):
+            luma = _luma(images[:, top : top + rows]).astype(np.float64)
+            sums += down[:, top : top + rows] @ (luma @ across)
+    cells: NDArray[np.int32] = (sums.astype(np.int64) * CELL_SCALE // (LUMA_SCALE * width * height)).astype(
+        np.int32
+    )
+    return cells
+
+
+def _luma(images: NDArray[np.uint8 | np.uint32]) -> NDArray[np.uint32]:
+    import numpy as np
+
+    luma = np.zeros(images.shape[:3], dtype=np.uint32)
+    for channel, weight in enumerate(LUMA_WEIGHTS):
+        luma += images[..., channel] * np.uint32(weight)
+    return luma
+
+
+@lru_cache(maxsize=4)
+def _averaging(size: int) -> Any:
+    """Return the (GRID, size) matrix of how much of each sample lies in each cell, in units of 1/GRID."""
+    import numpy as np
+
+    cell_starts = np.arange(GRID)[:, None] * size
+    sample_starts = np.arange(size)[None, :] * GRID
+    ends = np.minimum(cell_starts + size, sample_starts + GRID)
+    return np.clip(ends - np.maximum(cell_starts, sample_starts), 0, None).astype(np.float64)
+
+
+@cache
+def cosines() -> Any:
+    """Return the integer DCT-II matrix of shape (BLOCK, GRID) for frequencies 1 to BLOCK, omitting the constant row."""
+    import numpy as np
+
+    rows = [
+        [
+            round(COSINE_SCALE * math.cos(math.pi * frequency * (2 * cell + 1) / (2 * GRID)))
+            for cell in range(GRID)
+        ]
+        for frequency in range(1, BLOCK + 1)
+    ]
+    return np.asarray(rows, dtype=np.float64)

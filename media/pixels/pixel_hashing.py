@@ -1,0 +1,243 @@
+"""Decodes an image file to pixels, and computes the two exact hashes that identify it: pixel hash and file hash.
+
+Files that display identically have the same pixel hash: grey is converted to RGB, the colours of fully
+transparent pixels are ignored, and 16-bit samples that were widened from 8 bits count as 8. The module does
+no I/O.
+Source: ``docs/protocol.md``, section "Images".
+"""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import struct
+from dataclasses import dataclass, replace
+from itertools import groupby
+
+from ...consensus.base.errors import DecodeError
+from ...consensus.base.hashing import sha256, tagged_hash
+from ..formats.chunks import png_chunks, webp_chunks
+from ..formats.identification import AVIF, FORMATS, HEIC, JPEG, MAX_FILE_BYTES, PNG_SIGNATURE, WEBP, format_of
+from .frames import (
+    AS_STORED,
+    TIFF_REDUCED,
+    TIFF_SUBFILE,
+    decoding,
+    first_frame_as_shown,
+    read_frames,
+    stored_orientation,
+)
+from .limits import (
+    MAX_CHUNKS,
+    MAX_PIXELS,
+    MAX_SIDE_PIXELS,
+    PNG_HEADER_BYTES,
+    WEBP_PIXEL_CHUNKS,
+    ImageRejected,
+)
+from .open_image import PNG_DEPTH_AT
+from .samples import OPAQUE, RGBA, Frame, Samples, flatten, with_alpha
+
+__all__ = [
+    "AS_STORED",
+    "MAX_CHUNKS",
+    "MAX_FILE_BYTES",
+    "MAX_PIXELS",
+    "MAX_SIDE_PIXELS",
+    "OPAQUE",
+    "PNG_HEADER_BYTES",
+    "PNG_SIGNATURE",
+    "TIFF_REDUCED",
+    "TIFF_SUBFILE",
+    "WEBP_PIXEL_CHUNKS",
+    "ImageRejected",
+    "Pixels",
+    "decode_as_displayed",
+    "decode_if_rotated",
+    "decode_image",
+    "file_hash",
+    "is_known_by_file",
+    "is_lossy",
+    "pixel_hash",
+]
+
+PIXEL_HASH_TAG = "facechain/pixels/v1"
+FRAMES_HASH_TAG = "facechain/frames/v1"
+
+PNG_ALPHA_COLOURS = frozenset({4, 6})
+"""The PNG colour types with an alpha channel. Unused here, and kept because the name was released."""
+
+MEDIA_TYPES = {item.media_type: item.decoder for item in FORMATS}
+"""Pillow's format name for each accepted media type."""
+
+PERCEPTUAL_HASH_FORMATS = tuple(MEDIA_TYPES.values())
+"""Pillow's names of the formats from which a perceptual hash can be computed."""
+
+LOSSY = frozenset({JPEG, AVIF, HEIC})
+"""The formats for which different decoders may produce slightly different pixels. WebP is judged file by file."""
+
+OPAQUE_MODES = frozenset({"1", "L", "P", "RGB"})
+"""Pillow's modes without an alpha channel. Unused here, and kept because the name was released."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Pixels:
+    """A decoded image."""
+
+    width: int
+    height: int
+    rgb: bytes
+    """The first frame flattened onto white: ``3 * width * height`` bytes, row by row."""
+    media_type: str
+    samples_hash: bytes | None = None
+    """The pixel hash of an image with transparency, 16 bits or several frames, which `rgb` does not fully describe."""
+    alpha: bytes | None = None
+    """The first frame's alpha channel, one byte per pixel; None if it is opaque."""
+
+
+def decode_image(data: bytes) -> Pixels:
+    """Decode an image file, enforcing the formats and limits that apply to registration.
+
+    Raises:
+        ImageRejected: codes ``image-size``, ``image-format``, ``image-library``, ``image-depth`` or
+            ``image-damaged``.
+    """
+    with decoding():
+        frames = read_frames(data)
+        first = next(frames)
+        pixels = _pixels_of(first)
+        is_plain = pixels.alpha is None and _is_eight_bit(first)
+        # Decoding the second frame invalidates the first. An opaque 8-bit one can be hashed from `rgb`
+        # afterwards.
+        hashes = [] if is_plain else [_frame_hash(first)]
+        hashes += map(_frame_hash, frames)
+    if is_plain and hashes:
+        hashes.insert(0, _frame_hash(_frame_of(pixels)))
+    distinct = [digest for digest, _ in groupby(hashes)]
+    found = format_of(data)
+    return replace(
+        pixels,
+        media_type=found.media_type if found else "",
+        samples_hash=None if is_plain and len(distinct) <= 1 else tagged_hash(FRAMES_HASH_TAG, *distinct),
+    )
+
+
+def decode_as_displayed(data: bytes) -> Pixels | None:
+    """Decode the first frame upright, for a perceptual hash or a watermark. Do not use it for the pixel hash.
+
+    The usual size limits apply. Returns None if the file cannot be decoded. The result's media type is empty.
+    """
+    try:
+        with decoding():
+            return _pixels_of(first_frame_as_shown(data))
+    except ImageRejected:
+        return None
+
+
+def decode_if_rotated(data: bytes) -> Pixels | None:
+    """Decode a PNG or WebP upright if its EXIF asks for a rotation or flip. Return None for any other file."""
+    try:
+        turn = stored_orientation(data)
+    except DecodeError:
+        return None
+    return None if turn is None else decode_as_displayed(data)
+
+
+def is_lossy(data: bytes) -> bool:
+    """Return whether a file is lossy, so that different decoders may produce slightly different pixels from it."""
+    found = format_of(data)
+    if found is not WEBP:
+        return found in LOSSY
+    for chunk in webp_chunks(data):
+        if chunk.name in {b"VP8 ", b"ALPH"}:
+            return True
+        # A frame's own chunks follow 16 bytes of position and timing.
+        if chunk.name == b"ANMF" and bytes(chunk.content[16:20]) != b"VP8L":
+            return True
+    return False
+
+
+def is_known_by_file(data: bytes) -> bool:
+    """Return whether a file's registered pixel hash may differ from the computed one, so its file hash must decide.
+
+    That is true of lossy formats, and of a grey PNG of 2 or 4 bits with a colour key, which release a9bab1c
+    treated as opaque.
+    """
+    if data.startswith(PNG_SIGNATURE) and data[PNG_DEPTH_AT : PNG_DEPTH_AT + 2] in {b"\2\0", b"\4\0"}:
+        return any(chunk.name == b"tRNS" for chunk in png_chunks(data))
+    return is_lossy(data)
+
+
+def pixel_hash(pixels: Pixels) -> bytes:
+    """Hash an image's size and samples. The result is the same in any lossless encoding and with any metadata."""
+    size = struct.pack(">II", pixels.width, pixels.height)
+    return pixels.samples_hash or tagged_hash(PIXEL_HASH_TAG, size, pixels.rgb)
+
+
+def file_hash(data: bytes) -> bytes:
+    """SHA-256 of the file's bytes."""
+    return sha256(data)
+
+
+def _pixels_of(frame: Frame) -> Pixels:
+    import numpy as np
+
+    rgb, alpha = io.BytesIO(), io.BytesIO()  # BytesIO avoids the extra copy that joining strips would make
+    is_opaque = True
+    for strip in frame.strips():
+        rgb.write(np.ascontiguousarray(flatten(strip)).data)
+        if strip.shape[2] == RGBA:
+            levels = (strip[..., 3] >> 8 * (strip.itemsize - 1)).astype(np.uint8, order="C")
+            is_opaque = is_opaque and levels.min() == OPAQUE
+            alpha.write(levels.data)
+    return Pixels(
+        width=frame.width,
+        height=frame.height,
+        rgb=rgb.getvalue(),
+        media_type="",
+        alpha=None if is_opaque else alpha.getvalue(),
+    )
+
+
+def _frame_of(pixels: Pixels) -> Frame:
+    import numpy as np
+
+    return Frame.of(np.frombuffer(pixels.rgb, np.uint8).reshape(pixels.height, pixels.width, 3))
+
+
+def _is_eight_bit(frame: Frame) -> bool:
+    """Return whether a frame is 8-bit, or 16-bit widened from 8 by repeating each byte or appending a zero."""
+    if frame.crop((0, 0, 1, 1)).itemsize == 1:
+        return True
+    is_repeated = is_padded = True
+    for strip in map(_visible, frame.strips()):
+        is_repeated = is_repeated and not (strip % 257).any()
+        is_padded = is_padded and not ((strip[..., :3] & 0xFF).any() or _has_deep_alpha(strip))
+        if not (is_repeated or is_padded):
+            return False
+    return True
+
+
+def _has_deep_alpha(samples: Samples) -> bool:
+    """Return whether a 16-bit alpha channel uses its low byte, other than for full opacity (0xFFFF)."""
+    alpha = samples[..., 3]
+    return bool(((alpha & 0xFF != 0) & (alpha != 0xFFFF)).any())
+
+
+def _visible(samples: Samples) -> Samples:
+    """Return RGBA with fully transparent pixels set to black, because optimisers rewrite their colours."""
+    found = with_alpha(samples)
+    if samples.shape[2] == RGBA:
+        found.view(f"u{RGBA * found.itemsize}")[found[..., 3:] == 0] = 0
+    return found
+
+
+def _frame_hash(frame: Frame) -> bytes:
+    is_deep = not _is_eight_bit(frame)
+    digest = hashlib.sha256(struct.pack(">IIB", frame.width, frame.height, 16 if is_deep else 8))
+    for strip in map(_visible, frame.strips()):
+        if strip.itemsize > 1:
+            digest.update(strip.astype(">u2").data if is_deep else (strip >> 8).astype("u1").data)
+        else:
+            digest.update(strip.data)
+    return digest.digest()

@@ -1,0 +1,159 @@
+"""Decodes many small PNG files at once with NumPy, as a fast path for batches of faces.
+
+For a small image, Pillow's start-up costs more than the pixels. Here one pass undoes the filters of all
+images of one size. Only "plain" PNGs are handled: intact, 8-bit RGB, not interlaced, with one IDAT chunk and
+no metadata. Anything else is left to `pixel_hashing.decode_image`, which alone decides what can be registered, and
+which gives the same pixels for plain files.
+Source: Portable Network Graphics (PNG) Specification, third edition, sections 9 and 11.2.
+"""
+
+from __future__ import annotations
+
+import struct
+import zlib
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    import numpy as np
+    from numpy.typing import NDArray
+
+SIDE_PIXELS_MAX: Final = 64
+"""Maximum side length, in pixels, of PNGs that are decoded in bulk. Larger ones are just as fast one by one."""
+
+_START: Final = b"\x89PNG\r\n\x1a\n\x00\x00\x00\x0dIHDR"
+_RGB_8_BIT: Final = b"\x08\x02\x00\x00\x00"
+"""The end of the IHDR chunk for 8-bit RGB with standard compression and filtering, and no interlacing."""
+_END: Final = b"\x00\x00\x00\x00IEND\xaeB`\x82"
+_DATA_AT: Final = 41
+"""The offset of the pixel data: after the signature, the IHDR chunk, and the header of the only IDAT chunk."""
+_SHORTEST: Final = _DATA_AT + 4 + len(_END)
+
+_SUB, _UP, _AVERAGE, _PAETH = 1, 2, 3, 4
+
+
+def decode_png_batch(files: Sequence[bytes]) -> Iterator[tuple[list[int], NDArray[np.uint8]]]:
+    """Decode the small 8-bit RGB PNGs among `files`, grouped by size, and skip all other files.
+
+    Yields (indices in `files`, pixels of shape (images, height, width, 3)) for each size.
+    """
+    import numpy as np
+
+    by_size: dict[tuple[int, int], dict[int, bytes]] = {}
+    for position, data in enumerate(files):
+        plain = _filtered(data)
+        if plain is not None:
+            width, height, rows = plain
+            by_size.setdefault((width, height), {})[position] = rows
+    for (width, height), images in by_size.items():
+        rows = b"".join(images.values())
+        shape = (len(images), height, 1 + 3 * width)
+        yield list(images), _unfilter(np.frombuffer(rows, dtype=np.uint8).reshape(shape))
+
+
+def may_be_plain(data: bytes) -> bool:
+    """Return whether a file's header is that of a PNG small enough for batch decoding."""
+    return data.startswith(_START) and max(struct.unpack_from(">II", data.ljust(24), 16)) <= SIDE_PIXELS_MAX
+
+
+def is_plain(data: bytes) -> bool:
+    """Return whether a file is a small, intact 8-bit RGB PNG without metadata, which needs no check by Pillow."""
+    return _filtered(data) is not None
+
+
+def has_only_pixels(data: bytes) -> bool:
+    """Return whether a file is a PNG with one IDAT chunk and no metadata. Its content is not validated."""
+    if len(data) < _SHORTEST or data[:16] != _START:
+        return False
+    size, name = struct.unpack_from(">I4s", data, 33)
+    return name == b"IDAT" and data[_DATA_AT + size + 4 :] == _END
+
+
+def _filtered(data: bytes) -> tuple[int, int, bytes] | None:
+    """Return (width, height, decompressed filtered rows) of a small 8-bit RGB PNG, or None for any other file."""
+    if len(data) < _SHORTEST or data[:16] != _START or data[24:29] != _RGB_8_BIT or not data.endswith(_END):
+        return None
+    width, height = struct.unpack_from(">II", data, 16)
+    header_sum, size, name = struct.unpack_from(">II4s", data, 29)
+    end = _DATA_AT + size
+    if not (1 <= width <= SIDE_PIXELS_MAX and 1 <= height <= SIDE_PIXELS_MAX):
+        return None
+    if name != b"IDAT" or end + 4 + len(_END) != len(data):
+        return None
+    if header_sum != zlib.crc32(data[12:29]) or data[end : end + 4] != _crc_of(data[37:end]):
+        return None
+    expected = height * (1 + 3 * width)
+    inflating = zlib.decompressobj()
+    try:
+        rows = inflating.decompress(data[_DATA_AT:end], expected + 1)
+    except zlib.error:
+        return None
+    if len(rows) != expected or not inflating.eof or inflating.unused_data:
+        return None
+    return (width, height, rows) if max(rows[:: 1 + 3 * width]) <= _PAETH else None
+
+
+def _crc_of(chunk: bytes) -> bytes:
+    return zlib.crc32(chunk).to_bytes(4, "big")
+
+
+def _unfilter(filtered: NDArray[np.uint8]) -> NDArray[np.uint8]:
+    """Undo the PNG filters in an array of shape (images, height, 1 + 3 * width).
+
+    A sample is predicted from its left, upper and upper-left neighbours, so one step can restore a whole
+    diagonal of all images. `slant[2 + x + y, 1 + y]` holds the pixels of column x and row y. The zeros around
+    them are what the specification predicts from outside an image.
+    """
+    import numpy as np
+
+    count, height, row_bytes = filtered.shape
+    width = row_bytes // 3
+    slant = np.zeros((width + height + 1, height + 1, 3 * count), dtype=np.uint8)
+    along, down, _ = slant.strides
+    placed = np.lib.stride_tricks.as_strided(
+        slant[2:, 1:], (width, height, 3, count), (along, along + down, count, 1)
+    )
+    placed[...] = filtered[:, :, 1:].reshape(count, height, width, 3).transpose(2, 1, 3, 0)
+    kinds = np.tile(filtered[:, :, 0].T, 3)
+    uses_corner = _mask(kinds == _PAETH)
+    uses_left, uses_up = uses_corner | _mask(kinds == _SUB), uses_corner | _mask(kinds == _UP)
+    averages = _mask(kinds == _AVERAGE) if (kinds == _AVERAGE).any() else None
+    for diagonal in range(width + height - 1):
+        first, end = max(0, diagonal - width + 1), min(height, diagonal + 1)
+        samples = slant[diagonal + 2, first + 1 : end + 1]
+        left, up = slant[diagonal + 1, first + 1 : end + 1], slant[diagonal + 1, first:end]
+        corner = slant[diagonal, first:end]
+        rows = slice(first, end)
+        # With the unused neighbours masked to zero, the Paeth predictor also computes the None, Sub and Up
+        # filters.
+        samples += _paeth(left & uses_left[rows], up & uses_up[rows], corner & uses_corner[rows])
+        if averages is not None:
+            samples += ((left & up) + ((left ^ up) >> 1)) & averages[rows]
+    # Transpose in two steps, because a single one would access memory in the worst possible order.
+    samples = np.ascontiguousarray(placed.transpose(1, 0, 2, 3)).reshape(-1, count)
+    return np.ascontiguousarray(samples.T).reshape(count, height, width, 3)
+
+
+def _paeth(left: NDArray[np.uint8], up: NDArray[np.uint8], corner: NDArray[np.uint8]) -> NDArray[np.uint8]:
+    """Return the PNG Paeth predictor: whichever of the three neighbours is nearest to left + up - corner.
+
+    Once the corner is clamped between the other two, that sum is as far from the lower one as the corner is
+    from the higher one, and vice versa, so 8 bits suffice. Selecting by masks takes a tenth of the time of
+    `numpy.where`.
+    """
+    import numpy as np
+
+    low, high = np.minimum(left, up), np.maximum(left, up)
+    corner = np.minimum(np.maximum(corner, low), high)
+    to_low, to_high = high - corner, corner - low
+    side = low ^ ((low ^ high) & _mask(to_high <= to_low))
+    near, far = np.minimum(to_low, to_high), np.maximum(to_low, to_high)
+    nearest: NDArray[np.uint8] = side ^ ((side ^ corner) & _mask(near > far - near))
+    return nearest
+
+
+def _mask(chosen: NDArray[np.bool]) -> NDArray[np.uint8]:
+    """Convert a boolean array to a byte mask: 255 for True and 0 for False."""
+    import numpy as np
+
+    return -chosen.view(np.uint8)

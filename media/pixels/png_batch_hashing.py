@@ -1,0 +1,19 @@
+"""Decodes and hashes small PNG files in bulk, because one by one most of the time goes into starting the decoder."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from ..formats.identification import PNG
+from .perceptual_hashing import perceptual_hashes
+from .pixel_hashing import Pixels
+from .png_batch_decoder import decode_png_batch
+
+
+def hash_png_batch(files: Sequence[bytes]) -> Iterator[tuple[int, Pixels, bytes]]:
+    """Yield (index, pixels, perceptual hash) for each file that `png_batch_decoder` can decode, and skip the others."""
+    for positions, images in decode_png_batch(files):
+        height, width = images.shape[1:3]
+        for position, samples, perceptual in zip(positions, images, perceptual_hashes(images), strict=True):
+            pixels = Pixels(width=width, height=height, rgb=samples.tobytes(), media_type=PNG.media_type)
+            yield position, pixels, perceptual

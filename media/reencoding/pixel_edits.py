@@ -1,0 +1,146 @@
+"""Provides what the re-encoders of all formats share: the `Edit` interface, orientation and the choice of quality.
+
+An edit sees each frame upright. The file keeps its stored orientation, so its EXIF, XMP, thumbnail and gain
+map stay correct.
+"""
+
+from __future__ import annotations
+
+import io
+from bisect import bisect_left
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from enum import IntEnum
+from functools import cache
+from typing import Any, Final, Protocol, TypeVar
+
+import numpy as np
+from PIL import Image
+from PIL.Image import Transpose
+
+from ..formats.identification import format_of
+from ..pixels.frames import AS_STORED, read_frames
+from ..pixels.samples import RGBA, Box, Frame, Samples, turned
+
+Setting = TypeVar("Setting")
+
+QUALITIES: Final = range(20, 101, 5)
+"""The WebP and AVIF qualities that are searched to estimate the original file's quality."""
+QUALITY_RAISED: Final = "It was encoded at a higher quality than the original, which the watermark needs."
+
+INK_GAIN_MAX: Final = 4
+"""Maximum factor by which a change to one CMYK ink is amplified where heavy other inks would hide it."""
+
+_INVERSES: Final = {Transpose.ROTATE_90: Transpose.ROTATE_270, Transpose.ROTATE_270: Transpose.ROTATE_90}
+
+
+class Survival(IntEnum):
+    """How well a pixel edit, such as a watermark, survived lossy encoding."""
+
+    LOST = 0
+    WEAK = 1
+    STURDY = 2
+
+
+class Edit(Protocol):
+    """A change to the pixels of each frame of one file, such as adding a watermark."""
+
+    def apply(self, samples: Samples) -> Samples:
+        """Edit the next frame, and return an array of the same shape and type."""
+
+    def survival(self, samples: Samples) -> Survival:
+        """Report how well the edit survived, given the first frame after encoding and decoding."""
+
+
+def edited_frames(data: bytes, edit: Edit, turn: Transpose | None) -> Iterator[Samples]:
+    """Yield a file's edited frames in their stored orientation. `turn` is the rotation that makes them upright."""
+    is_stored = format_of(data) in AS_STORED
+    for frame in read_frames(data):
+        yield as_stored(edit.apply((turned(frame, turn) if is_stored else frame).samples()), turn)
+
+
+def as_stored(samples: Samples, turn: Transpose | None) -> Samples:
+    """Convert an upright frame back to its stored orientation, by undoing `turn`."""
+    return samples if turn is None else turned(Frame.of(samples), _INVERSES.get(turn, turn)).samples()
+
+
+def with_changed_boxes(frames: Iterable[Samples]) -> Iterator[tuple[Samples, Box]]:
+    """Yield each frame with the bounding box of its changes from the previous one. Boxes start at even coordinates."""
+    before = None
+    for samples in frames:
+        box = (0, 0, samples.shape[1], samples.shape[0])
+        if before is not None and before.shape == samples.shape:
+            differs = (samples != before).any(axis=2)
+            rows, columns = np.flatnonzero(differs.any(axis=1)), np.flatnonzero(differs.any(axis=0))
+            box = (0, 0, 1, 1)
+            if len(rows):
+                box = (int(columns[0]) & ~1, int(rows[0]) & ~1, int(columns[-1]) + 1, int(rows[-1]) + 1)
+        yield samples, box
+        before = samples
+
+
+def channels_of(samples: Samples, *, is_grey: bool, has_alpha: bool) -> Samples:
+    """Convert RGB or RGBA samples to the channels that a file stores: grey or RGB, with or without alpha."""
+    colours = samples[..., :3]
+    if is_grey:
+        colours = ((colours.sum(axis=2, keepdims=True, dtype=np.uint32) + 1) // 3).astype(samples.dtype)
+    if not has_alpha:
+        return colours
+    if samples.shape[2] < RGBA:
+        return np.dstack((colours, np.full(samples.shape[:2], np.iinfo(samples.dtype).max, samples.dtype)))
+    return np.dstack((colours, samples[..., 3])) if is_grey else samples
+
+
+def inks_for(inks: Samples, rgb: Samples) -> Samples:
+    """Adjust CMYK `inks` so that Pillow converts them to about `rgb`. Black changes only where C, M and Y cannot."""
+    found = np.empty_like(inks)
+    for row, (old, wanted) in enumerate(zip(inks, rgb, strict=True)):
+        clear = 1 - old.astype(np.float32) / 255
+        colours, black, aim = clear[:, :3], clear[:, 3:], wanted[:, :3] / np.float32(255)
+        change = aim - np.rint(255 * colours * black) / 255
+        moved = (colours + change / np.maximum(black, 1 / INK_GAIN_MAX)).clip(0, 1)
+        rest = (change - (moved - colours) * black).mean(axis=1, keepdims=True)
+        black = (black + rest / np.maximum(moved.mean(axis=1, keepdims=True), 1 / INK_GAIN_MAX)).clip(0, 1)
+        found[row] = np.rint(255 * (1 - np.hstack((moved, black))))
+    return found
+
+
+def image_of(channels: Samples) -> Image.Image:
+    """Convert an 8-bit grey or RGB array, with or without alpha, to a Pillow image."""
+    return Image.fromarray(channels[..., 0] if channels.shape[2] == 1 else channels)
+
+
+def encoded(image: Image.Image, decoder: str, **options: Any) -> bytes:
+    """Encode an image with Pillow in the format `decoder`, and return the file's bytes."""
+    file = io.BytesIO()
+    image.save(file, decoder, **options)
+    return file.getvalue()
+
+
+def first_sturdy(
+    settings: Sequence[Setting], encode: Callable[[Setting], bytes], edit: Edit, turn: Transpose | None
+) -> Setting:
+    """Return the first encoder setting under which a pixel edit, such as a watermark, is `Survival.STURDY`.
+
+    If there is none, return the setting that preserves the edit best. `encode` returns a file of the first
+    frame in its stored orientation, without metadata. `turn` makes that frame upright.
+    """
+    results = []
+    for setting in settings:
+        results.append(edit.survival(turned(next(read_frames(encode(setting))), turn).samples()))
+        if results[-1] is Survival.STURDY:
+            break
+    return settings[results.index(max(results))]
+
+
+def choose_quality(
+    encode: Callable[[int], bytes], size: int, edit: Edit, turn: Transpose | None
+) -> tuple[int, tuple[str, ...]]:
+    """Choose the WebP or AVIF quality at which `encode` gives about `size` bytes, and return (quality, notes).
+
+    These formats do not state their quality, so it is estimated from the original's size. It is raised if the
+    pixel edit would not survive it, and `notes` then tells the user so.
+    """
+    encode = cache(encode)
+    at = min(bisect_left(QUALITIES, size, key=lambda quality: len(encode(quality))), len(QUALITIES) - 1)
+    quality = first_sturdy([*QUALITIES[at:-1:2], QUALITIES[-1]], encode, edit, turn)
+    return quality, () if quality == QUALITIES[at] else (QUALITY_RAISED,)

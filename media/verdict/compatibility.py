@@ -1,0 +1,59 @@
+"""Detection functions of release a9bab1c, kept for compatibility. New code uses `rules.make_verdict`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from ..marks.facts import Certificate, ManifestFacts, Presence, Step
+from ..marks.facts.manifest_chain import find_origin
+from ..marks.facts.reader import read_facts, read_manifest_facts
+from ..marks.facts.trust_lists import TrustLists
+from ..marks.source_type_reader import term_of
+from .file_signals import check_manifest, check_metadata
+from .results import SignalResult
+
+
+def hear_marks(data: bytes, *, roots: bytes = b"") -> tuple[SignalResult, SignalResult]:
+    """Return the detection signals for a file's C2PA manifest and for its unsigned metadata."""
+    file = read_facts(data, trust=TrustLists(signers=roots))
+    return check_manifest(file.manifest), check_metadata(file)
+
+
+def hear_field(data: bytes) -> SignalResult:
+    """Return the detection signal for a file's unsigned metadata."""
+    return check_metadata(read_facts(data))
+
+
+def hear_unchecked(data: bytes) -> SignalResult:
+    """Return the detection signal for a file's C2PA manifest, treating its signature as unchecked."""
+    manifest = read_manifest_facts(data)
+    state = "unchecked" if manifest.steps else manifest.presence.value
+    return hear_manifest(state, signer="", sources=manifest.sources)
+
+
+def hear_manifest(state: str, *, signer: str, sources: Sequence[str]) -> SignalResult:
+    """Return the detection signal for a C2PA manifest in the given validation state.
+
+    `state` is `trusted`, `valid`, `invalid`, `unchecked`, `elsewhere` or `damaged`.
+    """
+    if state not in {"trusted", "valid", "invalid", "unchecked"}:
+        return check_manifest(ManifestFacts(presence=Presence(state or "none")))
+    is_valid = None if state == "unchecked" else state != "invalid"
+    step = Step(
+        id="",
+        signer=signer,
+        sources=tuple(map(term_of, sources)),
+        signature_valid=is_valid,
+        certificate=Certificate.VALID,
+        signer_trusted=state == "trusted",
+    )
+    origin, index, named = find_origin([step])
+    manifest = ManifestFacts(
+        presence=Presence.PRESENT,
+        image_unchanged=is_valid,
+        steps=(step,),
+        origin=origin,
+        origin_index=index,
+        sources=named,
+    )
+    return check_manifest(manifest)

@@ -1,0 +1,116 @@
+"""Implements the watermark's error-correcting code, which expands 8 bytes into 672 signs and recovers them.
+
+A "word" consists of the 8 bytes, a check value, and free bits that the embedder chooses so that the code word
+suits the image. It is encoded with a tail-biting convolutional code, which has no start or end, so no bit is
+weaker than the others.
+Source: the code is the best one of rate 1/3 and memory 10 (K. J. Larsen, "Short convolutional codes with
+maximal free distance for rates 1/2, 1/3 and 1/4", IEEE Transactions on Information Theory 19, 1973), sent
+twice: free distance 44.
+"""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ...consensus.base.hashing import tagged_hash
+from .registration_code import CODE_BYTES
+
+CHECK_BYTES: Final = 3
+FREE_BITS: Final = 24
+BITS: Final = 8 * (CODE_BYTES + CHECK_BYTES) + FREE_BITS
+"""The number of watermark bits before error-correction coding.
+
+They are the 8-byte code, its check value, and free bits that the embedder chooses to suit the image.
+"""
+
+GENERATORS: Final = (0o2353, 0o2671, 0o3175) * 2
+MEMORY: Final = 10
+CODED: Final = BITS * len(GENERATORS)
+"""The number of bits in a watermark after error-correction coding. Each is embedded as a sign, +1 or -1."""
+
+UNSET_BIT: Final = -1
+"""The placeholder for a watermark bit that the embedder is free to choose, and has not chosen yet."""
+
+_CHECK_TAG: Final = "facechain/watermark/v1"
+_STATES: Final = 1 << MEMORY
+_FREE: Final = np.arange(FREE_BITS) * BITS // FREE_BITS
+_GIVEN: Final = np.setdiff1d(np.arange(BITS), _FREE)
+
+Word = NDArray[np.int8]
+Signs = NDArray[np.float32]
+
+
+def word_of(code: bytes) -> Word:
+    """Return the bits to embed for an 8-byte watermark code, including its check value.
+
+    The bits that the embedder is free to choose are set to `UNSET_BIT`.
+    """
+    word = np.full(BITS, UNSET_BIT, np.int8)
+    word[_GIVEN] = np.unpackbits(np.frombuffer(code + _check_value(code), np.uint8))
+    return word
+
+
+def code_of(word: Word) -> bytes | None:
+    """Extract the 8-byte code from decoded bits, or return None if the check value does not match."""
+    payload = np.packbits(word[_GIVEN]).tobytes()
+    code, check = payload[:CODE_BYTES], payload[CODE_BYTES:]
+    return code if check == _check_value(code) else None
+
+
+def _check_value(code: bytes) -> bytes:
+    return tagged_hash(_CHECK_TAG, code)[:CHECK_BYTES]
+
+
+def encode(word: Word) -> Signs:
+    """Convolutionally encode a watermark's bits into signs of +1 and -1. No bit may still be `UNSET_BIT`."""
+    taps = np.array([[generator >> age & 1 for age in range(MEMORY + 1)] for generator in GENERATORS])
+    history = np.stack([np.roll(word, age) for age in range(MEMORY + 1)])
+    return (taps @ history % 2 * 2 - 1).T.ravel().astype(np.float32)
+
+
+def nearest_words(soft: NDArray[np.float32], wanted: Word | None = None) -> Word:
+    """Decode each row of `CODED` soft values (noisy signs) into the most likely watermark bits.
+
+    Bits of `wanted` that are not `UNSET_BIT` are forced to those values. This is the Viterbi algorithm, run twice
+    around the tail-biting word, so that the start state is known by the second lap.
+    """
+    rows = len(soft)
+    gains = soft.reshape(rows, BITS, len(GENERATORS)).transpose(1, 0, 2) @ _outputs().T
+    if wanted is not None:
+        for bit in (0, 1):
+            gains[wanted == bit, :, 1 - bit :: 2] = -np.inf
+    best = np.zeros((rows, _STATES), np.float32)
+    had_one = np.empty((2 * BITS, rows, _STATES), np.bool_)
+    for step in range(2 * BITS):
+        reached = gains[step % BITS] + best.repeat(2, axis=1)
+        without, with_one = reached[:, :_STATES], reached[:, _STATES:]
+        np.greater(with_one, without, out=had_one[step])
+        best = np.maximum(with_one, without)
+    return _trace_back(best.argmax(1), had_one)
+
+
+def _trace_back(state: NDArray[np.intp], had_one: NDArray[np.bool_]) -> Word:
+    """Trace the Viterbi path back, and return the bits from the middle of its two laps, where they are most reliable."""
+    every = np.arange(len(state))
+    bits = np.empty((len(state), 2 * BITS), np.int8)
+    for step in range(2 * BITS - 1, -1, -1):
+        bits[:, step] = state & 1
+        state = (state + _STATES * had_one[step, every, state]) >> 1
+    half = BITS // 2
+    return np.roll(bits[:, half : half + BITS], half, axis=1)
+
+
+@cache
+def _outputs() -> NDArray[np.float32]:
+    """Return the encoder's output signs for each register value: the newest bit (lowest) and `MEMORY` earlier bits."""
+    return np.array(
+        [
+            [(register & generator).bit_count() % 2 * 2 - 1 for generator in GENERATORS]
+            for register in range(2 * _STATES)
+        ],
+        np.float32,
+    )

@@ -1,0 +1,64 @@
+"""Defines the interface that all watermark algorithms share, and implements it for facechain's own watermark.
+
+The algorithms themselves are in `media.watermark.embedding` and `media.watermark.trustmark`.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final, Protocol
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ..pixels.pixel_hashing import Pixels
+from .embedding import LEAST_SIDE, check_size, embed
+from .reading import read_whole
+from .registration_code import WATERMARK
+
+
+class Watermarks(Protocol):
+    """A watermark algorithm that embeds and reads an 8-byte code."""
+
+    @property
+    def field(self) -> str:
+        """The key under which a manifest's registration assertion stores this kind of watermark code."""
+
+    def check_size(self, width: int, height: int) -> None:
+        """Raise MarkError if an image of this size cannot carry the watermark."""
+
+    def embed(self, pixels: Pixels, code: bytes) -> Pixels:
+        """Embed `code` and verify it. Raise MarkError if the image cannot carry a watermark or already has one."""
+
+    def read(self, pixels: Pixels) -> bytes | None:
+        """Return the code in a watermarked image that was not cropped or rotated, or None."""
+
+
+@dataclass(frozen=True, slots=True)
+class BuiltInWatermarks:
+    """facechain's own watermark, which every node can read without a trained model."""
+
+    field: str = WATERMARK
+
+    def check_size(self, width: int, height: int) -> None:
+        check_size(width, height)
+
+    def embed(self, pixels: Pixels, code: bytes) -> Pixels:
+        return embed(pixels, code)
+
+    def read(self, pixels: Pixels) -> bytes | None:
+        """Return the code in an image that was not cropped or rotated, or None."""
+        found = read_whole(pixels) if min(pixels.width, pixels.height) >= LEAST_SIDE else None
+        return None if found is None else found.code
+
+
+BUILT_IN_WATERMARKS: Final = BuiltInWatermarks()
+
+
+def embed_in(
+    image: NDArray[np.uint8], code: bytes, watermarks: Watermarks = BUILT_IN_WATERMARKS
+) -> NDArray[np.uint8]:
+    """Embed a watermark in an array of shape (height, width, 3). See `Watermarks.embed`."""
+    height, width = image.shape[:2]
+    pixels = Pixels(width=width, height=height, rgb=image.tobytes(), media_type="")
+    return np.frombuffer(watermarks.embed(pixels, code).rgb, np.uint8).reshape(image.shape)

@@ -1,0 +1,50 @@
+"""Reads TrustMarks if Adobe's package and models are installed, and skips the check if they are not."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from ..errors import MarkError, MissingPackageError
+
+if TYPE_CHECKING:
+    from ..pixels.pixel_hashing import Pixels
+    from .trustmark import TrustMarks
+
+
+class TrustMarkReader:
+    """Reads TrustMarks, loading the models only when the first image needs them."""
+
+    def __init__(self, models: Path | None, warn: Callable[[str], None] = lambda _line: None) -> None:
+        """Read with the TrustMark models in the folder `models`; None means the `trustmark` package's own folder.
+
+        `warn` is called once with a message if the models fail to load.
+        """
+        self._models = models
+        self._warn = warn
+        self._opened: TrustMarks | None = None
+        self._is_open = False
+
+    @property
+    def is_loaded(self) -> bool:
+        return self._opened is not None
+
+    def open(self) -> TrustMarks | None:
+        """Return the loaded models, or None if the package or the models are missing."""
+        from .trustmark import open_trustmarks
+
+        if not self._is_open:
+            self._is_open = True
+            try:
+                self._opened = open_trustmarks(self._models)
+            except (MarkError, MissingPackageError) as error:
+                self._warn(f"TrustMarks are not checked: {error.diagnostics()}")
+        return self._opened
+
+    def read(self, pixels: Pixels) -> bytes | None:
+        """Return the 8-byte code of an image's TrustMark, or None. Small images are skipped."""
+        from .reading import READABLE_SIDE
+
+        kind = self.open() if min(pixels.width, pixels.height) >= READABLE_SIDE else None
+        return None if kind is None else kind.read(pixels)

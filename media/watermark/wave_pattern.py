@@ -1,0 +1,78 @@
+"""Defines the watermark's pattern: a sum of plane waves, and the signs that each wave carries.
+
+All waves are periodic in a square tile, so any tile-sized part of an image contains the whole pattern. A
+wave's complex amplitude is called its "carrier", and its phase encodes two signs of the code word. The
+slowest waves are pilots: their phases are known, and reveal how the image was scaled, rotated and shifted.
+
+The pattern is public, so anyone can read a watermark, and anyone can embed one
+(docs/adr/0021-a-watermark-that-everybody-can-read.md).
+"""
+
+from __future__ import annotations
+
+import hashlib
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from .error_correction import CODED, Signs
+
+TILE: Final = 80
+"""The side length of the watermark's repeating tile, in pixels of the resized image (see `high_pass.SIDE`)."""
+
+SMALL_TILE: Final = 96
+"""The side length in pixels of the watermark's repeating tile for small images.
+
+Their finest detail is easily lost, so they get longer waves.
+"""
+
+SMALL_SIDE: Final = 400
+"""Images with fewer pixels than a square of this side use `SMALL_TILE`."""
+
+SLOWEST: Final = 6
+FASTEST: Final = 18.3
+"""The upper bound on the waves' frequencies, in cycles per tile."""
+
+DATA: Final = CODED // 2
+"""The number of watermark waves that carry data. The remaining waves, the pilots, serve for synchronisation."""
+
+Carriers = NDArray[np.complex64]
+
+
+def _all_waves() -> NDArray[np.intp]:
+    """Return each wave's (vertical, horizontal) cycles per tile, fastest first, with one of each opposite pair."""
+    down, across = (axis.ravel() for axis in np.mgrid[-19:20, 0:20])
+    squared = down**2 + across**2
+    chosen = (squared >= SLOWEST**2) & (squared < FASTEST**2) & ((across > 0) | (down > 0))
+    down, across, squared = down[chosen], across[chosen], squared[chosen]
+    return np.stack([down, across], axis=1)[np.lexsort((across, down, -squared))]
+
+
+def _pseudo_random(name: str, count: int) -> NDArray[np.uint32]:
+    """Return `count` pseudo-random numbers that depend only on `name`, and are the same on every machine."""
+    stream = hashlib.shake_256(f"facechain/watermark/v1/{name}".encode()).digest(4 * count)
+    return np.frombuffer(stream, ">u4").astype(np.uint32)
+
+
+WAVES: Final = _all_waves()
+PILOTS: Final = np.exp(0.25j * np.pi * (1 + 2 * (_pseudo_random("pilots", len(WAVES) - DATA) >> 30))).astype(
+    np.complex64
+)
+_PLACES: Final = np.argsort(_pseudo_random("places", CODED), kind="stable")
+_FLIPS: Final = np.where(_pseudo_random("flips", CODED) >> 31, 1, -1).astype(np.float32)
+"""Pseudo-random sign flips for the code word. Without them, runs of equal bits would add up to visible dots."""
+
+
+def carriers_of(signs: Signs) -> Carriers:
+    """Convert a watermark's coded bits to a unit complex amplitude per wave, and append the synchronisation waves."""
+    pairs = (signs * _FLIPS)[_PLACES].reshape(DATA, 2) / np.float32(np.sqrt(2))
+    return np.concatenate([pairs[:, 0] + 1j * pairs[:, 1], PILOTS]).astype(np.complex64)
+
+
+def signs_of(carriers: Carriers) -> Signs:
+    """Invert `carriers_of`: convert rows of wave amplitudes to soft values (noisy signs) of the coded bits."""
+    data = carriers[..., :DATA]
+    signs = np.empty((*data.shape[:-1], CODED), np.float32)
+    signs[..., _PLACES] = np.stack([data.real, data.imag], axis=-1).reshape(signs.shape)
+    return signs * _FLIPS

@@ -1,0 +1,71 @@
+"""Controls access to the admin routes, which add, remove and ban peers.
+
+These routes need a separate token, so that a client that may submit statements cannot cut the node off from
+its network. They accept requests only from the node's own machine and from addresses that the operator lists,
+like Bitcoin Core's `rpcallowip`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from ipaddress import IPv6Address, ip_address
+from typing import Final
+
+from aiohttp import web
+
+from ...settings.value_types import PeerPattern
+from ..base.problems import ApiProblem
+from .named_tokens import Scope, Tokens
+from .token_file import carries_token
+
+CHALLENGE: Final = 'Basic realm="facechain", Bearer'
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AdminAccess:
+    """The token and the client addresses that give access to the admin routes."""
+
+    token: str = ""
+    """The admin token. If it is empty, only named tokens with the admin scope are accepted."""
+    networks: Sequence[PeerPattern] = ()
+    """Networks from which admin requests are accepted, in addition to loopback."""
+
+    def check(self, request: web.Request, tokens: Tokens | None = None) -> None:
+        """Raise `ApiProblem` 403 if the client's address is not allowed, or 401 if it has no admin token."""
+        remote = request.remote or ""
+        if not self._may_come_from(remote):
+            raise ApiProblem(
+                403,
+                "admin-elsewhere",
+                "this route accepts requests only from the node's own machine or an address in the setting "
+                f"api_admin, not from {remote}",
+                got=remote,
+            )
+        given = request.headers.get("Authorization", "")
+        is_own = bool(self.token) and carries_token(given, self.token)
+        if not is_own and (tokens is None or not tokens.open(given, Scope.ADMIN)):
+            raise token_required("admin-token-required", "admin token (file admin-token", given)
+
+    def _may_come_from(self, remote: str) -> bool:
+        try:
+            address = ip_address(remote.partition("%")[0])
+        except ValueError:
+            return False
+        if isinstance(address, IPv6Address) and address.ipv4_mapped is not None:
+            address = address.ipv4_mapped
+        return address.is_loopback or any(item.matches(remote) for item in self.networks)
+
+
+def token_required(code: str, what: str, given: str) -> ApiProblem:
+    """Return the 401 error with error code `code` for a request whose token is missing or invalid.
+
+    `what` names the required token and its file in the message. `given` is empty if the client sent no token.
+    """
+    return ApiProblem(
+        401,
+        code,
+        f"the token is {'not valid' if given else 'missing'}; send 'Authorization: Bearer TOKEN' with the "
+        f"node's {what} in its data directory), or with a token from 'facechain node token new'",
+        headers={"WWW-Authenticate": CHALLENGE},
+    )

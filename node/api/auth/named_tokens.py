@@ -1,0 +1,167 @@
+"""Manages named API tokens, so that each client program can have its own scope and be revoked separately.
+
+The data directory's `tokens/` folder has one file per token, which stores only the token's hash. Changes take
+effect at the next request. A token can also carry an encrypted signing key (see `token_signing_keys`).
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import re
+import secrets
+from collections.abc import Iterator
+from dataclasses import dataclass
+from enum import StrEnum
+from pathlib import Path
+from typing import Any, Final
+
+from ....consensus.base.hashing import sha256
+from ....consensus.base.signing import LedgerKey
+from ...keys.private_files import (
+    UnsafePermissions,
+    create_private_file,
+    make_private_directory,
+    read_private_file,
+)
+from .token_file import TOKEN_BYTES, TOKEN_FILE_BYTES_MAX, TokenFileError, given_token
+from .token_signing_keys import EncryptedSigner
+
+_log = logging.getLogger(__name__)
+
+NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
+SUFFIX: Final = ".json"
+FORMAT: Final = "facechain-token-1"
+
+
+class Scope(StrEnum):
+    """The set of API routes that a named token may call."""
+
+    READ = "read"
+    """Allows reading, on a node that requires a token for reads."""
+    SUBMIT = "submit"
+    """Allows reading and writing, like the token in the file `api-token`."""
+    ADMIN = "admin"
+    """Allows only the admin routes, like the token in the file `admin-token`, and from the same addresses."""
+
+
+_SUFFICIENT_SCOPES: Final = {
+    Scope.READ: {Scope.READ, Scope.SUBMIT},
+    Scope.SUBMIT: {Scope.SUBMIT},
+    Scope.ADMIN: {Scope.ADMIN},
+}
+"""Maps the scope that a request needs to the token scopes that satisfy it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NamedToken:
+    """The stored record of a named API token. It contains the token's hash, not the token."""
+
+    name: str
+    scope: Scope
+    digest: bytes
+    """SHA-256 of the token. A fast hash is enough, because the token is random and cannot be guessed."""
+    signer: EncryptedSigner | None = None
+    """The encrypted key that signs the registrations of images sent with this token, if any."""
+
+
+class Tokens:
+    """The named API tokens stored in a folder. Without a folder, there are none."""
+
+    def __init__(self, folder: Path | None = None) -> None:
+        """Keep named API tokens in `folder`, which need not exist yet. With None, there are no named tokens."""
+        self._folder = folder
+        self._seen_ns = 0
+        self._known: dict[bytes, NamedToken] = {}
+
+    def open(self, authorization: str, needed: Scope) -> bool:
+        """Return whether an Authorization header carries a named token whose scope covers `needed`."""
+        given = given_token(authorization)
+        token = None if given is None else self._find(given)
+        return token is not None and token.scope in _SUFFICIENT_SCOPES[needed]
+
+    def signer(self, authorization: str) -> LedgerKey | None:
+        """Return the signing key attached to the token in an Authorization header, or None if there is none."""
+        given = given_token(authorization)
+        token = None if given is None else self._find(given)
+        if given is None or token is None or token.signer is None:
+            return None
+        try:
+            return token.signer.open(given)
+        except ValueError as error:
+            _log.warning("token %s cannot sign: %s", token.name, error)
+            return None
+
+    def _find(self, given: bytes) -> NamedToken | None:
+        if self._folder is None:
+            return None
+        try:
+            changed_ns = self._folder.stat().st_mtime_ns
+        except FileNotFoundError:
+            return None
+        if changed_ns != self._seen_ns:
+            self._known = {token.digest: token for token in self._readable()}
+            self._seen_ns = changed_ns
+        return self._known.get(sha256(given))
+
+    def all(self) -> list[NamedToken]:
+        """Return all named tokens, sorted by name. Raises `TokenFileError` or `UnsafePermissions` for a bad token file."""
+        return [_read(path) for path in self._files()]
+
+    def _files(self) -> list[Path]:
+        return [] if self._folder is None else sorted(self._folder.glob(f"*{SUFFIX}"))
+
+    def _readable(self) -> Iterator[NamedToken]:
+        """Yield the stored tokens, logging and skipping files that are damaged or readable by other users."""
+        for path in self._files():
+            try:
+                yield _read(path)
+            except (TokenFileError, UnsafePermissions, OSError) as error:
+                _log.warning("a token file is ignored: %s", error)
+
+    def add(self, name: str, scope: Scope, key: LedgerKey | None = None) -> str:
+        """Create a named token and return it. Only its hash is stored, so it cannot be shown again.
+
+        If `key` is given, the node signs with it on behalf of the token's holder. Raises `FileExistsError` if
+        the name is taken.
+        """
+        token = secrets.token_hex(TOKEN_BYTES)
+        path = self._path(name)
+        make_private_directory(path.parent)
+        content: dict[str, Any] = {
+            "format": FORMAT,
+            "scope": scope.value,
+            "sha256": sha256(token.encode()).hex(),
+        }
+        if key is not None:
+            signer = EncryptedSigner.seal(key, token.encode())
+            content["signer"] = {"public": signer.public.hex(), "box": signer.box.hex()}
+        create_private_file(path, json.dumps(content).encode() + b"\n")
+        return token
+
+    def drop(self, name: str) -> None:
+        """Revoke a named token. Raises `FileNotFoundError` if there is none with that name."""
+        self._path(name).unlink()
+
+    def _path(self, name: str) -> Path:
+        if self._folder is None or not NAME.fullmatch(name):
+            raise TokenFileError(f"{name!r} is not a valid token name; use letters, digits, '-', '_' and '.'")
+        return self._folder / f"{name}{SUFFIX}"
+
+
+def _read(path: Path) -> NamedToken:
+    try:
+        content = json.loads(read_private_file(path, max_bytes=TOKEN_FILE_BYTES_MAX))
+        if content["format"] != FORMAT:
+            raise ValueError(content["format"])
+        digest = bytes.fromhex(content["sha256"])
+        signer = None
+        if "signer" in content:
+            public, box = (bytes.fromhex(content["signer"][name]) for name in ("public", "box"))
+            signer = EncryptedSigner(public=public, box=box)
+        name, scope = path.name.removesuffix(SUFFIX), Scope(content["scope"])
+        return NamedToken(name=name, scope=scope, digest=digest, signer=signer)
+    except (ValueError, TypeError, KeyError, RecursionError) as error:
+        raise TokenFileError(
+            f"{path} is not a token file from 'facechain node token new' ({error!r}); remove the file"
+        ) from error

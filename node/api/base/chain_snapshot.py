@@ -1,0 +1,215 @@
+"""Gives each API request a consistent snapshot of the chain, and reads it off the event loop.
+
+A whole response is computed from one `ChainSnapshot` in one executor call, so no read transaction stays open
+across an `await`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import TypeVar, cast
+
+from ....consensus.base.errors import DecodeError
+from ....consensus.block import SealedHeader
+from ....consensus.params import Genesis
+from ....consensus.state import StateView
+from ...chain.state import ChainState
+from ...index.chain_index import ChainReader
+from ...index.errors import RowDamaged
+from ...index.perceptual_index import HashIndex
+from ...index.watermark_index import WatermarkIndex
+from ...proofs.batch_cache import BatchCache
+from ...proofs.file_states import FileStates
+from .grouped_reads import GroupedReads
+from .limits import BLOCK_COUNTS_KEPT, READER_THREADS, TRANSFER_THREADS
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BlockCounts:
+    """The numbers of statements, images and bytes in a block body."""
+
+    statements: int
+    images: int
+    size_bytes: int
+
+
+class CountsCache:
+    """Caches `BlockCounts` by block hash. Blocks never change, so entries stay valid; the oldest are evicted."""
+
+    def __init__(self) -> None:
+        self._counts: dict[bytes, BlockCounts] = {}
+
+    def get(self, chain: ChainReader, block_hash: bytes) -> BlockCounts | None:
+        """Return a block's statement, image and byte counts, or None if its body is not stored."""
+        known = self._counts.get(block_hash)
+        if known is not None:
+            return known
+        body = chain.body(block_hash)
+        if body is None:
+            return None
+        batches = [item.header.batch for item in body.statements if item.header.batch is not None]
+        counts = BlockCounts(
+            statements=len(body.statements),
+            images=sum(batch.record_count for batch in batches),
+            size_bytes=body.byte_count(),
+        )
+        self._counts[block_hash] = counts
+        if len(self._counts) > BLOCK_COUNTS_KEPT:
+            self._counts.pop(next(iter(self._counts.copy())), None)
+        return counts
+
+
+class NeedsSlowRead(Exception):
+    """Raised when a chain query that was run as a quick lookup needs slow work. Repeat it in a reader thread."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ChainSnapshot:
+    """A consistent, read-only view of the active chain and the state at its tip, with shared caches."""
+
+    chain: ChainReader
+    state: StateView
+    genesis: Genesis
+    tip: SealedHeader
+    counts: CountsCache
+    batches: BatchCache = field(default_factory=BatchCache)
+    commitments: WatermarkIndex = field(default_factory=WatermarkIndex)
+    hashes: HashIndex = field(default_factory=HashIndex)
+    files: FileStates = field(default_factory=FileStates)
+    is_quick: bool = False
+    """Whether this snapshot is for quick lookups, which may run on the event loop and so may read only a few rows."""
+
+    def take_time(self) -> None:
+        """Declare that slow work follows. Raises `NeedsSlowRead` if this snapshot is meant only for quick lookups."""
+        if self.is_quick:
+            raise NeedsSlowRead
+
+    @property
+    def height(self) -> int:
+        """Height of the tip."""
+        return self.tip.height
+
+    @property
+    def quorum(self) -> int:
+        """Number of administrators whose approval a decision in the next block needs."""
+        return self.state.quorum() or self.genesis.params.quorum
+
+    def confirmations(self, height: int) -> int:
+        """Return the confirmations of the block at `height`: the blocks from it to the tip, counting both."""
+        return self.tip.height - height + 1
+
+    def header_at(self, height: int) -> SealedHeader:
+        """Return the active chain's header at a height that is not above the tip.
+
+        Raises:
+            RowDamaged: the header is missing from the store.
+        """
+        block_hash = self.chain.block_hash(height)
+        sealed = None if block_hash is None else self.chain.sealed_header(block_hash)
+        if sealed is None:
+            raise RowDamaged(f"header of block {height}")
+        return sealed
+
+
+class SnapshotReader:
+    """Runs the API's chain reads and other blocking work in thread pools."""
+
+    def __init__(self, chain: ChainState) -> None:
+        self._chain = chain
+        self._counts = CountsCache()
+        self.batches = BatchCache()
+        self._commitments = WatermarkIndex()
+        self._hashes = HashIndex()
+        self._files = FileStates()
+        self._executor = ThreadPoolExecutor(READER_THREADS, thread_name_prefix="api-read")
+        self._transfers = ThreadPoolExecutor(TRANSFER_THREADS, thread_name_prefix="api-transfer")
+        self._quick = ThreadPoolExecutor(1, thread_name_prefix="api-look")
+        self._fast_reads = GroupedReads(self._quick, self._run_fast_batch)
+        self._tip = chain.tree.tip
+        self._tip_header: SealedHeader | None = None
+
+    async def view(self, compute: Callable[[ChainSnapshot], T]) -> T:
+        """Call `compute` with a snapshot of the current chain in a reader thread, and return its result.
+
+        `compute` must decode only stored data, because a `DecodeError` is reported as `RowDamaged`.
+        """
+        try:
+            return await self.run(lambda: self._compute(compute))
+        except DecodeError as error:
+            raise RowDamaged("a row of the store", error.diagnostics()) from error
+
+    async def look(self, compute: Callable[[ChainSnapshot], T]) -> T | None:
+        """Call `compute` with a chain snapshot as a quick lookup, batched with others, and return its result.
+
+        Returns None if `compute` needs slow work (see `ChainSnapshot.take_time`). The caller should then use
+        `view`.
+        """
+        if self._chain.tree.tip is not self._tip:
+            self._tip = self._chain.tree.tip
+            self._fast_reads.expect_slow()  # the first read after a block may have to build an index filter
+        try:
+            return cast("T | None", await self._fast_reads.ask(compute))
+        except DecodeError as error:
+            raise RowDamaged("a row of the store", error.diagnostics()) from error
+
+    async def run(self, work: Callable[[], T]) -> T:
+        """Run blocking work, such as reading files, in a reader thread."""
+        return await asyncio.get_running_loop().run_in_executor(self._executor, work)
+
+    async def transfer(self, work: Callable[[], T]) -> T:
+        """Run `work`, which stores or fetches image files, and return its result.
+
+        It runs in a separate thread pool, so that a slow S3 bucket does not delay chain reads.
+        """
+        return await asyncio.get_running_loop().run_in_executor(self._transfers, work)
+
+    def _compute(self, compute: Callable[[ChainSnapshot], T]) -> T:
+        with self._snapshot(is_quick=False) as snapshot:
+            return compute(snapshot)
+
+    def _run_fast_batch(self, group: Sequence[Callable[[ChainSnapshot], object]]) -> list[object]:
+        """Run a batch of fast queries on one snapshot. Each result is a value, an exception, or None if too slow."""
+        with self._snapshot(is_quick=True) as snapshot:
+            return [_run_fast(compute, snapshot) for compute in group]
+
+    @contextmanager
+    def _snapshot(self, *, is_quick: bool) -> Iterator[ChainSnapshot]:
+        with self._chain.snapshot() as chain:
+            tip = self._tip_header
+            if tip is None or tip.hash != chain.tip_hash():
+                tip = self._tip_header = chain.sealed_header(chain.tip_hash())
+            if tip is None:
+                raise RowDamaged("header of the tip")
+            yield ChainSnapshot(
+                chain=chain,
+                state=StateView(chain.reader),
+                genesis=self._chain.genesis,
+                tip=tip,
+                counts=self._counts,
+                batches=self.batches,
+                commitments=self._commitments,
+                hashes=self._hashes,
+                files=self._files,
+                is_quick=is_quick,
+            )
+
+    def close(self) -> None:
+        """Wait for running reads to finish, and stop the threads."""
+        self._quick.shutdown()
+        self._transfers.shutdown(cancel_futures=True)
+        self._executor.shutdown()
+
+
+def _run_fast(compute: Callable[[ChainSnapshot], object], snapshot: ChainSnapshot) -> object:
+    try:
+        return compute(snapshot)
+    except NeedsSlowRead:
+        return None
+    except Exception as error:  # noqa: BLE001 - re-raised in the request that asked
+        return error

@@ -1,0 +1,296 @@
+"""Stores and serves image files by their hash, and enforces the limits on uploads.
+
+The API calls these files "objects". They are not part of the chain, so a missing file says nothing about
+whether the image is registered. Calls do file and network I/O and belong in an executor.
+"""
+
+from __future__ import annotations
+
+import logging
+import shutil
+import threading
+from collections.abc import Collection, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from ....consensus.base.hashing import sha256
+from ....media.formats.identification import format_of
+from ....media.pixels.frames import check_image
+from ....media.pixels.png_batch_decoder import is_plain
+from ...image_store.fetched_cache import FetchedImages
+from ...image_store.hidden import HiddenImages
+from ...image_store.s3_bucket import StorageUnavailable
+from ...image_store.uploaded import UploadedFiles
+from ...keys.encrypted_files import MAGIC, is_encrypted_image
+from .limits import (
+    BUCKET_WRITES_AT_ONCE,
+    OBJECT_BYTES_MAX,
+    OBJECT_FREE_DISK_BYTES,
+    OBJECT_QUOTA_BYTES,
+    OBJECT_WARNING_SHARE,
+    RETRY_AFTER_SECONDS,
+)
+from .problems import ApiProblem
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UploadSpace:
+    """The space that uploaded images use, and the space available to them."""
+
+    used_bytes: int
+    quota_bytes: int
+    capacity_bytes: int
+    """The space that uploads can actually use: the quota, or less if the disk would fill up first."""
+
+    @property
+    def is_limited_by_disk(self) -> bool:
+        """Whether the disk would fill up before the upload quota is reached."""
+        return self.capacity_bytes < self.quota_bytes
+
+    @property
+    def is_nearly_full(self) -> bool:
+        """Whether to warn the operator about space for uploads. A quota of 0 is deliberate and gives no warning."""
+        return self.quota_bytes > 0 and self.used_bytes >= OBJECT_WARNING_SHARE * self.capacity_bytes
+
+    def __str__(self) -> str:
+        used, capacity = self.used_bytes / 2**20, self.capacity_bytes / 2**20
+        if self.is_limited_by_disk:
+            return (
+                f"the disk has {capacity - used:,.1f} MiB left for uploads, after {OBJECT_FREE_DISK_BYTES >> 20} MiB "
+                "reserved for the chain; the node's operator can free disk space or set image_store"
+            )
+        return f"uploads use {used:,.1f} of {capacity:,.1f} MiB; the node's operator can raise uploaded_images_mib"
+
+
+class ObjectFolder:
+    """The node's image files by SHA-256: both those uploaded by clients and those fetched from peers."""
+
+    def __init__(
+        self,
+        root: Path,
+        *,
+        quota_bytes: int = OBJECT_QUOTA_BYTES,
+        fetched: FetchedImages | None = None,
+        hidden: HiddenImages | None = None,
+        files: UploadedFiles | None = None,
+        max_file_bytes: int = OBJECT_BYTES_MAX,
+    ) -> None:
+        self.files = UploadedFiles(root) if files is None else files
+        self.max_file_bytes = max_file_bytes
+        self._fetched = fetched
+        self._hidden = hidden or HiddenImages()
+        self._quota_bytes = quota_bytes
+        self._lock = threading.Lock()
+        self._writing_bytes = 0
+        self._is_warned = self._is_refusing = False
+        self.promises = 0
+        """Counts the calls whose result may have told a client that an upload is already stored.
+
+        `remove` deletes nothing if this count has changed since its caller read it.
+        """
+
+    @classmethod
+    def open(
+        cls,
+        root: Path,
+        *,
+        quota_bytes: int = OBJECT_QUOTA_BYTES,
+        fetched: FetchedImages | None = None,
+        hidden: HiddenImages | None = None,
+        files: UploadedFiles | None = None,
+        max_file_bytes: int = OBJECT_BYTES_MAX,
+    ) -> ObjectFolder:
+        """Create the image folder if necessary, delete partly written files, and count the stored images."""
+        folder = cls(
+            root,
+            quota_bytes=quota_bytes,
+            fetched=fetched,
+            hidden=hidden,
+            files=files,
+            max_file_bytes=max_file_bytes,
+        )
+        folder.files.open()
+        folder._warn()
+        return folder
+
+    @property
+    def size_bytes(self) -> int:
+        """Total size of the uploaded and fetched images."""
+        return self.files.size_bytes + (0 if self._fetched is None else self._fetched.size_bytes)
+
+    @property
+    def count(self) -> int:
+        """Number of uploaded and fetched images."""
+        return self.files.count + (0 if self._fetched is None else self._fetched.count)
+
+    @property
+    def fetched_count(self) -> int:
+        """Number of stored images that were fetched from peers."""
+        return 0 if self._fetched is None else self._fetched.count
+
+    def get(self, digest: bytes, *, size: int = -1) -> bytes | None:
+        """Return an image file, or its first `size` bytes. Return None if it is missing or hidden."""
+        if digest in self._hidden:
+            return None
+        data = self.files.get(digest, size=size)
+        return self._fetched.get(digest, size=size) if data is None and self._fetched is not None else data
+
+    def __contains__(self, digest: bytes) -> bool:
+        return self.holds(digest) and digest not in self._hidden
+
+    def holds(self, digest: bytes) -> bool:
+        """Return whether an image file is stored and not hidden by the operator.
+
+        An upload that its author has withdrawn still counts, although it is not served.
+        """
+        is_here = digest in self.files or (self._fetched is not None and digest in self._fetched)
+        return is_here and not self._hidden.is_hidden_by_operator(digest)
+
+    def uploaded(self, digests: Collection[bytes]) -> set[bytes]:
+        """Return those of the given file hashes that were uploaded. Fetched copies may be evicted and do not count."""
+        with self._lock:
+            self.promises += 1
+        return self.files.among(digests)
+
+    def uploaded_before(self, time_s: float, *, first: int) -> list[bytes]:
+        """Return the hashes of the files uploaded before a Unix time whose hash starts with the byte `first`."""
+        return self.files.written_before(time_s, first=first)
+
+    def remove(self, digests: Collection[bytes], *, promises: int) -> int:
+        """Delete the uploaded files with these hashes, and return how many were deleted.
+
+        `promises` is the value of `self.promises` when the caller chose the files. If that has changed, a
+        client may have been told that one of them is stored, and nothing is deleted.
+        """
+        with self._lock:
+            if promises != self.promises:
+                return 0
+            return self.files.remove(digests)
+
+    def can_show(self, digest: bytes) -> bool:
+        """Return whether an image is available and unencrypted, so that a web page can display it."""
+        try:
+            head = self.get(digest, size=len(MAGIC))
+        except StorageUnavailable:  # the page is still useful without the image
+            return False
+        return head is not None and not is_encrypted_image(head)
+
+    def put(self, digest: bytes, data: bytes) -> bool:
+        """Verify and store an uploaded image. Return False if it was already stored.
+
+        Raises:
+            ApiProblem: 413 `oversized`, 422 `object-mismatch`, 507 `object-quota`.
+            ImageRejected: the bytes are not an image that can be registered.
+        """
+        self.check_size(len(data))
+        if sha256(data) != digest:
+            raise ApiProblem(
+                422,
+                "object-mismatch",
+                "the hash of the body is not the hash in the URL",
+                expected=digest.hex(),
+                got=sha256(data).hex(),
+            )
+        return self.keep(digest, data)
+
+    def keep(self, digest: bytes, data: bytes) -> bool:
+        """Store a plain or encrypted image whose hash the caller has verified. Return False if it was already stored."""
+        is_new = self._keep(digest, data)
+        self._warn()
+        return is_new
+
+    def _keep(self, digest: bytes, data: bytes) -> bool:
+        if not is_plain(data) and not is_encrypted_image(data):
+            check_image(data)
+        with self._lock:
+            if digest in self.files:
+                self.promises += 1
+                return False
+            self._check_space(len(data))
+            self._writing_bytes += len(data)
+        try:
+            self.files.write(digest, data)
+        finally:
+            with self._lock:
+                self._writing_bytes -= len(data)
+        if self._fetched is not None:
+            self._fetched.remove((digest,))
+        return True
+
+    def keep_all(self, files: Sequence[tuple[bytes, bytes]]) -> int:
+        """Store image files, given as `(hash, bytes)`, and return how many were new. The first failure is raised."""
+        if self.files.remote is None:
+            kept = sum(self._keep(*file) for file in files)
+            self._warn()  # only once, because it queries the disk
+            return kept
+        with ThreadPoolExecutor(BUCKET_WRITES_AT_ONCE, thread_name_prefix="bucket-write") as pool:
+            return sum(pool.map(lambda file: self.keep(*file), dict(files).items()))
+
+    def check_size(self, size: int) -> None:
+        """Raise `ApiProblem` 413 if a file of `size` bytes exceeds this node's limit for one image."""
+        if size > self.max_file_bytes:
+            raise ApiProblem(
+                413,
+                "oversized",
+                f"the image has {size:,} bytes, and this node accepts at most {self.max_file_bytes:,} "
+                "(setting max_image_mib)",
+                expected=self.max_file_bytes,
+                got=size,
+            )
+
+    def space(self) -> UploadSpace:
+        """Return the used and available space for uploads. This reads no file and may run on the event loop."""
+        used, capacity = self.files.size_bytes, self._quota_bytes
+        if self.files.remote is None:
+            with suppress(OSError):
+                free = shutil.disk_usage(self.files.root).free
+                capacity = min(capacity, used + max(free - OBJECT_FREE_DISK_BYTES, 0))
+        return UploadSpace(used_bytes=used, quota_bytes=self._quota_bytes, capacity_bytes=capacity)
+
+    def _check_space(self, size: int) -> None:
+        space = self.space()
+        needed = space.used_bytes + self._writing_bytes + size
+        if needed > space.capacity_bytes:
+            if not self._is_refusing:
+                self._is_refusing = True
+                _log.error("uploads are refused: %s", space)
+            code = "object-folder" if space.is_limited_by_disk else "object-quota"
+            message = f"no space for an image of {size:,} bytes: {space}"
+            raise ApiProblem(507, code, message, expected=space.capacity_bytes, got=needed)
+
+    def _warn(self) -> None:
+        """Log one warning when the space for uploads becomes nearly full."""
+        space = self.space()
+        if space.is_nearly_full and not self._is_warned:
+            _log.warning("space for uploads is running out: %s", space)
+        self._is_warned = space.is_nearly_full
+        self._is_refusing &= space.is_nearly_full
+
+
+def storage_error(error: OSError, size: int) -> ApiProblem:
+    """Return the HTTP error for a failure to write `size` bytes of images to the disk or the bucket."""
+    if isinstance(error, StorageUnavailable):
+        return storage_unavailable(error)
+    return ApiProblem(
+        507,
+        "object-folder",
+        f"cannot store {size:,} bytes of images: {error.strerror or error}",
+        expected=size,
+    )
+
+
+def storage_unavailable(error: StorageUnavailable) -> ApiProblem:
+    """Return the 503 error for a request that needs the S3 bucket while it is unreachable."""
+    return ApiProblem(
+        503, "storage-unavailable", str(error), headers={"Retry-After": str(RETRY_AFTER_SECONDS)}
+    )
+
+
+def media_type(data: bytes) -> str:
+    """Return the media type of a stored file, or `application/octet-stream` if it is not a known image format."""
+    image_format = format_of(data)
+    return "application/octet-stream" if image_format is None else image_format.media_type

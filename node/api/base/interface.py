@@ -1,0 +1,181 @@
+"""Defines the interface through which the HTTP API reaches the running node.
+
+The API reads the chain state and the mempool directly. `NodePort` adds what only the running node has: peers,
+sync progress, mining status, events and the submission of statements.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any, Protocol
+
+from ....consensus.base.signing import LedgerKey
+from ....consensus.statement import Statement
+from ...chain.reorg_watch import ReorgWatch
+from ...chain.state import ChainState
+from ...clock_health import ClockTrouble
+from ...mempool import Mempool, Submission
+from ...peers.admin import PeerAdmin
+from ...sync.equivocation import Equivocations
+from ...sync.relay_counts import RelayCounts
+from .events import EventHub
+
+
+class Registrar(Protocol):
+    """A function that registers uploaded images as a batch and submits it to this same node."""
+
+    async def __call__(self, content: bytes, *, key: LedgerKey, api: str, token: str) -> dict[str, Any]:
+        """Register an image, or the images in a zip archive, and return the receipt as JSON.
+
+        `api` and `token` are this node's URL and API token. The receipt includes the key `resubmission`.
+        Errors for the client are raised as `ApiProblem`.
+        """
+        ...
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PeerInfo:
+    """The details of one connected peer that the API reports."""
+
+    node_key: bytes
+    """The peer's 32-byte public key, authenticated in the handshake."""
+    address: str
+    """The peer's address, as HOST:PORT."""
+    inbound: bool
+    kind: str = "outbound"
+    """The kind of connection: `inbound`, or the `DialKind` of an outbound one."""
+    height: int
+    """The chain height that the peer last announced."""
+    user_agent: str
+    connected_seconds: float
+    bytes_received: int = 0
+    bytes_sent: int = 0
+    ping_ms: float | None = None
+    announces_with_leaves: bool = False
+    """Whether this node asked the peer to include the statements' hashes in its block announcements."""
+    pruned_below: int = 0
+    """Height below which the peer says that it has pruned block bodies."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RuntimeStatus:
+    """The node's version, sync progress and mining status. The API adds the facts about chain and mempool."""
+
+    version: str
+    node_key: bytes
+    uptime_seconds: float
+    best_known_height: int
+    """Height of the best chain that can be downloaded from peers, or this node's own height if that is greater."""
+    syncing: bool
+    progress: float
+    """Fraction of the best known chain's block bodies that need no further download, from 0 to 1."""
+    blocks_per_second: float
+    eta_seconds: float | None
+    """Estimated time until the node has caught up, or None if it is not syncing or the rate is unknown."""
+    behind_by: int = 0
+    """Number of blocks by which the local tip is behind the best known chain."""
+    bodies_missing: int = 0
+    headers_checked: int = 0
+    """Height reached by header presync, which checks a low-work chain before storing it, or 0 if none is running."""
+    mining: bool
+    sole_producer: bool = False
+    """Whether this node mines with the only key that may sign the next block."""
+    hash_rate: float
+    """Mining speed in hashes per second, or 0 when not mining."""
+    mining_failure: str | None = None
+    """Why the configured mining backend does not work, or None if it does."""
+    relay: RelayCounts = field(default_factory=RelayCounts)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StoreTrouble:
+    """Why, and since when, the node cannot write to its store."""
+
+    reason: str
+    since_ms: int
+    """Time at which the store began to fail, in Unix milliseconds."""
+
+
+class NodePort(Protocol):
+    """A running node, as the API sees it. All members are used on the event loop's thread."""
+
+    @property
+    def chain(self) -> ChainState:
+        """The node's chain state. Snapshots of its store may also be read in executor threads."""
+        ...
+
+    @property
+    def pool(self) -> Mempool:
+        """The mempool of unconfirmed statements. The API only reads it."""
+        ...
+
+    @property
+    def events(self) -> EventHub:
+        """The hub on which the node publishes events and the API subscribes to them."""
+        ...
+
+    @property
+    def reorgs(self) -> ReorgWatch:
+        """Statistics and alarms about chain reorganisations since the node started."""
+        ...
+
+    @property
+    def equivocations(self) -> Equivocations:
+        """Evidence of keys that signed conflicting blocks or statements since the node started."""
+        ...
+
+    def now_ms(self) -> int:
+        """Return Unix time in milliseconds by the node's clock."""
+        ...
+
+    def status(self) -> RuntimeStatus:
+        """Return the node's current version, sync progress and mining status."""
+        ...
+
+    def clock_trouble(self) -> ClockTrouble | None:
+        """Return what is wrong with this machine's clock, or None if it seems correct."""
+        ...
+
+    def store_trouble(self) -> StoreTrouble | None:
+        """Return why the node cannot write to its store, or None if it can."""
+        ...
+
+    def peers(self) -> Sequence[PeerInfo]:
+        """Return the connected peers."""
+        ...
+
+    @property
+    def peer_control(self) -> PeerAdmin:
+        """The operator's interface for adding, removing and banning peers."""
+        ...
+
+    def holders(self, leaf: bytes) -> int:
+        """Return how many peers are known to have the mempool statement with Merkle leaf hash `leaf`.
+
+        If there is at least one, the API reports the statement as `relayed`.
+        """
+        ...
+
+    async def submit(self, statements: Sequence[Statement]) -> Sequence[Submission]:
+        """Add statements to the durable mempool and relay them. Return one result for each, in order.
+
+        A statement whose result is `queued` is on disk. If the store fails, the error is raised and nothing
+        is acknowledged.
+        """
+        ...
+
+    async def fetch_image(self, file_hash: bytes) -> bytes | None:
+        """Return a public image from local storage, or fetch it from a peer and store it. None if no peer has it.
+
+        Each unresponsive peer can delay the result by up to half a minute.
+        """
+        ...
+
+    async def settled(self) -> None:
+        """Wait until no update of the chain and the mempool is in progress.
+
+        During a reorganisation a statement may be in neither: it has left its block but is not back in the
+        mempool yet.
+        """
+        ...

@@ -1,0 +1,92 @@
+"""Decodes uploaded images off the event loop, a few at a time, so that memory stays bounded.
+
+At most `UPLOADS_AT_ONCE` uploads have their pixels in memory, and at most one of them is a large image. The
+others wait in order of arrival as compressed bytes. The decoding threads are separate from those that read
+the store, so other requests are not delayed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AsyncExitStack, asynccontextmanager
+from typing import TypeVar
+
+from ....media.pixels.frames import is_large
+from .limits import RETRY_AFTER_SECONDS, UPLOAD_BYTES_HELD_MAX, UPLOAD_WAIT_SECONDS, UPLOADS_AT_ONCE
+from .problems import ApiProblem
+
+T = TypeVar("T")
+
+
+class UploadDecoder:
+    """Limits how many uploaded images are decoded at once. Waiting too long for a slot raises `ApiProblem` 503."""
+
+    def __init__(
+        self, *, held_bytes_max: int = UPLOAD_BYTES_HELD_MAX, wait_seconds: float = UPLOAD_WAIT_SECONDS
+    ) -> None:
+        self._held_bytes_max = held_bytes_max
+        self._wait_seconds = wait_seconds
+        self._held_bytes = 0
+        self._turns = asyncio.Semaphore(UPLOADS_AT_ONCE)
+        self._large = asyncio.Semaphore(1)
+        self._executor = ThreadPoolExecutor(UPLOADS_AT_ONCE, thread_name_prefix="api-decode")
+        self._headers = ThreadPoolExecutor(1, thread_name_prefix="api-header")
+
+    @asynccontextmanager
+    async def turn(self, data: bytes) -> AsyncIterator[None]:
+        """Wait until the image file `data` may be decoded, and occupy a decoding slot during the `async with` block.
+
+        Drop all references to the decoded pixels before leaving the block. Do not nest calls.
+        """
+        async with self.alone_if_large(data), self._taking(self._turns):
+            yield
+
+    async def work(self, compute: Callable[[], T]) -> T:
+        """Run blocking work on an image in a decoding thread. Call this only inside :meth:`turn`."""
+        return await asyncio.get_running_loop().run_in_executor(self._executor, compute)
+
+    async def run(self, data: bytes, compute: Callable[[bytes], T]) -> T:
+        """Wait for a decoding slot, and return `compute(data)`. The result should not keep the pixels alive."""
+        async with self.turn(data):
+            return await self.work(lambda: compute(data))
+
+    @asynccontextmanager
+    async def alone_if_large(self, data: bytes) -> AsyncIterator[None]:
+        """If `data` is a large image, wait until no other large image is being decoded, and exclude others meanwhile.
+
+        This takes no decoding slot. It is for callers that limit their own threads.
+        """
+        if self._held_bytes + len(data) > self._held_bytes_max:
+            raise _busy(f"the queue is limited to {self._held_bytes_max} bytes")
+        self._held_bytes += len(data)
+        try:
+            async with AsyncExitStack() as stack:
+                if await asyncio.get_running_loop().run_in_executor(self._headers, is_large, data):
+                    await stack.enter_async_context(self._taking(self._large))
+                yield
+        finally:
+            self._held_bytes -= len(data)
+
+    @asynccontextmanager
+    async def _taking(self, places: asyncio.Semaphore) -> AsyncIterator[None]:
+        try:
+            async with asyncio.timeout(self._wait_seconds):
+                await places.acquire()
+        except TimeoutError:
+            raise _busy(f"this one has waited {self._wait_seconds:g} seconds") from None
+        try:
+            yield
+        finally:
+            places.release()
+
+    def close(self) -> None:
+        """Stop the decoding threads, cancelling queued work."""
+        for executor in (self._executor, self._headers):
+            executor.shutdown(wait=False, cancel_futures=True)
+
+
+def _busy(reason: str) -> ApiProblem:
+    text = f"this node is busy with other images ({reason}); try again"
+    return ApiProblem(503, "busy", text, headers={"Retry-After": str(RETRY_AFTER_SECONDS)})

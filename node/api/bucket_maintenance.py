@@ -1,0 +1,38 @@
+"""Monitors the node's S3 image bucket in the background, and resumes the work that an outage interrupted."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from typing import Final
+
+from ..image_store.s3_bucket import StorageUnavailable
+from ..image_store.uploaded import UploadedFiles
+
+STEP_SECONDS: Final = 2.0
+PROBE_SECONDS: Final = 60.0
+"""Interval between health checks of a working bucket. A failing one is checked every `STEP_SECONDS`."""
+
+_log = logging.getLogger(__name__)
+
+
+async def maintain_bucket(files: UploadedFiles) -> None:
+    """Check the S3 bucket and finish its pending work until cancelled. Return at once if there is no bucket."""
+    if files.remote is None:
+        return
+    bucket, probe_at = files.remote.bucket, 0.0
+    while True:
+        try:
+            if not bucket.is_available or time.monotonic() >= probe_at:
+                await asyncio.to_thread(bucket.probe)
+                probe_at = time.monotonic() + PROBE_SECONDS
+            if await asyncio.to_thread(files.maintain):
+                continue
+        except StorageUnavailable:  # the bucket has logged it
+            if bucket.is_available:  # access was denied, which will not change soon
+                await asyncio.sleep(PROBE_SECONDS)
+        except Exception:  # noqa: BLE001 - a bucket problem must not stop the node
+            _log.exception("could not maintain the image store")
+            await asyncio.sleep(PROBE_SECONDS)
+        await asyncio.sleep(STEP_SECONDS)

@@ -1,0 +1,88 @@
+"""Handles bulk uploads of image files: reporting which are missing, and storing many in one request.
+
+Files are identified only by their hash, so a client resumes an interrupted upload by asking which are still
+missing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from aiohttp import web
+
+from ....consensus.base.errors import ConsensusError
+from ....consensus.base.hashing import HASH_BYTES, sha256
+from ...keys.encrypted_files import is_encrypted_image
+from ...wire.length_prefixed_files import split_objects
+from ..base.image_files import ObjectFolder, storage_error
+from ..base.limits import OBJECTS_PER_REQUEST_MAX
+from ..base.parameters import read_body
+from ..base.problems import ApiProblem, bad_request, problem_of
+from .context import context_of
+from .upload_policy import Acceptance, waiting_batches
+
+OCTETS: Final = "application/octet-stream"
+
+
+def held_objects(request: web.Request) -> ObjectFolder:
+    """Return the node's image store. Raises `ApiProblem` 404 if this node stores no images."""
+    objects = context_of(request).objects
+    if objects is None:
+        raise ApiProblem(404, "objects-disabled", "this node stores no images; use another node")
+    return objects
+
+
+async def post_missing_objects(request: web.Request) -> web.Response:
+    """Handle `POST /v1/objects/missing`: return those of the given 32-byte file hashes not yet uploaded."""
+    context, objects = context_of(request), held_objects(request)
+    data = await read_body(request, context.config.read_body_seconds)
+    if not data or len(data) % HASH_BYTES:
+        raise bad_request(
+            "hashes", expected=f"one or more hashes of {HASH_BYTES} bytes", got=f"{len(data)} bytes"
+        )
+    digests = [data[at : at + HASH_BYTES] for at in range(0, len(data), HASH_BYTES)]
+    here = await context.reader.run(lambda: objects.uploaded(digests))
+    missing = b"".join(digest for digest in digests if digest not in here)
+    return web.Response(body=missing, content_type=OCTETS)
+
+
+async def post_objects(request: web.Request) -> web.Response:
+    """Handle `POST /v1/objects`: store images of registered or pending batches, up to the first rejected one."""
+    context, objects = context_of(request), held_objects(request)
+    data = await read_body(request, context.config.read_body_seconds)
+    if not data:
+        raise bad_request("body", expected="one image or more", got="nothing")
+    waiting = waiting_batches(context)
+    try:
+        files = split_objects(data, max_objects=OBJECTS_PER_REQUEST_MAX, max_bytes=objects.max_file_bytes)
+        async with context.keeping:
+            accepted, refusal = await context.reader.view(
+                lambda snapshot: _accept(Acceptance(snapshot, waiting), files)
+            )
+            kept = await context.reader.transfer(lambda: objects.keep_all(accepted))
+    except ConsensusError as error:
+        raise problem_of(error) from error
+    except OSError as error:
+        raise storage_error(error, len(data)) from error
+    if refusal is not None:
+        raise refusal
+    return web.json_response({"kept": kept, "known": len(files) - kept})
+
+
+def _accept(
+    acceptance: Acceptance, files: Sequence[bytes]
+) -> tuple[list[tuple[bytes, bytes]], ApiProblem | None]:
+    """Check uploaded files in order, stopping at the first that is rejected.
+
+    Returns the accepted files as `(hash, bytes)`, and the error for the rejected file or None.
+    """
+    accepted: list[tuple[bytes, bytes]] = []
+    for data in files:
+        digest = sha256(data)
+        try:
+            acceptance.check(digest, is_encrypted=is_encrypted_image(data))
+        except ApiProblem as refusal:
+            return accepted, refusal
+        accepted.append((digest, data))
+    return accepted, None

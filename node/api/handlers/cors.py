@@ -1,0 +1,26 @@
+"""Sets the CORS and Cache-Control headers that decide whether other origins and proxies may use a response."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from aiohttp import web
+
+if TYPE_CHECKING:
+    from .context import ApiConfig
+
+READING: Final = frozenset({"GET", "HEAD"})
+
+
+def set_sharing_headers(request: web.Request, response: web.StreamResponse, config: ApiConfig) -> None:
+    """Add CORS headers for allowed origins, and forbid shared caching if reads require a token."""
+    if config.read_token:
+        kept = response.headers["Cache-Control"]
+        response.headers["Cache-Control"] = kept.replace("public", "private", 1)
+    origin = request.headers.get("Origin")
+    if not config.origins or origin is None or request.method not in READING:
+        return
+    response.headers["Vary"] = "Origin"
+    if "*" in config.origins or origin in config.origins:
+        response.headers["Access-Control-Allow-Origin"] = origin
+        response.headers["Cross-Origin-Resource-Policy"] = "cross-origin"

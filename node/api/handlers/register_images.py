@@ -1,0 +1,73 @@
+"""Handles `POST /v1/images`, which registers uploaded images for clients that do not sign statements themselves.
+
+The node signs with the key attached to the client's token. This module checks access and limits concurrency;
+the server's `Registrar` builds and submits the batch.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from aiohttp import web
+
+from ....media.pixels.pixel_hashing import MEDIA_TYPES
+from ..base.limits import REGISTRATIONS_MAX, RETRY_AFTER_SECONDS
+from ..base.marking_interface import Sender
+from ..base.parameters import check_media_type, read_body
+from ..base.problems import ApiProblem
+from .context import context_of
+
+ARCHIVE: Final = "application/zip"
+TAKEN: Final = (*MEDIA_TYPES, ARCHIVE)
+"""Media types that `POST /v1/images` accepts."""
+
+
+async def post_images(request: web.Request) -> web.Response:
+    """Handle `POST /v1/images`: register an image or a zip archive of images under the token's signing key."""
+    context = context_of(request)
+    check_media_type(request, *TAKEN)
+    sender, register = sender_of(request), context.config.register
+    if register is None:
+        raise _no_signer()
+    if context.load.registrations >= REGISTRATIONS_MAX:
+        raise ApiProblem(
+            503,
+            "busy",
+            f"this node is busy: it registers at most {REGISTRATIONS_MAX} batches at a time; try again",
+            headers={"Retry-After": str(RETRY_AFTER_SECONDS)},
+        )
+    context.load.registrations += 1
+    try:
+        body = await read_body(request, context.config.read_body_seconds)
+        async with context.uploads.alone_if_large(body):
+            receipt = await register(body, key=sender.key, api=sender.api, token=sender.token)
+    finally:
+        context.load.registrations -= 1
+    return web.json_response(receipt, status=200 if receipt["resubmission"] else 202)
+
+
+def sender_of(request: web.Request) -> Sender:
+    """Return the signing key attached to a request's token. Raises `ApiProblem` 403 if it has none."""
+    config = context_of(request).config
+    key = config.tokens.signer(request.headers.get("Authorization", ""))
+    if key is None:
+        raise _no_signer()
+    return Sender(key=key, api=_own_address(request), token=config.token)
+
+
+def _no_signer() -> ApiProblem:
+    return ApiProblem(
+        403,
+        "no-signer",
+        "this route needs a token that signs with a ledger key; "
+        "the operator makes one with: facechain node token new NAME --key KEY",
+    )
+
+
+def _own_address(request: web.Request) -> str:
+    """Return the URL of the local socket that received a request, at which the node can reach its own API."""
+    transport = request.transport
+    if transport is None:
+        raise ConnectionResetError("the client disconnected")
+    host, port = transport.get_extra_info("sockname")[:2]
+    return f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"

@@ -1,0 +1,122 @@
+"""Decides which uploaded image files and references this node accepts.
+
+The author of a file's oldest registration decides whether nodes may store it. A reference is a small copy of
+an unpublished image, used to confirm visual matches.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import cached_property
+
+from aiohttp import web
+
+from ....consensus.base.errors import DecodeError
+from ....consensus.publication import FileState
+from ....consensus.statement import Statement
+from ....media.matching.reference_thumbnail import REFERENCE_BYTES_MAX
+from ...image_store.block_images import batch_files
+from ...proofs.file_states import BatchChoice, FileStatus
+from ...wire.reference_upload import read_references
+from ..base.chain_snapshot import ChainSnapshot
+from ..base.image_files import storage_error
+from ..base.parameters import read_body
+from ..base.problems import ApiProblem, problem_of
+from .context import ApiContext, context_of
+
+Waiting = Sequence[tuple[Statement, Statement | None]]
+"""The image batches in the mempool, each paired with its model statement if that is in the mempool too."""
+
+
+def waiting_batches(context: ApiContext) -> Waiting:
+    """Return the mempool's image batches. Call this before taking a snapshot, so that none is missed in between."""
+    pool = context.node.pool
+    statements = (pool.get(leaf) for leaf in pool.leaves())
+    return [
+        (item, pool.get_by_id(item.header.batch.model)) for item in statements if item and item.header.batch
+    ]
+
+
+@dataclass(frozen=True)
+class Acceptance:
+    """Decides whether to accept uploaded files, from one request's view of the chain and the mempool."""
+
+    snapshot: ChainSnapshot
+    waiting: Waiting
+
+    @cached_property
+    def _waiting_files(self) -> list[tuple[frozenset[bytes], BatchChoice]]:
+        return [
+            (frozenset(batch_files(batch)), BatchChoice.of(self.snapshot.chain, batch.header, model))
+            for batch, model in self.waiting
+        ]
+
+    def status(self, digest: bytes) -> FileStatus | None:
+        """Return a file's publication state and its author, or None if no batch contains the file."""
+        choices = [choice for files, choice in self._waiting_files if digest in files]
+        return self.snapshot.files.status(self.snapshot.chain, digest, choices)
+
+    def check(self, digest: bytes, *, is_encrypted: bool) -> None:
+        """Raise `ApiProblem` unless the file with hash `digest` may be uploaded.
+
+        An unencrypted file must have been published by its author. An encrypted file must belong to a private
+        batch.
+        """
+        status = self.status(digest)
+        state = None if status is None else status.state
+        if state in {FileState.ERASED, FileState.WITHDRAWN}:
+            text = f"the file {digest.hex()} was {state}, so nodes no longer accept it"
+            raise ApiProblem(410, str(state), text)
+        if state is FileState.UNPUBLISHED:
+            text = (
+                f"the first author of the file {digest.hex()} has not published it, so nodes do not accept it"
+            )
+            raise ApiProblem(403, "not-published", text)
+        if state is not (FileState.PRIVATE if is_encrypted else FileState.PUBLISHED):
+            raise not_public(digest)
+
+    def takes_reference(self, digest: bytes, author: bytes) -> bool:
+        """Return whether `author` may upload the small copy used to confirm visual matches with the file `digest`.
+
+        Only the file's first registrant may, because a false copy would confirm false matches. Nobody may for
+        an erased file.
+        """
+        status = self.status(digest)
+        return status is not None and status.author == author and status.state is not FileState.ERASED
+
+
+def not_public(digest: bytes) -> ApiProblem:
+    """Return the 403 error for an uploaded file that belongs to no public batch."""
+    return ApiProblem(
+        403,
+        "not-registered",
+        "this file belongs to no batch on the chain or in this node's mempool (files of a private batch "
+        "must be encrypted); submit the batch first",
+        got=digest.hex(),
+    )
+
+
+async def post_references(request: web.Request) -> web.Response:
+    """Handle `POST /v1/references`: store small copies of the signer's own images, and return their number."""
+    context = context_of(request)
+    body = await read_body(request, context.config.read_body_seconds)
+    references, waiting = context.references, waiting_batches(context)
+    network_id = context.node.chain.genesis.network_id
+    try:
+        author, sent = await context.reader.run(
+            lambda: read_references(body, network_id, max_bytes=REFERENCE_BYTES_MAX)
+        )
+    except DecodeError as error:
+        raise problem_of(error) from error
+
+    def choose(snapshot: ChainSnapshot) -> dict[bytes, bytes]:
+        acceptance = Acceptance(snapshot, waiting)
+        return {name: data for name, data in sent.items() if acceptance.takes_reference(name, author)}
+
+    own, now_s = await context.reader.view(choose), context.node.now_ms() // 1_000
+    try:
+        is_kept = references is not None and await context.reader.run(lambda: references.keep(own, now_s))
+    except OSError as error:
+        raise storage_error(error, len(body)) from error
+    return web.json_response({"held": len(own) if is_kept else 0})

@@ -1,0 +1,152 @@
+"""Builds the JSON for the node's status, its peers and the network's genesis."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import asdict
+
+from ....consensus.params import Genesis
+from ...chain.reorg_watch import ReorgAlarm, ReorgWatch
+from ...clock_health import ClockTrouble
+from ...settings.genesis_file import GenesisDocument
+from ..base.chain_snapshot import ChainSnapshot
+from ..base.image_files import ObjectFolder
+from ..base.interface import NodePort, PeerInfo, RuntimeStatus, StoreTrouble
+from .blocks import JsonObject
+from .equivocations import counts_view
+from .images import checkpoint_view
+from .upgrades import live_upgrade
+
+
+def genesis_view(genesis: Genesis) -> JsonObject:
+    """Return the genesis as JSON, in the format of `genesis.json`."""
+    return dict(json.loads(GenesisDocument.of(genesis).encode()))
+
+
+def peer_view(peer: PeerInfo) -> JsonObject:
+    """Return the JSON for one connected peer."""
+    return {
+        "node_key": peer.node_key.hex(),
+        "address": peer.address,
+        "inbound": peer.inbound,
+        "kind": peer.kind,
+        "height": peer.height,
+        "user_agent": peer.user_agent,
+        "connected_seconds": round(peer.connected_seconds, 3),
+        "bytes_received": peer.bytes_received,
+        "bytes_sent": peer.bytes_sent,
+        "ping_ms": peer.ping_ms,
+        "announces_with_leaves": peer.announces_with_leaves,
+        "pruned_below": peer.pruned_below,
+    }
+
+
+def live_status(node: NodePort) -> JsonObject:
+    """Return the fields of the node status that need no store read. Call this on the event loop's thread."""
+    status, tree = node.status(), node.chain.tree
+    return {
+        "network_id": node.chain.network_id.hex(),
+        "name": node.chain.genesis.name,
+        "version": status.version,
+        "protocol_draft": node.chain.genesis.draft,
+        "node_key": status.node_key.hex(),
+        "chainwork": f"{tree.tip.chainwork:x}",
+        "best_header_height": tree.best_header.height,
+        "best_known_height": status.best_known_height,
+        "syncing": status.syncing,
+        "progress": status.progress,
+        "blocks_per_second": status.blocks_per_second,
+        "eta_seconds": status.eta_seconds,
+        "sync": sync_view(status),
+        "relay": asdict(status.relay),
+        "peers": len(node.peers()),
+        "pruned_below": node.chain.pruned_below,
+        "mempool": {"statements": len(node.pool), "bytes": node.pool.size_bytes},
+        "mining": status.mining,
+        "sole_producer": status.sole_producer,
+        "hash_rate": status.hash_rate,
+        "mining_failure": status.mining_failure,
+        "uptime_seconds": round(status.uptime_seconds, 3),
+        "height": tree.tip.height,
+        "tip": tree.tip.hash.hex(),
+        "tip_time_ms": tree.tip.time_ms,
+        "now_ms": node.now_ms(),
+        **live_upgrade(node.chain),
+        "store": store_view(node.store_trouble()),
+        "clock": clock_view(node.clock_trouble()),
+        "reorganisations": reorg_view(node.reorgs),
+        "equivocations": counts_view(node.equivocations),
+    }
+
+
+def images_view(objects: ObjectFolder | None) -> JsonObject | None:
+    """Return the number and size of the stored images as JSON, or None if this node stores no images."""
+    if objects is None:
+        return None
+    return {"held": objects.count, "fetched": objects.fetched_count, "bytes": objects.size_bytes}
+
+
+def uploads_view(objects: ObjectFolder | None) -> JsonObject | None:
+    """Return the limits and usage of upload space as JSON, or None if this node stores no images."""
+    if objects is None:
+        return None
+    space, remote = objects.space(), objects.files.remote
+    return {
+        "bytes": space.used_bytes,
+        "quota_bytes": space.quota_bytes,
+        "capacity_bytes": space.capacity_bytes,
+        "max_file_bytes": objects.max_file_bytes,
+        "nearly_full": space.is_nearly_full,
+        "available": remote is None or remote.bucket.is_available,
+    }
+
+
+def sync_view(status: RuntimeStatus) -> JsonObject:
+    """Return the JSON for how far this node is behind the best chain that it can download."""
+    return {
+        "syncing": status.syncing,
+        "headers": status.best_known_height,
+        "headers_checked": status.headers_checked,
+        "bodies_missing": status.bodies_missing,
+        "behind_by": status.behind_by,
+        "progress": status.progress,
+        "blocks_per_second": status.blocks_per_second,
+        "eta_seconds": status.eta_seconds,
+    }
+
+
+def store_view(trouble: StoreTrouble | None) -> JsonObject:
+    """Return the JSON for the store's health: `ok`, or `failing` with the reason and start time."""
+    if trouble is None:
+        return {"state": "ok", "reason": None, "since_ms": None}
+    return {"state": "failing", "reason": trouble.reason, "since_ms": trouble.since_ms}
+
+
+def clock_view(trouble: ClockTrouble | None) -> JsonObject:
+    """Return the JSON for the clock's health: `ok`, or `wrong` with the reason and the remedy."""
+    if trouble is None:
+        return {"state": "ok", "reason": None, "cure": None}
+    return {"state": "wrong", "reason": trouble.reason, "cure": trouble.cure}
+
+
+def reorg_view(watch: ReorgWatch) -> JsonObject:
+    """Return the JSON for the reorganisation counts since the node started, and the latest alarm."""
+    alarm = watch.alarm
+    return {**asdict(watch.counts), "alarm": None if alarm is None else alarm_view(alarm)}
+
+
+def alarm_view(alarm: ReorgAlarm) -> JsonObject:
+    """Return the JSON for an alarm about a deep reorganisation or a refused fork."""
+    return {
+        "reason": alarm.reason,
+        "at_ms": alarm.at_ms,
+        "depth": alarm.depth,
+        "fork_height": alarm.fork_height,
+        "left": alarm.left.hex(),
+        "right": alarm.right.hex(),
+    }
+
+
+def stored_status(snapshot: ChainSnapshot) -> JsonObject:
+    """Return the fields of the node status that are read from the store: the latest checkpoint."""
+    return {"checkpoint": checkpoint_view(snapshot)}

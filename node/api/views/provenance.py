@@ -1,0 +1,112 @@
+"""Builds the JSON for an image's provenance, which the API calls its "trail".
+
+It follows the signed references from a batch back through clustering, filter, generation and model to the
+training data.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final
+
+from ....consensus.audit.outcome import result_of
+from ....consensus.kinds import Kind, StageType
+from ....consensus.payloads import Stage
+from ....consensus.statement import ABSENT, Statement
+from ...index.chain_index import Place
+from ...proofs.related_statements import RelatedStatements
+from ...proofs.revocation_status import RevocationReader
+from ..base.chain_snapshot import ChainSnapshot
+from ..base.limits import TRAIL_STEPS_MAX
+from ..base.problems import STATEMENT_NOT_FOUND, not_found
+from .blocks import JsonObject
+from .revocation_status import reasons_view
+from .statements import batch_view, stage_view
+
+ORDER: Final = (
+    "image-batch",
+    StageType.CLUSTERING.label,
+    StageType.FILTER.label,
+    StageType.GENERATION.label,
+    StageType.TRAINING.label,
+    StageType.EVALUATION.label,
+    StageType.PRIVACY.label,
+    StageType.DATASET.label,
+)
+"""The display order of provenance steps, from the image batch back to the training data."""
+
+
+def provenance_view(snapshot: ChainSnapshot, start: bytes) -> JsonObject:
+    """Return the JSON for the provenance steps that lead to a batch or stage, sorted by `ORDER`.
+
+    Raises:
+        ApiProblem: 404 `statement-not-found`.
+    """
+    waiting, measurements = deque([start]), deque[bytes]()
+    steps: dict[bytes, JsonObject] = {}
+    while (waiting or measurements) and len(steps) < TRAIL_STEPS_MAX:
+        wanted = (waiting or measurements).popleft()
+        if wanted in steps:
+            continue
+        stored = snapshot.chain.statement(wanted)
+        if stored is None:
+            if wanted == start:
+                raise _unknown(start)
+            continue
+        step, inputs = _step(snapshot, *stored)
+        steps[wanted] = step
+        waiting.extend(inputs)
+        if step["step"] == StageType.TRAINING.label:
+            measurements.extend(_measurements_of(snapshot, stored[1]))
+    ranked = sorted(steps.values(), key=lambda step: (ORDER.index(step["step"]), step["height"]))
+    reasons = RevocationReader(snapshot.chain, snapshot.state).of_statement(start)
+    return {
+        "id": start.hex(),
+        "result": result_of(reasons).value,
+        "reasons": reasons_view(reasons),
+        "steps": ranked,
+        "truncated": bool(waiting or measurements),
+    }
+
+
+def _unknown(start: bytes) -> Exception:
+    return not_found(
+        STATEMENT_NOT_FOUND,
+        f"stage {start.hex()} is not on the chain, or this node has pruned it",
+        expected="the id of a confirmed stage or image batch",
+        got=start.hex(),
+    )
+
+
+def _step(
+    snapshot: ChainSnapshot, place: Place, statement: Statement
+) -> tuple[JsonObject, tuple[bytes, ...]]:
+    """Return the JSON for one provenance step, and the ids of the statements that are its inputs."""
+    entry = snapshot.state.stage(statement.id)
+    common: JsonObject = {
+        "id": statement.id.hex(),
+        "kind": statement.kind.label,
+        "author": statement.author.hex(),
+        "height": place.height,
+        "retracted": entry is not None and entry.retracted_height > 0,
+    }
+    batch = statement.header.batch
+    if batch is not None:
+        view = batch_view(batch)
+        named = tuple(item for item in (batch.clustering, batch.filter, batch.model) if item != ABSENT)
+        return {
+            **common,
+            "step": Kind.IMAGE_BATCH.label,
+            "batch": view,
+            "inputs": [item.hex() for item in named],
+        }, named
+    payload = statement.decode_payload()
+    if not isinstance(payload, Stage):
+        raise _unknown(statement.id)
+    return {**common, "step": payload.stage_type.label, **stage_view(payload)}, payload.inputs
+
+
+def _measurements_of(snapshot: ChainSnapshot, model: Statement) -> tuple[bytes, ...]:
+    """Return the ids of the statements that report measurements of a model. Those by the model's author come first."""
+    own, others = RelatedStatements(snapshot.chain).measurements(model.id, model.author)
+    return tuple(statement.id for _, statement in (*own, *others))

@@ -1,0 +1,61 @@
+"""Builds the JSON for the revocation status of an image, batch or stage, as `consensus.audit.outcome` judges it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+
+from ....consensus.audit.content_claims import has_replaced_faces
+from ....consensus.audit.outcome import LocalRegistration, Outcome, author_label, outcome_of
+from ....consensus.audit.revocation import Cause, Reason, Severity
+from .blocks import JsonObject
+
+
+def reasons_view(reasons: Iterable[Reason]) -> list[JsonObject]:
+    """Return the JSON for the reasons to distrust an image or statement, such as a withdrawal or a revoked key."""
+    return [
+        {"cause": item.cause.value, "severity": item.severity.label, "text": item.text} for item in reasons
+    ]
+
+
+def revocation_status_view(
+    claims: Sequence[JsonObject], names: Mapping[bytes, str] | None = None
+) -> JsonObject:
+    """Return the JSON for an image's overall result, given its registrations in order of age.
+
+    The oldest registration decides, so the result is null if this node has pruned it.
+    """
+    registrations = [
+        LocalRegistration(
+            reasons=tuple(_reason(item) for item in claim["reasons"]),
+            is_reproduced=bool(claim["attestations"]),
+            author=_author(bytes.fromhex(claim["author"]), names or {}),
+            has_replaced_faces=claims_replaced_faces(claim),
+        )
+        for claim in claims
+        if not claim["pruned"]
+    ]
+    return outcome_view(outcome_of(registrations) if registrations and not claims[0]["pruned"] else None)
+
+
+def claims_replaced_faces(claim: JsonObject) -> bool:
+    """Return whether a registration's model declares the image to be a photograph with replaced faces."""
+    model = claim.get("model")
+    return isinstance(model, dict) and has_replaced_faces(model.get("details", {}).items())
+
+
+def outcome_view(outcome: Outcome | None) -> JsonObject:
+    """Return the JSON for an audit outcome: result, severity, headline and reasons. None gives null fields."""
+    return {
+        "result": None if outcome is None else outcome.result.value,
+        "severity": None if outcome is None else outcome.severity.label,
+        "headline": None if outcome is None else outcome.headline,
+        "reasons": [] if outcome is None else reasons_view(outcome.reasons),
+    }
+
+
+def _author(key: bytes, names: Mapping[bytes, str]) -> str:
+    return author_label(key, names.get(key))
+
+
+def _reason(view: JsonObject) -> Reason:
+    return Reason(cause=Cause(view["cause"]), severity=Severity[view["severity"].upper()], text=view["text"])

@@ -1,0 +1,88 @@
+"""Decides whether the node must switch to a checkpoint that is on another branch.
+
+During a network partition, a quorum of administrators may vote on the side with less work. The other side's
+chain could then never become final. A node therefore switches to the block that a quorum voted for,
+regardless of work. It refuses, and alerts the operator, if the switch would undo an earlier checkpoint or
+exceed `max_reorg`.
+"""
+
+from __future__ import annotations
+
+from ...consensus.base.errors import RuleViolation
+from ...consensus.chain import BlockTree, HeaderNode
+from ..sync.sync_state import PendingCheckpoint
+from .checkpoint_votes import BlockPlace
+
+
+class CheckpointSwitch:
+    """Decides whether the node must switch branch to reach a checkpoint.
+
+    The result is cached, because it is needed for every peer message.
+    """
+
+    def __init__(self, tree: BlockTree, max_reorg: int) -> None:
+        """`max_reorg` is the deepest reorganisation that the operator allows, in blocks."""
+        self._tree = tree
+        self._max_reorg = max_reorg
+        self._last: tuple[object, PendingCheckpoint | None] = (None, None)
+
+    def look(self, final: BlockPlace | None, lowest_fork: int) -> PendingCheckpoint | None:
+        """Return the change of branch needed to reach the checkpoint `final`, or None if none is needed.
+
+        It is marked as refused if the branch forks below the height `lowest_fork`.
+        """
+        if final is None:
+            return None
+        height, block_hash = final
+        node, tip = self._tree.get(block_hash), self._tree.tip
+        if node is None:
+            # An unknown block above the tip is probably on this chain, and will arrive through normal sync.
+            is_away = height <= tip.height
+            return (
+                PendingCheckpoint(block_hash=block_hash, node=None, is_away=True, is_refused=False)
+                if is_away
+                else None
+            )
+        if node.invalid or self._tree.is_active(node):
+            return None
+        key = (node, tip, lowest_fork)
+        if self._last[0] != key:
+            self._last = key, self._evaluate(node, lowest_fork)
+        return self._last[1]
+
+    def _evaluate(self, node: HeaderNode, lowest_fork: int) -> PendingCheckpoint:
+        is_refused = False
+        try:
+            self._tree.check_reorg(node, checkpoint_height=lowest_fork, max_reorg=self._max_reorg)
+        except RuleViolation:
+            is_refused = True
+        is_away = self._tree.fork_point(node) is not self._tree.tip
+        return PendingCheckpoint(block_hash=node.hash, node=node, is_away=is_away, is_refused=is_refused)
+
+    def refused(self, final: BlockPlace | None, lowest_fork: int) -> tuple[HeaderNode, ...]:
+        """Return the header of the checkpoint `final` if this node refuses to switch to its branch.
+
+        The result is a tuple of that one header, or empty if there is no such refusal.
+        """
+        call = self.look(final, lowest_fork)
+        return () if call is None or call.node is None or not call.is_refused else (call.node,)
+
+    def held(self, final: BlockPlace | None) -> int:
+        """Return the height of the checkpoint `final` if it is on the active chain, otherwise 0."""
+        node = None if final is None else self._tree.get(final[1])
+        return 0 if node is None or not self._tree.is_active(node) else node.height
+
+
+def best_tip_through(node: HeaderNode | None) -> HeaderNode | None:
+    """Return the block with the most work among `node` and its descendants whose bodies have all arrived.
+
+    Returns None while the body of `node` or of an ancestor is missing.
+    """
+    if node is None or not node.linked:
+        return None
+    ends, waiting = [node], [node]
+    while waiting:
+        linked = [child for child in waiting.pop().children() if child.linked]
+        ends += linked
+        waiting += linked
+    return max(ends, key=lambda item: (item.chainwork, -item.arrival))

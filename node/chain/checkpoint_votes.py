@@ -1,0 +1,172 @@
+"""Counts administrators' checkpoint votes on all branches, and finds the highest block with a quorum.
+
+Votes come from blocks and from peers. `checkpoint_switch` decides whether the node must then switch branch. Only the
+thread that changes the header tree may change the votes, while it holds the chain's write lock.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter
+from collections.abc import Iterable
+from itertools import islice
+from typing import Final
+
+from ...consensus.base.errors import ConsensusError
+from ...consensus.kinds import Kind
+from ...consensus.payloads import Checkpoint
+from ...consensus.state import StateView
+from ...consensus.statement import Statement
+from ...consensus.validation import check_payload_hash
+from ..index.chain_index import ChainReader
+from ..index.checkpoint_votes import voted_blocks, votes_above
+from ..store.errors import StoreError
+
+VOTES_EACH: Final = 16
+"""Maximum number of votes kept per administrator. Those for the highest blocks are kept."""
+
+BLOCKS_SEARCHED_MAX: Final = 1024
+"""Maximum number of blocks above a voted-for block that are searched for its votes at start-up."""
+
+BlockPlace = tuple[int, bytes]
+"""The height and hash of a block."""
+
+_log = logging.getLogger(__name__)
+
+
+def votes_among(statements: Iterable[Statement]) -> list[Statement]:
+    """Return the statements that are checkpoint votes."""
+    return [item for item in statements if item.kind is Kind.CHECKPOINT]
+
+
+class CheckpointVotes:
+    """The newest checkpoint votes of each administrator, and the highest block with a quorum."""
+
+    def __init__(self, quorum: int, network_id: bytes) -> None:
+        self._first_quorum = self._quorum = quorum
+        self._network_id = network_id
+        self._administrators: frozenset[bytes] = frozenset()
+        self._votes: dict[bytes, dict[BlockPlace, Statement]] = {}
+        """Each administrator's votes, by the block voted for."""
+        self._by_leaf: dict[bytes, Statement] = {}
+        """The votes by leaf hash, for fast look-ups: peers request many statements, and few are votes."""
+        self.final: BlockPlace | None = None
+        """The highest block for which a quorum of the current administrators is known to have voted."""
+
+    def load(self, chain: ChainReader, state: StateView) -> None:
+        """Load from stored blocks the votes for the current checkpoint, and for higher blocks that lack a quorum.
+
+        Peers that were cut off from this node may need these votes, and a later vote may complete a quorum.
+        """
+        collected: list[Statement] = []
+        self._quorum = state.quorum() or self._quorum
+        try:
+            checkpoint = state.checkpoint()
+            lowest = 0 if checkpoint is None else checkpoint[0] + 1
+            places = {
+                (height, block_hash): len(voters)
+                for height, block_hash, voters in voted_blocks(chain, newest=VOTES_EACH)
+                if height >= lowest
+            }
+            if checkpoint is not None:
+                places[checkpoint] = self._needed(state.administrators())
+            for place, count in places.items():
+                collected += _votes_for(chain, place, count)
+        except (
+            StoreError,
+            ConsensusError,
+        ) as error:  # peers can supply the votes, and the node works without them
+            _log.warning("could not read all checkpoint votes from stored blocks: %s", error)
+        self.on_connected(collected, state.administrators(), state.quorum())
+
+    def on_connected(
+        self, votes: Iterable[Statement], administrators: Iterable[bytes], quorum: int | None = None
+    ) -> None:
+        """Add the votes of newly connected blocks, and adopt the administrators and quorum of the new tip."""
+        current, needed = frozenset(administrators), quorum or self._first_quorum
+        if needed != self._quorum:
+            self._quorum = needed
+            self._count()
+        if current != self._administrators:
+            # Votes of former administrators must not outrank those of the current ones.
+            self._administrators, self.final = current, None
+            self._votes = {author: kept for author, kept in self._votes.items() if author in current}
+            self._count()
+        self.add(votes)
+
+    def select(self, statements: Iterable[Statement]) -> list[Statement]:
+        """Return the votes that are new and validly signed by an administrator, without adding them."""
+        return [item for item in votes_among(statements) if self._is_new(item) and self._is_signed(item)]
+
+    def _is_new(self, vote: Statement) -> bool:
+        """Return whether a checkpoint vote is by an administrator, not yet known and recent enough to be kept.
+
+        This is checked before the signature, because it is cheaper.
+        """
+        place = _place(vote)
+        if place is None or vote.author not in self._administrators:
+            return False
+        kept = self._votes.get(vote.author, {})
+        return place not in kept and (len(kept) < VOTES_EACH or place > min(kept))
+
+    def _is_signed(self, vote: Statement) -> bool:
+        try:
+            check_payload_hash(vote)
+        except ConsensusError:
+            return False
+        return vote.has_valid_signature(self._network_id)
+
+    def add(self, votes: Iterable[Statement]) -> None:
+        """Add votes that have already been verified, and update `final`."""
+        places = [(vote, place) for vote in votes if (place := _place(vote)) is not None]
+        for vote, place in places:
+            if vote.author in self._administrators:
+                kept = self._votes.setdefault(vote.author, {})
+                kept.setdefault(place, vote)
+                if len(kept) > VOTES_EACH:
+                    del kept[min(kept)]
+        if places:
+            self._count()
+
+    def _needed(self, administrators: Iterable[bytes]) -> int:
+        """Return the votes needed: the quorum, but at least a majority, so that two branches cannot both win."""
+        return max(self._quorum, len(tuple(administrators)) // 2 + 1)
+
+    def _count(self) -> None:
+        self._by_leaf = {vote.leaf: vote for kept in self._votes.values() for vote in kept.values()}
+        voters = Counter(place for kept in self._votes.values() for place in kept)
+        needed = self._needed(self._administrators)
+        with_quorum = [place for place, count in voters.items() if count >= needed]
+        self.final = max((*with_quorum, *(() if self.final is None else (self.final,))), default=None)
+
+    def get(self, leaf: bytes) -> Statement | None:
+        """Return the vote with this leaf hash, or None."""
+        return self._by_leaf.get(leaf)
+
+    def told(self) -> tuple[bytes, ...]:
+        """Return the leaf hashes of the votes for the `final` block, to be announced to peers."""
+        if self.final is None:
+            return ()
+        return tuple(kept[self.final].leaf for kept in self._votes.values() if self.final in kept)
+
+
+def _votes_for(chain: ChainReader, place: BlockPlace, count: int) -> list[Statement]:
+    """Collect the checkpoint votes for the block `place` from the blocks above it.
+
+    The search stops once it has `count` votes, or after `BLOCKS_SEARCHED_MAX` blocks.
+    """
+    collected: list[Statement] = []
+    for votes in islice(votes_above(chain, *place), BLOCKS_SEARCHED_MAX):
+        collected += votes
+        if len(collected) >= count:
+            break
+    return collected
+
+
+def _place(vote: Statement) -> BlockPlace | None:
+    """Return the height and hash that a checkpoint vote names, or None for any other statement."""
+    try:
+        payload = vote.decode_payload()
+    except ConsensusError:
+        return None
+    return (payload.height, payload.block_hash) if isinstance(payload, Checkpoint) else None

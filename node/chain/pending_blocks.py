@@ -1,0 +1,70 @@
+"""Buffers headers without bodies, and blocks that are not yet connected, in memory.
+
+`ChainState` connects these blocks, or flushes them to the store when they use too much memory.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from ...consensus.block import Block, SealedHeader
+from ...consensus.chain import HeaderNode
+from ..index.block_store import write_header, write_header_and_body
+from ..store.interface import Writer
+from ..store.schema import Table
+
+
+class PendingBlocks:
+    """Headers and blocks that are not in the store yet. Only the thread that changes the header tree may change them."""
+
+    def __init__(self) -> None:
+        self.headers: dict[bytes, bytes] = {}
+        """Signed headers by hash, kept encoded because objects would need more than twice the memory."""
+        self.blocks: dict[bytes, Block] = {}
+        self.body_bytes = 0
+        """Total size of the bodies in `blocks`."""
+
+    def add_header(self, sealed: SealedHeader) -> None:
+        """Keep a header that is not stored."""
+        self.headers[sealed.hash] = sealed.encode()
+
+    def add_block(self, block: Block) -> None:
+        """Keep a block in place of its header."""
+        self.headers.pop(block.hash, None)
+        self.blocks[block.hash] = block
+        self.body_bytes += block.body.byte_count()
+
+    def drop(self, block_hash: bytes) -> None:
+        """Remove the header or block with this hash, if present."""
+        self.headers.pop(block_hash, None)
+        block = self.blocks.pop(block_hash, None)
+        if block is not None:
+            self.body_bytes -= block.body.byte_count()
+
+    def drop_blocks(self) -> None:
+        """Remove all blocks. Call this after the transaction of :meth:`write` has committed."""
+        self.blocks.clear()
+        self.body_bytes = 0
+
+    def sealed_header(self, block_hash: bytes) -> SealedHeader | None:
+        """Return the signed header of a pending header or block, or None."""
+        block = self.blocks.get(block_hash)
+        if block is not None:
+            return block.sealed
+        row = self.headers.get(block_hash)
+        return None if row is None else SealedHeader.decode(row)
+
+    def write(self, writer: Writer, nodes: Mapping[bytes, HeaderNode]) -> None:
+        """Write all pending blocks to the store.
+
+        Their unstored ancestors' headers are written too, because a header cannot be reloaded without its
+        parent.
+        """
+        for block in self.blocks.values():
+            write_header_and_body(writer, block)
+            for node in nodes[block.hash].ancestors():
+                row = self.headers.get(node.hash)
+                if row is not None and writer.get(Table.HEADERS, node.hash) is None:
+                    write_header(writer, SealedHeader.decode(row))
+                elif node.linked:
+                    break

@@ -1,0 +1,89 @@
+"""Provides the read-only methods of `ChainState`. Pending blocks come from memory, all others from the store."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager
+
+from ...consensus.base.kv import StateReader
+from ...consensus.block import Block, SealedHeader
+from ...consensus.chain import BlockTree, HeaderNode
+from ...consensus.params import Params
+from ...consensus.state import StateView
+from ..index.block_store import stored_block
+from ..index.chain_index import ChainReader
+from ..index.erasures import ErasureIndex
+from ..store.interface import Reader, Store
+from ..store.record_runs.bloom_filters import RunFilters
+from ..store.record_runs.merkle_trees import RunTrees, StoredRuns
+from .pending_blocks import PendingBlocks
+from .template import TemplateBase
+
+
+class ChainReading:
+    """The base class of `ChainState`, with the methods that only read."""
+
+    store: Store
+    tree: BlockTree
+    params: Params
+    network_id: bytes
+    versions: Collection[int]
+    waiting: PendingBlocks
+    trees: RunTrees
+    filters: RunFilters
+    erasures: ErasureIndex
+
+    @contextmanager
+    def snapshot(self) -> Iterator[ChainReader]:
+        """Open a consistent snapshot of the chain and its indexes."""
+        with self.store.read() as reader:
+            yield ChainReader(reader, self.filters, self.erasures)
+
+    @contextmanager
+    def view(self) -> Iterator[StateView]:
+        """Open a consistent snapshot of the ledger state at the tip."""
+        with self.store.read() as reader:
+            yield StateView(reader)
+
+    def template_base(
+        self, parent: HeaderNode, reader: Reader, *, state: StateReader | None = None
+    ) -> TemplateBase:
+        """Return the inputs for building a child of `parent`.
+
+        `state` is the state after `parent`, and defaults to the state in the store.
+        """
+        return TemplateBase(
+            reader=reader if state is None else state,
+            context=self.tree.context(parent),
+            params=self.params,
+            network_id=self.network_id,
+            versions=self.versions,
+            records=StoredRuns(reader, self.trees),
+        )
+
+    def block(self, block_hash: bytes) -> Block | None:
+        """Return a block from memory or the store, or None if its body is missing."""
+        waiting = self.waiting.blocks.get(block_hash)
+        if waiting is not None:
+            return waiting
+        with self.snapshot() as chain:
+            sealed, body = chain.sealed_header(block_hash), chain.body(block_hash)
+        return None if sealed is None or body is None else Block(sealed, body)
+
+    def stored(self, block_hash: bytes) -> Block:
+        """Return a block that is in the store; raises StoreDamaged when it is not."""
+        with self.store.read() as reader:
+            return stored_block(reader, block_hash)
+
+    def sealed_header(self, block_hash: bytes) -> SealedHeader | None:
+        """Return a header with its producer's signature, or None if it is unknown."""
+        waiting = self.waiting.sealed_header(block_hash)
+        if waiting is not None:
+            return waiting
+        with self.snapshot() as chain:
+            return chain.sealed_header(block_hash)
+
+    def sealed_headers(self, nodes: Sequence[HeaderNode]) -> tuple[bytes, ...]:
+        """Return the encoded, signed headers of connected blocks, stopping at the first that is not stored."""
+        with self.snapshot() as chain:
+            return tuple(chain.sealed_rows(node.hash for node in nodes))

@@ -1,0 +1,164 @@
+"""Checks at start-up that the stored chain is consistent, before anything is built on it.
+
+The check takes a second at 100,000 blocks. It covers the tip's state root, the stored heights, and the bodies
+and undo data of the last blocks; `header_load` checks the headers. Nothing is repaired. `facechain db verify`
+checks the rest: older bodies, the inner nodes of the state trees, and the indexes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Final
+
+from ...consensus.base.errors import ConsensusError
+from ...consensus.base.exit_codes import ExitCode
+from ...consensus.base.kv import Delta, MissingNode
+from ...consensus.block import Body
+from ...consensus.chain import HeaderNode
+from ...consensus.params import Genesis
+from ...consensus.state import StateView, state_root, sub_roots
+from ..index.chain_index import BODY_DECODE_BYTES_MAX, TIP_KEY, ChainReader
+from ..index.pruned_body import PrunedBody
+from ..store.errors import INTACT, StoreError, describe_damage
+from ..store.interface import Reader
+from ..store.schema import Table
+
+CHECKED_BLOCKS: Final = 32
+"""Number of newest blocks whose body and undo data are checked. Crashes and bad copies damage these first."""
+
+CHECKED_BODY_BYTES: Final = 16 * 2**20
+"""No further body is read after this many bytes, so that large blocks do not make the start slow."""
+
+_HEIGHT_BYTES: Final = 8
+
+
+class StoreUnsound(StoreError):
+    """The stored chain is inconsistent, so a node must not run on it."""
+
+    code = "store-damaged"
+    exit_code = ExitCode.FAILED
+
+    def __init__(self, place: str, *, expected: object, got: object) -> None:
+        super().__init__(
+            f"{describe_damage(place, expected, got)}; run 'facechain db verify' to see the extent, then "
+            "'facechain db reindex', restore a backup, or 'facechain db snapshot import' into a new --data-dir"
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StoredHeights:
+    """The checkpoint, pruning and snapshot heights recorded in the store. Each is 0 if it is not recorded."""
+
+    checkpoint: int
+    """Height of the highest checkpoint that was ever in force on this node."""
+    pruned_below: int
+    """Bodies of blocks below this height were pruned."""
+    base: int
+    """Height of the snapshot that the store was imported from. There is no undo data at or below it."""
+
+
+@contextmanager
+def unsound_on_error(place: str) -> Iterator[None]:
+    """Convert decoding and state-tree errors in the `with` block into `StoreUnsound`.
+
+    `place` names the stored item that is being read, for the error message.
+    """
+    try:
+        yield
+    except (ConsensusError, MissingNode, ValueError) as error:
+        raise StoreUnsound(place, expected=INTACT, got=error) from error
+
+
+def read_stored_height(reader: Reader, key: bytes, *, highest: int) -> int:
+    """Return the height stored under `key` in `Table.META`, or 0 if there is none."""
+    value = reader.get(Table.META, key)
+    height = int.from_bytes(value or b"", "big")
+    if value is not None and (len(value) != _HEIGHT_BYTES or height > highest):
+        raise StoreUnsound(f"meta '{key.decode()}'", expected=f"a height up to {highest}", got=value.hex())
+    return height
+
+
+def check_genesis(stored: bytes | None, network_id: bytes) -> None:
+    """Check that the stored genesis is the network's; raises StoreUnsound."""
+    with unsound_on_error("meta 'genesis'"):
+        found = Genesis.decode(stored or b"").network_id
+    if found != network_id:
+        raise StoreUnsound("meta 'genesis'", expected=f"network {network_id.hex()}", got=found.hex())
+
+
+def check_tip(reader: Reader, active: Sequence[HeaderNode], marks: StoredHeights) -> None:
+    """Check the tip's hash, its state and the newest blocks. `active` comes from :func:`header_load.load_headers`.
+
+    Raises:
+        StoreUnsound: names the first damaged item.
+    """
+    chain, tip = ChainReader(reader), active[-1]
+    if chain.tip_hash() != tip.hash:
+        got = chain.tip_hash().hex() or "nothing"
+        raise StoreUnsound(f"meta '{TIP_KEY.decode()}'", expected=tip.hash.hex(), got=got)
+    _check_state(reader, active, marks)
+    _check_counts(reader, tip.height, marks)
+    size = 0
+    for node in reversed(active[-CHECKED_BLOCKS:]):
+        size += _check_block(chain, node, marks)
+        if size > CHECKED_BODY_BYTES:
+            return
+
+
+def _check_state(reader: Reader, active: Sequence[HeaderNode], marks: StoredHeights) -> None:
+    tip = active[-1]
+    sealed = ChainReader(reader).sealed_header(tip.hash)
+    wanted = b"" if sealed is None else sealed.header.state_root
+    with unsound_on_error(f"state at height {tip.height}"):
+        found = state_root(sub_roots(reader))
+        checkpoint = StateView(reader).checkpoint()
+    if found != wanted:
+        raise StoreUnsound(
+            f"state at height {tip.height}",
+            expected=f"the header's state root {wanted.hex()}",
+            got=found.hex(),
+        )
+    if checkpoint is None:
+        return
+    height, block_hash = checkpoint
+    if height > tip.height or active[height].hash != block_hash or marks.checkpoint < height:
+        raise StoreUnsound(
+            "checkpoint in force",
+            expected=f"block {block_hash.hex()} at height {height}",
+            got=f"a chain of height {tip.height} with a checkpoint at {marks.checkpoint}",
+        )
+
+
+def _check_counts(reader: Reader, height: int, marks: StoredHeights) -> None:
+    """Detect lost rows without a scan: the undo and pruned tables have exactly one row per block."""
+    undo = height - marks.base + (marks.base == 0)
+    dropped = max(marks.pruned_below - 1, 0)
+    for table, wanted in ((Table.UNDO, undo), (Table.PRUNED, dropped)):
+        found = reader.count(table)
+        if found != wanted:
+            raise StoreUnsound(f"table '{table}'", expected=f"{wanted} rows", got=found)
+
+
+def _check_block(chain: ChainReader, node: HeaderNode, marks: StoredHeights) -> int:
+    """Check body and undo data of an active block; return the body's size."""
+    place = f"block {node.hash.hex()} at height {node.height}"
+    sealed = chain.sealed_header(node.hash)
+    dropped = 0 < node.height < marks.pruned_below
+    data = chain.reader.get(Table.PRUNED if dropped else Table.BODIES, node.hash)
+    if data is None or sealed is None:
+        raise StoreUnsound(f"body of {place}", expected="a body", got="nothing")
+    with unsound_on_error(f"body of {place}"):
+        body = PrunedBody.decode(data) if dropped else Body.decode(data, max_bytes=BODY_DECODE_BYTES_MAX)
+    if body.root() != sealed.header.body_root:
+        raise StoreUnsound(
+            f"body of {place}", expected=f"body root {sealed.header.body_root.hex()}", got=body.root().hex()
+        )
+    if node.height > marks.base or marks.base == 0:
+        undo = chain.reader.get(Table.UNDO, node.hash)
+        if undo is None:
+            raise StoreUnsound(f"undo data of {place}", expected="a row", got="nothing")
+        with unsound_on_error(f"undo data of {place}"):
+            Delta.decode(undo)
+    return len(data)

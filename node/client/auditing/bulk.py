@@ -1,0 +1,192 @@
+"""Audits many images and hashes through one client, and yields the results in order.
+
+The work is pipelined: while one group of images is verified, the next group is read in a thread and its
+evidence is fetched in a single request.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncGenerator, Generator, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import islice
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from ..base.errors import ClientError, ExitCode
+from ..base.threads import in_thread
+from .audit import Unproven, audit_hash, audit_image
+from .audited_image import AuditedImage, read_image, read_small
+from .inputs import ImageFile
+from .registration_evidence import PrefetchedVerifier
+
+if TYPE_CHECKING:
+    from ..base.api import NodeApi
+    from .audit import Audit
+    from .inputs import AuditInput
+    from .registration_evidence import PrefetchedEvidence
+    from .trust_store import TrustStore
+
+GROUP_MAX: Final = 64
+"""Maximum number of images whose evidence is fetched in one request."""
+
+GROUP_SECONDS: Final = 0.5
+"""If reading a group of images takes longer than this, the next group is half as large."""
+
+GROUP_PIXELS_MAX: Final = 1 << 26
+"""A bulk audit stops adding images to a group once their pixels and files take this many bytes."""
+
+LoadedInput: TypeAlias = AuditedImage | bytes | ClientError
+"""An input after reading: a decoded image, a hash, or the error from reading it."""
+
+
+PrefetchedInput: TypeAlias = "tuple[str, LoadedInput, PrefetchedEvidence | None]"
+"""An input's name, its content, and its prefetched evidence if there is any."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Audited:
+    """The result for one input of a bulk audit: its `audit`, or the `error` that prevented one."""
+
+    name: str
+    """The input's path or hash, or "image N" if input number N was given as bytes."""
+    audit: Audit | None
+    error: ClientError | None = None
+    """Set if the input cannot be read, or if the node reports a registration that it cannot prove."""
+
+    @property
+    def exit_code(self) -> ExitCode:
+        """The exit code that `facechain audit` would return for this input alone."""
+        if self.audit is not None:
+            return self.audit.result.exit_code
+        return ExitCode.FAILED if self.error is None else self.error.exit_code
+
+
+async def audit_each(
+    client: NodeApi, asked: Iterator[AuditInput], *, trusted: bytes | None, keeper: TrustStore | None
+) -> AsyncGenerator[Audited, None]:
+    """Yield a result for each input. A failure of the node raises ClientError, since it would affect all of them."""
+    groups = _Groups(client, asked)
+    ahead = asyncio.ensure_future(groups.next())
+    try:
+        while group := await ahead:
+            ahead = asyncio.ensure_future(groups.next())
+            while group:
+                judged = await in_thread(_judge_some, group, trusted, keeper)
+                group = group[len(judged) :]
+                for name, found, ready in judged:
+                    yield await _audit_one(client, name, found, ready, trusted=trusted, keeper=keeper)
+    finally:
+        ahead.cancel()
+        await asyncio.wait([ahead])
+        if not ahead.cancelled():
+            ahead.exception()  # avoids "exception was never retrieved"
+        if isinstance(asked, Generator):
+            asked.close()
+
+
+async def _audit_one(
+    client: NodeApi,
+    name: str,
+    found: LoadedInput,
+    ready: PrefetchedEvidence | None,
+    *,
+    trusted: bytes | None,
+    keeper: TrustStore | None,
+) -> Audited:
+    if isinstance(found, ClientError):
+        return Audited(name=name, audit=None, error=found)
+    try:
+        if isinstance(found, bytes):
+            audit = await audit_hash(client, found, trusted=trusted, keeper=keeper, ready=ready)
+        else:
+            audit = await audit_image(client, found, trusted=trusted, keeper=keeper, ready=ready)
+    except Unproven as error:
+        return Audited(name=name, audit=None, error=error)
+    return Audited(name=name, audit=audit)
+
+
+def _judge_some(
+    group: Sequence[PrefetchedInput], trusted: bytes | None, keeper: TrustStore | None
+) -> list[PrefetchedInput]:
+    """Verify the prefetched evidence of a group of images, and return the images that were handled.
+
+    Stop after the first image that needs further requests, since the following ones probably need the same
+    data, such as the headers of new blocks.
+    """
+    judge = PrefetchedVerifier(trusted, keeper)
+    judged: list[PrefetchedInput] = []
+    for name, found, ready in group:
+        digest = _digest(found)
+        if digest is None or not isinstance(ready, tuple) or not ready:
+            judged.append((name, found, ready))
+            continue
+        about = found.subject if isinstance(found, AuditedImage) else None
+        answer = judge.judge(digest, about, ready)
+        judged.append((name, found, answer or ready))
+        if answer is None:
+            break
+    return judged
+
+
+class _Groups:
+    """Reads the inputs in groups, and fetches each group's evidence in one request."""
+
+    def __init__(self, client: NodeApi, asked: Iterator[AuditInput]) -> None:
+        self._client = client
+        self._asked = asked
+        self._size = 1
+
+    async def next(self) -> list[PrefetchedInput]:
+        """Return the next group of inputs with their prefetched evidence; an empty list at the end.
+
+        Groups grow only while inputs arrive quickly, so that a slow input does not delay earlier results.
+        """
+        started = time.monotonic()
+        items = await in_thread(_read_some, self._asked, self._size)
+        is_quick = time.monotonic() - started < GROUP_SECONDS
+        self._size = min(2 * self._size, GROUP_MAX) if is_quick else max(1, self._size // 2)
+        digests = [_digest(found) for _, found in items]
+        wanted = list(dict.fromkeys(filter(None, digests)))
+        proofs: dict[bytes | None, tuple[bytes, ...] | None] = {}
+        if len(wanted) > 1:
+            proofs = dict(zip(wanted, await self._client.all_evidence(wanted), strict=False))
+        return [
+            (name, found, proofs.get(digest)) for (name, found), digest in zip(items, digests, strict=True)
+        ]
+
+
+def _digest(found: LoadedInput) -> bytes | None:
+    """Return the hash to look up for an input; None if the input could not be read."""
+    if isinstance(found, ClientError):
+        return None
+    return found if isinstance(found, bytes) else found.digest
+
+
+def _read_some(asked: Iterator[AuditInput], count: int) -> list[tuple[str, LoadedInput]]:
+    """Read and decode up to `count` inputs, stopping early once they take `GROUP_PIXELS_MAX` bytes."""
+    from ....media.pixels.png_batch_decoder import may_be_plain
+
+    found: list[tuple[str, LoadedInput | ImageFile]] = []
+    bytes_left = GROUP_PIXELS_MAX
+    for item in islice(asked, count):
+        content: LoadedInput | ImageFile
+        try:
+            content = item.read()
+            if isinstance(content, ImageFile) and not may_be_plain(content.data):
+                content = read_image(content.data, item.name)
+        except ClientError as error:
+            content = error
+        found.append((item.name, content))
+        bytes_left -= _bytes_held(content)
+        if bytes_left <= 0:
+            break
+    small = iter(read_small([(name, item.data) for name, item in found if isinstance(item, ImageFile)]))
+    return [(name, next(small) if isinstance(item, ImageFile) else item) for name, item in found]
+
+
+def _bytes_held(item: LoadedInput | ImageFile) -> int:
+    """Return how many bytes an input occupies in memory until it is verified."""
+    if isinstance(item, ImageFile):
+        return len(item.data)
+    return len(item.pixels.rgb) + len(item.data) if isinstance(item, AuditedImage) and item.pixels else 0

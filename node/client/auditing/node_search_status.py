@@ -1,0 +1,36 @@
+"""Records the state of the node on which an image was not found: its height, peers, clock and pruning.
+
+`consensus.audit.search_coverage` uses this to decide whether "not found" is reliable.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from ..base.responses import Fields
+
+if TYPE_CHECKING:
+    from ....consensus.audit.search_coverage import Search
+    from ..base.api import NodeApi
+
+
+async def search_of(client: NodeApi) -> Search:
+    """Fetch the node's status as a `Search`. Fields that older releases lack get harmless defaults."""
+    from ....consensus.audit.search_coverage import Search
+
+    status = await client.status()
+    fields = Fields.of("status", status.content)
+    clock = {} if fields.is_null("clock") else Fields.of("clock", status.content["clock"]).content
+    return Search(
+        asked=client.api,
+        network_name="".join(item if item.isprintable() else "?" for item in status.name),
+        network_id=status.network_id,
+        height=status.height,
+        time_ms=fields.number("tip_time_ms"),
+        now_ms=fields.number("now_ms"),
+        peers=fields.number("peers"),
+        is_sole_producer=status.content.get("sole_producer") is True,
+        syncing=status.syncing,
+        pruned_below=fields.optional_number("pruned_below") or 0,
+        clock_trouble=" ".join(str(clock.get("reason") or "").split()),
+    )

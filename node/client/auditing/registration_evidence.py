@@ -1,0 +1,244 @@
+"""Fetches the evidence for each registration ("claim") of an image, and verifies it against the trust store.
+
+This module decides which evidence and headers to request. The verification itself is in
+`consensus.audit.judgement`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from ..base.errors import CheckFailedError, NotFoundError
+from ..base.threads import in_thread
+from .node_search_status import search_of
+
+if TYPE_CHECKING:
+    from ....consensus.audit.evidence import Evidence
+    from ....consensus.audit.evidence_verification import Subject
+    from ....consensus.audit.judgement import Judgement, TrustAnchors
+    from ....consensus.audit.light_client import LightClient
+    from ....consensus.audit.search_coverage import Search
+    from ....consensus.block import SealedHeader
+    from ....consensus.params import Genesis
+    from ..base.api import NodeApi
+    from .trust_store import TrustStore
+
+Claims: TypeAlias = "dict[bytes, Evidence]"
+"""Maps each registration's proof file to its decoded evidence, oldest registration first."""
+
+CLAIMS_MAX: Final = 16
+"""Maximum number of registrations of one image whose evidence is fetched and verified, oldest first."""
+
+TIP_TRIES: Final = 3
+"""Limit on the attempts to fetch an image's evidence while the node's chain is being reorganised."""
+
+
+class Unproven(CheckFailedError):
+    """The node reports a registration, but the evidence that it sends cannot be decoded."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(
+            f"the node names a registration but cannot prove it: {reason}", advice="ask another node"
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JudgedClaims:
+    """The audit result for an image, with the proof file of each of its registrations."""
+
+    judgement: Judgement
+    proofs: tuple[bytes, ...]
+
+
+PrefetchedEvidence: TypeAlias = "tuple[bytes, ...] | JudgedClaims"
+"""Work already done for an image in a bulk audit: its fetched proof files, or the result of verifying them."""
+
+
+class PrefetchedVerifier:
+    """Verifies prefetched evidence like `judge_claims`, but without requests, and reads the trust store only once."""
+
+    def __init__(self, trusted: bytes | None, keeper: TrustStore | None) -> None:
+        self._trusted = trusted
+        self._keeper = keeper
+        self._kept: TrustAnchors | None = None
+
+    def judge(
+        self, digest: bytes, subject: Subject | None, evidence: tuple[bytes, ...]
+    ) -> JudgedClaims | None:
+        """Verify the prefetched proof files for the hash `digest`.
+
+        Return None if the result would need further requests to the node or an update of the trust store.
+        """
+        from ....consensus.audit.evidence import Evidence
+        from ....consensus.audit.judgement import Result, judge
+        from ....consensus.base.errors import DecodeError
+
+        try:
+            claims = {proof: Evidence.decode(proof) for proof in evidence}
+        except DecodeError:
+            return None
+        own = self._anchors(claims)
+        if not claims or (self._keeper is not None and not _covers(own, claims)):
+            return None
+        found = judge(tuple(claims.values()), subject or _subject(digest, claims), own)
+        has_news = self._keeper is not None and found.primary is not None and found.primary.seen != own.seen
+        if has_news or found.result is Result.UNVOUCHED:
+            return None
+        return JudgedClaims(judgement=found, proofs=tuple(claims))
+
+    def _anchors(self, claims: Claims) -> TrustAnchors:
+        from ....consensus.audit.judgement import TrustAnchors
+
+        genesis = _genesis_for(self._keeper, claims)
+        if self._keeper is None or genesis is None:
+            return TrustAnchors(network_id=self._trusted)
+        self._kept = self._kept or self._keeper.own(genesis)
+        return self._kept
+
+
+async def judge_claims(
+    client: NodeApi,
+    digest: bytes,
+    subject: Subject | None,
+    *,
+    trusted: bytes | None,
+    keeper: TrustStore | None,
+    distance: int | None = None,
+    change: str = "",
+    search: Search | None = None,
+    ready: PrefetchedEvidence | None = None,
+) -> JudgedClaims:
+    """Fetch and verify the evidence for every registration of a hash. `subject` is the audited image, if any.
+
+    Evidence anchored at the tip is the most complete, so the trust store's headers are synchronised up to the
+    tip. If that fails, evidence anchored at the newest checkpoint is requested instead.
+
+    With `distance`, the hash is that of a visual match, and `search` is the failed search for the image
+    itself. `ready` is evidence that `NodeApi.all_evidence` already fetched, or that `PrefetchedVerifier` already
+    verified.
+
+    Raises:
+        Unproven: the node reports registrations, but sends no decodable evidence for them.
+    """
+    from ....consensus.audit.judgement import Result, TrustAnchors, judge
+
+    if isinstance(ready, JudgedClaims):
+        return ready
+    claims, missing = await _fetch(client, digest, client.evidence, ready)
+    own = await in_thread(_kept, claims, keeper) or TrustAnchors(network_id=trusted)
+    for _ in range(TIP_TRIES if claims and keeper is not None else 0):
+        if _covers(own, claims):
+            break
+        own = await _follow(client, digest, claims, keeper) or own
+        if own.headers is None or _covers(own, claims):
+            break
+        claims, missing = await _fetch(client, digest, client.evidence)
+    if not claims and distance is None:
+        asked = await search_of(client)
+        # Fetch again, so that "not found" is at least as recent as the height that is reported with it.
+        claims, missing = await _fetch(client, digest, client.evidence)
+        search = None if claims else replace(asked, unproven=missing)
+    about = subject or _subject(digest, claims)
+    found = await in_thread(
+        judge, tuple(claims.values()), about, own, distance=distance, change=change, search=search
+    )
+    if found.result is Result.UNVOUCHED and trusted is not None:
+        linked, _ = await _fetch(client, digest, client.linked_evidence)
+        again = await in_thread(
+            judge, tuple(linked.values()), about, own, distance=distance, change=change, search=search
+        )
+        if linked and again.result is not Result.UNVOUCHED:
+            found, claims = again, linked
+    if keeper is not None and found.primary is not None and found.primary.seen != own.seen:
+        await in_thread(keeper.remember, found.primary.seen)
+    return JudgedClaims(judgement=found, proofs=tuple(claims))
+
+
+async def _fetch(
+    client: NodeApi,
+    digest: bytes,
+    ask: Callable[[bytes, int], Awaitable[bytes]],
+    ready: tuple[bytes, ...] | None = None,
+) -> tuple[Claims, str]:
+    """Fetch the evidence for a hash's registrations, oldest first. Also return why any is missing.
+
+    The oldest registration decides the result, so if the node has pruned that one, no evidence is returned.
+    """
+    from ....consensus.audit.evidence import Evidence
+    from ....consensus.base.errors import DecodeError
+
+    found: Claims = {}
+    missing, failure = "", None
+    count = min(await client.claims(digest), CLAIMS_MAX) if ready is None else len(ready)
+    for number in range(count):
+        try:
+            proof = await ask(digest, number) if ready is None else ready[number]
+            found[proof] = Evidence.decode(proof)
+        except NotFoundError as error:
+            # The node has just listed this registration, so it exists, but its evidence was pruned.
+            missing = error.message
+            if number == 0:
+                break
+        except DecodeError as error:
+            failure = error
+    if failure is not None and not found:
+        raise Unproven(failure.message) from failure
+    return found, missing
+
+
+def _kept(claims: Claims, keeper: TrustStore | None) -> TrustAnchors | None:
+    """Load the trust store's anchors. Return None if there is no trust store, or `claims` are from another network."""
+    genesis = _genesis_for(keeper, claims)
+    return None if keeper is None or genesis is None else keeper.own(genesis)
+
+
+async def _follow(
+    client: NodeApi, digest: bytes, claims: Claims, keeper: TrustStore | None
+) -> TrustAnchors | None:
+    """Synchronise the trust store with the node and return its anchors; None if the evidence is from another network."""
+    genesis = _genesis_for(keeper, claims)
+    return None if keeper is None or genesis is None else await keeper.follow(client, digest, genesis)
+
+
+def _genesis_for(keeper: TrustStore | None, claims: Claims) -> Genesis | None:
+    """Return the genesis of the trust store's network, taken from the evidence; None if no evidence contains it."""
+    for evidence in claims.values():
+        genesis = genesis_of(evidence)
+        if keeper is not None and genesis is not None and genesis.network_id == keeper.network_id:
+            return genesis
+    return None
+
+
+def genesis_of(evidence: Evidence) -> Genesis | None:
+    """Decode the genesis in the evidence. Return None if it is invalid; verification reports that later."""
+    from ....consensus.base.errors import DecodeError
+    from ....consensus.params import read_known_genesis
+
+    try:
+        return read_known_genesis(evidence.genesis)
+    except DecodeError:
+        return None
+
+
+def _covers(own: TrustAnchors, claims: Claims) -> bool:
+    """Return whether the auditor's stored headers include every block at which the evidence in `claims` is anchored."""
+    headers = own.headers
+    return headers is not None and all(_is_on(headers, item.anchor) for item in claims.values())
+
+
+def _is_on(headers: LightClient, anchor: SealedHeader) -> bool:
+    node = headers.at(anchor.height)
+    return node is not None and node.hash == anchor.hash
+
+
+def _subject(digest: bytes, claims: Claims) -> Subject:
+    """Decide from the evidence whether a bare hash is a file hash or a pixel hash."""
+    from ....consensus.audit.evidence_verification import Subject
+
+    records = [evidence.record.record for evidence in claims.values()]
+    is_file = any(record[32:64] == digest for record in records) and all(
+        record[:32] != digest for record in records
+    )
+    return Subject(file_hash=digest) if is_file else Subject(pixel_hash=digest)

@@ -1,0 +1,96 @@
+"""Parses a node's listings of batches, stages and images. They are unverified and meant for browsing."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, Final, Self
+
+from ....consensus.publication import FileState
+from .responses import Fields
+
+_FILE_STATES: Final = {state.value: state for state in FileState}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RegisteredStep:
+    """A batch of images or a provenance stage (such as a model's training), as a node lists it."""
+
+    id: bytes
+    step: str
+    """The type of this batch or provenance stage, such as `image-batch`, `training` or `dataset`."""
+    author: bytes
+    height: int
+    time_ms: int
+    result: str
+    """The node's own audit result for this batch or provenance stage, such as `verified` or `withdrawn`."""
+    content: Mapping[str, Any]
+    """The node's complete JSON object for this item, with the details under `batch` or `stage`."""
+
+    @classmethod
+    def of(cls, fields: Fields) -> Self:
+        """Parse one entry of `GET /v1/stages`."""
+        return cls(
+            id=fields.hash("id"),
+            step=fields.text("step"),
+            author=fields.hash("author"),
+            height=fields.number("height"),
+            time_ms=fields.number("time_ms"),
+            result=fields.text("result"),
+            content=fields.content,
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BatchImage:
+    """One image in a node's listing of a batch."""
+
+    index: int
+    pixel_hash: bytes
+    file_hash: bytes
+    cluster: int | None
+    held: bool
+    """Whether the node has the file."""
+    result: str
+
+    @classmethod
+    def of(cls, fields: Fields) -> Self:
+        """Parse one entry of `GET /v1/batches/{id}/images`."""
+        return cls(
+            index=fields.number("index"),
+            pixel_hash=fields.hash("pixel_hash"),
+            file_hash=fields.hash("file_hash"),
+            cluster=fields.optional_number("cluster"),
+            held=fields.flag("held"),
+            result=fields.text("result"),
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ImageStatus:
+    """The registration status of one hash in a bulk lookup (`POST /v1/look-ups`)."""
+
+    hash: bytes
+    result: str
+    headline: str
+    claims: int
+    file_state: FileState | None = None
+    """The state (such as published) of the file of the hash's oldest registration.
+
+    None if the hash is not registered, or if the node is of release a9bab1c, which does not report it.
+    """
+    file_author: bytes | None = None
+    """The key that first registered the image's file."""
+
+    @classmethod
+    def of(cls, fields: Fields) -> Self:
+        """Parse one item of the `image_responses` list in a response to `POST /v1/look-ups`."""
+        file = None if fields.content.get("file") is None else Fields.of("file", fields.content["file"])
+        return cls(
+            hash=fields.hash("hash"),
+            result=fields.text("result"),
+            headline=fields.text("headline"),
+            claims=fields.number("claims"),
+            file_state=None if file is None else _FILE_STATES.get(file.text("state")),
+            file_author=None if file is None else file.hash("author"),
+        )

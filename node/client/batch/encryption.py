@@ -1,0 +1,61 @@
+"""Encrypts the images of a private batch for its viewers, before they leave this machine.
+
+A record's file hash identifies the file that nodes store, so for an encrypted batch it is the hash of the
+encrypted file. The format is defined in `keys.encrypted_files`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from itertools import islice
+from typing import TYPE_CHECKING, Final
+
+from ...keys.encrypted_files import content_key, encrypt_image, encrypted_image_size
+from .folder import read_objects
+from .source import BatchRejected
+
+if TYPE_CHECKING:
+    from ....consensus.base.signing import LedgerKey
+    from ....consensus.records import Records
+    from .folder import BatchFolder
+
+ENCRYPTED_FILE_BYTES_MAX: Final = 24 << 20
+"""The largest encrypted file that a node with the default settings accepts."""
+
+
+def encrypted_records(
+    folder: BatchFolder, author: LedgerKey, max_bytes: int = ENCRYPTED_FILE_BYTES_MAX
+) -> Records:
+    """Return the batch's records, with each file hash replaced by the hash of the encrypted file.
+
+    Raises:
+        BatchRejected: an encrypted image exceeds `max_bytes`, or a file has changed since it was read.
+    """
+    from ....consensus.base.hashing import sha256
+    from ....consensus.records import Records
+
+    key, names = content_key(author, folder.manifest_hash), dict[bytes, bytes]()
+    for digest, data in read_objects(folder):
+        if encrypted_image_size(len(data)) > max_bytes:
+            file = folder.names[folder.records.file_hashes().index(digest)]
+            raise BatchRejected(
+                f"{folder.path}: {file} has {encrypted_image_size(len(data)):,} bytes once it is encrypted, and the limit is {max_bytes:,}",
+                advice="store it as a smaller file, or have the node's setting max_image_mib raised",
+            )
+        names[digest] = sha256(encrypt_image(data, key))
+    return Records.of(replace(record, file_hash=names[record.file_hash]) for record in folder.records)
+
+
+def read_encrypted_files(
+    key: bytes, folder: BatchFolder, wanted: frozenset[bytes] | None = None
+) -> Iterator[tuple[bytes, bytes]]:
+    """Encrypt each distinct image, and yield the encrypted file's hash and bytes; see `read_objects`."""
+    from ....consensus.base.hashing import sha256
+
+    sealed = (encrypt_image(data, key) for _, data in read_objects(folder))
+    named = ((sha256(data), data) for data in sealed)
+    found = (item for item in named if wanted is None or item[0] in wanted)
+    return islice(
+        found, None if wanted is None else len(wanted)
+    )  # stop reading once all wanted files are found

@@ -1,0 +1,97 @@
+"""Reads an ordinary folder as a batch: images of several sizes, mixed with captions, tables and other files.
+
+Images are grouped by size. Every omitted file is reported, and all damaged images are reported in one error.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import groupby
+from pathlib import Path
+from typing import Final
+
+from ....media.files.file_sources import Source
+from ....media.files.image_finder import split_images
+from ....media.files.nested_archives import NestedSource
+from .image_facts import ImageFacts
+from .parallel_hashing import Progress, examine_each
+from .source import BatchRejected
+
+SKIPPED: Final = "to leave them out, add --skip-damaged"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SizeRun:
+    """A run of `count` consecutive images of the same size in a batch."""
+
+    count: int
+    width: int
+    height: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PlainImages:
+    """The examined images of an ordinary folder, grouped by size, and the files that were omitted."""
+
+    images: tuple[ImageFacts, ...]
+    left_out: tuple[str, ...]
+    """The files that are not images, and archive members that duplicate a file outside the archive."""
+    damaged: tuple[BatchRejected, ...]
+
+    @property
+    def sizes(self) -> tuple[SizeRun, ...]:
+        """The runs of consecutive images of equal size."""
+        runs = [(size, len(list(run))) for size, run in groupby(self.images, key=_size)]
+        return tuple(SizeRun(count=count, width=width, height=height) for (width, height), count in runs)
+
+
+def read_images_of(
+    path: Path, source: Source, beside: frozenset[str], on_progress: Progress, *, skip_damaged: bool
+) -> PlainImages:
+    """Examine every image of a source. `beside` names the metadata files that the caller reads itself.
+
+    Raises:
+        BatchRejected: there is no image, or some are invalid and `skip_damaged` is not set. It names all of
+            them.
+    """
+    chosen, others = split_images(path, source, beside=beside, error=BatchRejected)
+    images: list[ImageFacts] = []
+    damaged: list[BatchRejected] = []
+    for found in examine_each(path, source, chosen, on_progress):
+        if isinstance(found, BatchRejected):
+            damaged.append(found)
+        else:
+            images.append(found)
+    if damaged and not (skip_damaged and images):
+        raise _combined_error(damaged, len(chosen))
+    single = _without_packed_copies(source, images)
+    copies = {image.name for image in images} - {image.name for image in single}
+    sizes = list(dict.fromkeys(map(_size, single)))
+    return PlainImages(
+        images=tuple(sorted(single, key=lambda image: sizes.index(_size(image)))),
+        left_out=tuple(sorted({*others, *copies})),
+        damaged=tuple(damaged),
+    )
+
+
+def _size(image: ImageFacts) -> tuple[int, int]:
+    return image.width, image.height
+
+
+def _without_packed_copies(source: Source, images: list[ImageFacts]) -> list[ImageFacts]:
+    """Drop the images inside nested archives that are identical to a file outside those archives."""
+    if not isinstance(source, NestedSource):
+        return images
+    beside = {image.file_hash for image in images if not source.is_packed(image.name)}
+    return [image for image in images if not source.is_packed(image.name) or image.file_hash not in beside]
+
+
+def _combined_error(damaged: Sequence[BatchRejected], count: int) -> BatchRejected:
+    """Combine the errors of all damaged images into one. `count` is the total number of images."""
+    if len(damaged) == 1:
+        (only,) = damaged
+        only.advice = "; ".join(filter(None, (only.advice, SKIPPED if count > 1 else None))) or None
+        return only
+    reasons = "; ".join(map(str, damaged))
+    return BatchRejected(f"{len(damaged)} of {count} images cannot be registered: {reasons}", advice=SKIPPED)

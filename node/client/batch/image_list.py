@@ -1,0 +1,43 @@
+"""Adapts a list of images, given as paths or bytes, to the `Source` interface from which batches are read."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from ....media.files.file_sources import HEAD_BYTES, read_path
+from ....media.pixels.pixel_hashing import MAX_FILE_BYTES
+from .source import BatchRejected
+
+
+class ListedImages:
+    """A `Source` for a list of images. Each is named after its position, which becomes its generator index."""
+
+    def __init__(self, images: Sequence[Path | bytes]) -> None:
+        given: Sequence[object] = images  # callers may be untyped, and a str is a sequence too
+        for image in given:
+            if not isinstance(image, Path | bytes):
+                raise BatchRejected(f"each image must be a pathlib.Path or bytes, not {type(image).__name__}")
+        self._images = images
+        self.litter: tuple[str, ...] = ()
+        self.names = tuple(f"{number:08d}.png" for number in range(len(images)))
+
+    def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
+        image = self.image(name)
+        if isinstance(image, Path):
+            return read_path(str(image), max_bytes, BatchRejected)
+        if len(image) > max_bytes:
+            raise BatchRejected(f"{self.describe(name)} is larger than the limit of {max_bytes} bytes")
+        return image
+
+    def head(self, name: str) -> bytes:
+        return self.read(name)[:HEAD_BYTES]
+
+    def describe(self, name: str) -> str:
+        """Return the image's name for messages: its path, or "image N" if it was given as bytes."""
+        image = self.image(name)
+        return str(image) if isinstance(image, Path) else f"image {int(name.partition('.')[0])}"
+
+    def image(self, name: str) -> Path | bytes:
+        """Return the path or bytes that `name` stands for."""
+        return self._images[int(name.partition(".")[0])]

@@ -1,0 +1,164 @@
+"""Hashes the images of a batch in parallel, with threads and worker processes, and builds the batch's manifest.
+
+The results and their order do not depend on the number of threads and processes, or on how images are
+grouped.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing, suppress
+from functools import partial
+from pathlib import Path
+from queue import SimpleQueue
+from typing import Final
+
+from ....media.files.file_sources import FolderSource, Source
+from .image_facts import ImageFacts, examine_names
+from .source import BatchRejected
+from .worker_process import HashingWorker, can_start
+
+MANIFEST_FORMAT: Final = "facechain-manifest-1"
+IMAGES_MAX: Final = 2**20
+DECODERS: Final = min(8, (os.cpu_count() or 1) + 1)
+"""The number of threads that read and decode images. That work mostly releases the GIL."""
+
+GROUP_IMAGES: Final = 256
+SMALL_BYTES: Final = 2**14
+"""Images whose files average fewer bytes than this are treated as small, and decoded in bulk."""
+
+GROUPS_EACH: Final = 4
+"""Minimum number of groups of images for each decoding thread, so that a small folder is spread evenly."""
+
+DECODE_AHEAD: Final = 2 * DECODERS
+SMALL_AHEAD: Final = 16
+"""Groups of small images in progress at once, if worker processes are running."""
+
+PROCESSES: Final = min(7, (os.cpu_count() or 1) - 1)
+PROCESSES_FROM: Final = 4_096
+"""Minimum number of small images for which worker processes are worth starting."""
+
+Progress = Callable[[int, int], None]
+"""A progress callback, called with the number of images done and the total."""
+
+
+def manifest_bytes(images: Sequence[ImageFacts]) -> bytes:
+    """Return the exact bytes of the batch's manifest.json, whose hash is registered (docs/batch-folder.md)."""
+    objects = [
+        {"media_type": image.media_type, "name": image.file_hash.hex(), "size": image.size_bytes}
+        for image in images
+    ]
+    content = {"format": MANIFEST_FORMAT, "objects": objects}
+    return json.dumps(content, sort_keys=True, separators=(",", ":"), ensure_ascii=False).encode() + b"\n"
+
+
+def examine_all(path: Path, source: Source, names: Sequence[str], on_progress: Progress) -> list[ImageFacts]:
+    """Hash all images in parallel. Raise BatchRejected at the first that is invalid or differs in size."""
+    images: list[ImageFacts] = []
+    for found in examine_each(path, source, names, on_progress):
+        if isinstance(found, BatchRejected):
+            raise found
+        images.append(found)
+        _check_size(source, images[0], found)
+    return images
+
+
+def examine_each(
+    path: Path, source: Source, names: Sequence[str], on_progress: Progress
+) -> Iterator[ImageFacts | BatchRejected]:
+    """Hash images in parallel, and yield for each, in order, its facts or the reason why it cannot be registered.
+
+    Small files are examined one group at a time in this process, since threads would contend for the GIL. If
+    there are thousands, worker processes share the work.
+    """
+    if not names:
+        raise BatchRejected(f"{path} contains no images")
+    if len(names) > IMAGES_MAX:
+        raise BatchRejected(
+            f"{path} has {len(names)} images, and the limit is {IMAGES_MAX}", advice="split it"
+        )
+    size = max(1, min(GROUP_IMAGES, len(names) // (GROUPS_EACH * DECODERS)))
+    groups = (names[start : start + size] for start in range(0, len(names), size))
+    done, ahead = 0, 1
+    with (
+        closing(_SmallImages(source)) as small,
+        ThreadPoolExecutor(DECODERS, thread_name_prefix="decode") as pool,
+    ):
+        examine = small.examine
+        waiting: deque[Future[list[ImageFacts | BatchRejected]]] = deque()
+        try:
+            while True:
+                while len(waiting) < ahead and (group := next(groups, None)) is not None:
+                    waiting.append(pool.submit(examine, group))
+                if not waiting:
+                    return
+                examined = waiting.popleft().result()
+                if _are_small(examined):
+                    small.expect(len(names) - done)
+                    examine, ahead = small.examine, small.ahead
+                else:
+                    examine, ahead = partial(examine_names, source), DECODE_AHEAD
+                for found in examined:
+                    done += 1
+                    yield found
+                    on_progress(done, len(names))
+        finally:
+            pool.shutdown(wait=False, cancel_futures=True)
+
+
+class _SmallImages:
+    """Distributes groups of small images between this process and worker processes, one group to each at a time."""
+
+    def __init__(self, source: Source) -> None:
+        self._source = source
+        self._processes: list[HashingWorker] = []
+        self._free_slots: SimpleQueue[HashingWorker | None] = SimpleQueue()
+        self._free_slots.put(None)
+
+    @property
+    def ahead(self) -> int:
+        """The number of image groups to keep in progress. It is higher with worker processes, which are slow to start."""
+        return SMALL_AHEAD if self._processes else 1
+
+    def expect(self, images: int) -> None:
+        """Start the worker processes if the number of remaining `images` justifies it."""
+        # Workers open files by path, so they would follow a symbolic link that the source refuses.
+        is_plain = isinstance(self._source, FolderSource) and not self._source.refused
+        is_worth_it = images >= PROCESSES_FROM and is_plain and can_start()
+        if self._processes or not is_worth_it:
+            return
+        with suppress(OSError):
+            for _ in range(PROCESSES):
+                self._processes.append(HashingWorker())
+                self._free_slots.put(self._processes[-1])
+
+    def examine(self, names: Sequence[str]) -> list[ImageFacts | BatchRejected]:
+        """Hash a group of images in the next free process. Return each one's `ImageFacts` or error, in order."""
+        place = self._free_slots.get()
+        try:
+            return examine_names(self._source, names) if place is None else place.examine(self._source, names)
+        finally:
+            if place is None or place.is_alive:
+                self._free_slots.put(place)
+
+    def close(self) -> None:
+        """End the worker processes."""
+        for process in self._processes:
+            process.close()
+
+
+def _are_small(examined: Sequence[ImageFacts | BatchRejected]) -> bool:
+    sizes = [found.size_bytes for found in examined if isinstance(found, ImageFacts)]
+    return bool(sizes) and sum(sizes) < SMALL_BYTES * len(sizes)
+
+
+def _check_size(source: Source, first: ImageFacts, image: ImageFacts) -> None:
+    if (image.width, image.height) != (first.width, first.height):
+        raise BatchRejected(
+            f"{source.describe(image.name)} is {image.width} x {image.height} pixels, but {first.name} is {first.width} x {first.height}",
+            advice="submit images of each size as a batch of its own",
+        )

@@ -1,0 +1,237 @@
+"""Checks the marks in a sample of a registered batch's images, taken from the node or from a local folder.
+
+An image of a public batch counts only if its file is the registered one. For a batch whose files are not
+published, no image or copy is sent to the node.
+"""
+
+from __future__ import annotations
+
+import io
+from collections.abc import AsyncIterator, Collection, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from ....media.marks.facts.trust_lists import NO_TRUST, TrustLists
+from ....media.verdict.lookup import VisualSearch, look_up
+from ..auditing.remote_registry import RemoteRegistry
+from ..base.errors import ClientError, UsageError
+from ..base.threads import in_thread
+
+if TYPE_CHECKING:
+    from ....consensus.records import Record
+    from ....consensus.statement import BatchHeader
+    from ....media.watermark.trustmark_reader import TrustMarkReader
+    from ..auditing.trust_store import TrustStore
+    from ..base.api import NodeApi
+
+COPY_QUALITY: Final = 75
+"""The JPEG quality at which an image is re-encoded without metadata, to test whether its marks survive."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ImageMarks:
+    """The marks found in one sampled image, for the compliance report."""
+
+    manifest: dict[str, Any] | None
+    """The image's C2PA manifest, as `media.marks.mark_summary` reports it."""
+    has_watermark: bool
+    is_recovered: bool
+    """Whether a copy without metadata leads back to the manifest or, for an unpublished file, to the registration."""
+    has_self_made_signer: bool = False
+    """Whether the signer's certificate does not come from a public authority."""
+    has_earlier_marks: bool = False
+    has_lost_marks: bool = False
+    """Whether a manifest from before the image was marked is missing or was changed."""
+    has_original: bool = False
+    """Whether the image was compared with its original from before marking."""
+
+    @property
+    def is_marked(self) -> bool:
+        """Whether a valid, signed manifest says that the image is synthetic."""
+        from ....media.verdict.file_signals import SYNTHETIC
+
+        manifest = self.manifest
+        return (
+            manifest is not None
+            and manifest["state"] in {"trusted", "valid"}
+            and not SYNTHETIC.keys().isdisjoint(manifest["sources"])
+        )
+
+
+async def check_image_marks(
+    client: NodeApi,
+    records: Sequence[Record],
+    header: BatchHeader,
+    *,
+    folder: Path | None,
+    roots: bytes = b"",
+    trust: TrustLists = NO_TRUST,
+    trustmarks: TrustMarkReader,
+    originals: Path | None = None,
+    tracer: CopyTracer | None = None,
+) -> AsyncIterator[ImageMarks]:
+    """Yield the marks found in each record's image, skipping images that are not available.
+
+    `roots` are PEM certificates to trust in addition to `trust`. `originals` has the files from before
+    marking, named as in `folder`. Each image is also tested as a copy without metadata, which must lead back
+    to its C2PA manifest, or to its registration if a `tracer` is given.
+    """
+    from ....consensus.base.hashing import sha256
+
+    trust = replace(trust, signers=b"\n".join(filter(None, (trust.signers, roots))))
+    own = {} if folder is None else await in_thread(_files, folder, records, is_public=header.public)
+    earlier = (
+        {}
+        if originals is None
+        else await in_thread(_originals, originals, [name for name, _ in own.values()])
+    )
+    for record in records:
+        name, data = own.get(record.pixel_hash, ("", None))
+        if data is None and header.public:
+            data = await client.image_object(record.file_hash)
+            data = data if data is not None and sha256(data) == record.file_hash else None
+        if data is None:
+            continue
+        found, labels = await in_thread(_read_manifests, data, trust, earlier.get(name))
+        has_watermark, copy = await in_thread(_read_pixels, data, record, header, trustmarks)
+        if tracer is not None:
+            is_recovered = await tracer.leads_to(copy, record)
+        else:
+            is_recovered = found.manifest is not None and await _has_manifest(client, copy, labels)
+        yield replace(found, has_watermark=has_watermark, is_recovered=is_recovered)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CopyTracer:
+    """Checks that an edited copy of an image still leads to its registration in a batch, as in `facechain detect`."""
+
+    client: NodeApi
+    batch: bytes
+    has_perceptual_hashes: bool
+    trusted: bytes | None
+    keeper: TrustStore | None
+    trustmarks: TrustMarkReader
+
+    async def leads_to(self, copy: bytes, record: Record) -> bool:
+        """Return whether looking up the copy finds this record of the batch."""
+        from ....media.verdict.audited_image import examine_image
+
+        registry = (RemoteRegistry if self.has_perceptual_hashes else _WatermarkRegistry)(
+            client=self.client,
+            image=await in_thread(examine_image, copy, "copy"),
+            network_id=self.trusted,
+            keeper=self.keeper,
+            trustmarks=self.trustmarks,
+        )
+        stories = (claim.story for claim in (await look_up(registry)).judgement.claims)
+        return any(
+            story is not None and (story.batch, story.record) == (self.batch, record) for story in stories
+        )
+
+
+class _WatermarkRegistry(RemoteRegistry):
+    """A registry without the visual search, so that a private batch's perceptual hashes are not sent to the node."""
+
+    async def search_visually(self) -> VisualSearch:
+        return VisualSearch()
+
+
+def _read_manifests(
+    data: bytes, trust: TrustLists, expected: Collection[str] | None
+) -> tuple[ImageMarks, Collection[str]]:
+    """Check a file's C2PA manifests, and return the findings and the manifests' labels.
+
+    `expected` holds the manifest labels that the file had before it was marked, or None if they are unknown.
+    """
+    from ....media.errors import MarkError
+    from ....media.marks.facts.unverified_manifest import read_signer_chain
+    from ....media.marks.mark_summary import read_marks
+    from .earlier_marks import has_lost_marks, manifests_in
+    from .trial_setup import is_self_made
+
+    try:
+        manifest = (read_marks(data, trust=trust) or {}).get("manifest")
+    except MarkError:
+        manifest = None
+    manifests = manifests_in(data)
+    chain = read_signer_chain(next(reversed(manifests.values()))) if manifests else ()
+    found = ImageMarks(
+        manifest=manifest,
+        has_watermark=False,
+        is_recovered=False,
+        has_self_made_signer=bool(chain) and is_self_made(chain[0]),
+        has_earlier_marks=len(manifests or ()) > 1,
+        has_lost_marks=has_lost_marks(manifests, manifest["problems"] if manifest else (), expected or ()),
+        has_original=expected is not None,
+    )
+    return found, manifests or ()
+
+
+def _read_pixels(
+    data: bytes, record: Record, header: BatchHeader, trustmarks: TrustMarkReader
+) -> tuple[bool, bytes]:
+    """Return whether the image's watermark refers to its record, and a JPEG copy without metadata."""
+    from PIL import Image
+
+    from ....media.pixels.pixel_hashing import decode_image
+    from ....media.watermark.reading import read, read_in_file
+    from ....media.watermark.registration_code import split_code
+
+    pixels = decode_image(data)
+    copy = io.BytesIO()
+    Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb).save(copy, "JPEG", quality=COPY_QUALITY)
+    watermark = read_in_file(data, pixels, read)
+    code = read_in_file(data, pixels, trustmarks.read) if watermark is None else watermark.code
+    start, number = (b"", -1) if code is None else split_code(code)
+    return number == record.generator_index and header.seed_commitment.startswith(start), copy.getvalue()
+
+
+async def _has_manifest(client: NodeApi, copy: bytes, labels: Collection[str]) -> bool:
+    try:
+        return any(label in labels for label in await client.manifests_of(copy))
+    except ClientError:
+        return False
+
+
+def _originals(folder: Path, names: Sequence[str]) -> dict[str, frozenset[str]]:
+    from .earlier_marks import manifests_of_originals
+
+    found = manifests_of_originals(folder, names)
+    if names and not found:
+        raise UsageError(
+            f"{folder} has no original of the images that were examined",
+            advice=f"an original has the name of its marked file, such as {names[0]}",
+        )
+    return found
+
+
+def _files(folder: Path, records: Sequence[Record], *, is_public: bool) -> dict[bytes, tuple[str, bytes]]:
+    """Find the records' images in a folder or archive, and map each pixel hash to the file's name and bytes.
+
+    For an encrypted batch the chain has the hashes of the encrypted files, so images are matched by their
+    pixels. Among files with the same pixels, the registered one is preferred, then one with a manifest.
+    """
+    from ....consensus.base.hashing import sha256
+    from ....media.marks.manifest_store import find_store
+    from ....media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
+    from ..batch.open_source import open_source
+
+    by_file = {record.file_hash: record.pixel_hash for record in records}
+    pending = set(by_file.values())
+    found: dict[bytes, tuple[str, bytes]] = {}
+    with open_source(folder) as source:
+        for name in source.names:
+            data = source.read(name)
+            digest = registered = by_file.get(sha256(data))
+            try:
+                digest = digest if digest or is_public else pixel_hash(decode_image(data))
+            except ImageRejected:
+                continue
+            if digest in pending:
+                found[digest] = name, data
+                if registered or find_store(data):
+                    pending.remove(digest)
+            if not pending:
+                break
+    return found

@@ -1,0 +1,221 @@
+"""Uploads a batch's image files ("objects") to a node: plain ones for its explorer, encrypted ones for viewers.
+
+Only files that the node lacks are sent, so an upload can be repeated. A file that the node refuses does not
+stop the others; a failure of the node does. Either is reported in the result and not raised.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import partial
+from http import HTTPStatus
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from ...wire.limits import MAX_FILE_BYTES
+from ..base.errors import ClientError
+from ..base.http import NodeRefused, NotANode
+from ..base.threads import in_thread
+
+if TYPE_CHECKING:
+    from ....consensus.records import Records
+    from ..base.api import NodeApi
+    from ..batch.folder import BatchFolder
+    from .outbox import Draft
+
+UPLOADS_AT_ONCE: Final = 8
+"""Concurrent requests to an older node that accepts only one image in each."""
+
+GROUPS_AT_ONCE: Final = 2
+GROUP_IMAGES: Final = 4_096
+GROUP_BYTES: Final = 8 * 2**20
+"""Maximum total size of the image files in one bulk upload request."""
+
+SMALLEST_LIMIT_BYTES: Final = 2**20
+"""Every node accepts files up to this size, so its limit is requested only for larger ones."""
+
+REFUSED_NAMED_MAX: Final = 3
+"""Maximum number of refused files that an upload's result lists by name."""
+
+WHOLE_UPLOAD_CODES: Final = frozenset(
+    {"object-quota", "object-folder", "not-registered", "not-published", "request-timeout", "internal"}
+)
+"""The refusal codes that would apply to all remaining files, and therefore end the upload."""
+
+Progress = Callable[[str, int, int], None]
+_File: TypeAlias = tuple[bytes, bytes]
+"""An image file as its file hash and its bytes."""
+
+
+async def send_objects(
+    client: NodeApi,
+    draft: Draft,
+    records: Records,
+    folder: BatchFolder | None,
+    on_progress: Progress,
+    *,
+    content_key: bytes | None = None,
+) -> dict[str, Any]:
+    """Upload the batch's files that the node lacks, encrypted if `content_key` is given, and return a summary.
+
+    In the summary, `sent` is the number of files that the node holds. If it lacks any, `failed` is their
+    number and `skipped` the reason. `not_shared` counts the sent files that are too large to pass between
+    nodes.
+    """
+    from ..batch.folder import read_batch, read_objects
+
+    hashes = records.file_hashes()
+    unique = list(dict.fromkeys(hashes))
+    upload = _Upload(client, len(unique), on_progress)
+    try:
+        missing = await client.missing_objects(unique)
+        if missing is not None:
+            upload.count(len(unique) - len(missing))
+            if not missing:
+                return upload.result()
+        if folder is None:
+            folder = await asyncio.to_thread(read_batch, Path(draft.path), skip_damaged=True)
+        is_same, read = folder.records == records, read_objects
+        if content_key is not None:
+            from ..batch.encryption import read_encrypted_files
+
+            is_same = folder.manifest_hash == draft.manifest_hash
+            read = partial(read_encrypted_files, content_key)
+        if not is_same:
+            raise ClientError(f"{draft.path} now contains a different batch")
+        upload.names = dict(zip(hashes, folder.names, strict=True))
+        if missing is None:
+            await upload.run(([file] for file in read(folder)), UPLOADS_AT_ONCE)
+        else:
+            await upload.run(_groups(read(folder, wanted=missing)), GROUPS_AT_ONCE)
+    except ClientError as error:
+        if error.message.startswith("objects-disabled") and content_key is None:  # retrying cannot help
+            return {"sent": 0, "skipped": error.diagnostics()}
+        upload.stop(error)
+    await upload.recount(unique)
+    return upload.result()
+
+
+async def max_file_bytes(client: NodeApi) -> int:
+    """Return the largest file size in bytes that a node accepts, or `MAX_FILE_BYTES` if it states no limit."""
+    uploads = (await client.status()).content.get("uploads")
+    limit = uploads.get("max_file_bytes") if isinstance(uploads, dict) else None
+    return limit if isinstance(limit, int) else MAX_FILE_BYTES
+
+
+class _Upload:
+    """Uploads groups of image files concurrently, and counts those that were sent and refused."""
+
+    def __init__(self, client: NodeApi, total: int, on_progress: Progress) -> None:
+        self.names: dict[bytes, str] = {}
+        self._client = client
+        self._total = total
+        self._on_progress = on_progress
+        self._sent = 0
+        self._not_shared = 0
+        self._refused: list[str] = []
+        self._failure: str | None = None
+        self._max_bytes: int | None = None
+
+    async def run(self, groups: Iterator[list[_File]], at_once: int) -> None:
+        """Upload all groups, with `at_once` concurrent requests. Errors from reading the files propagate."""
+        reading = asyncio.Lock()
+        workers = [asyncio.create_task(self._work(groups, reading)) for _ in range(at_once)]
+        try:
+            await asyncio.gather(*workers)
+        finally:
+            for worker in workers:
+                worker.cancel()
+            await asyncio.gather(*workers, return_exceptions=True)
+
+    def count(self, files: int) -> None:
+        """Add `files` to the count of files that the node holds, and report the progress."""
+        self._sent += files
+        self._on_progress("images", self._sent, self._total)
+
+    def stop(self, error: ClientError) -> None:
+        """Abort the upload, and keep the first error as the reason."""
+        self._failure = self._failure or error.diagnostics()
+
+    async def recount(self, hashes: list[bytes]) -> None:
+        """After a failure, ask the node what it holds: it may have kept a part of the last request."""
+        if self._failure is not None:
+            with suppress(ClientError):
+                if (missing := await self._client.missing_objects(hashes)) is not None:
+                    self._sent = self._total - len(missing)
+
+    def result(self) -> dict[str, Any]:
+        """Return the summary of the upload, as described in `send_objects`."""
+        result: dict[str, Any] = {"sent": self._sent}
+        reasons = [self._failure] if self._failure else []
+        reasons += self._refused[:REFUSED_NAMED_MAX]
+        if len(self._refused) > REFUSED_NAMED_MAX:
+            reasons.append(f"{len(self._refused) - REFUSED_NAMED_MAX} more were refused")
+        if reasons and self._sent < self._total:
+            result |= {"failed": self._total - self._sent, "skipped": "; ".join(reasons)}
+        return result | ({"not_shared": self._not_shared} if self._not_shared else {})
+
+    async def _work(self, groups: Iterator[list[_File]], reading: asyncio.Lock) -> None:
+        while self._failure is None:
+            async with reading:
+                group: list[_File] = await in_thread(next, groups, [])
+            if not group:
+                return
+            try:
+                await self._send([file for file in group if await self._fits(*file)])
+            except ClientError as error:
+                self.stop(error)
+
+    async def _fits(self, digest: bytes, data: bytes) -> bool:
+        """Return whether a file is within the node's size limit. A larger one may make the node drop the connection."""
+        if len(data) <= SMALLEST_LIMIT_BYTES:
+            return True
+        if self._max_bytes is None:
+            self._max_bytes = await max_file_bytes(self._client)
+        if len(data) > self._max_bytes:
+            self._refused.append(
+                f"{self.names[digest]} has {len(data):,} bytes, and the node accepts at most "
+                f"{self._max_bytes:,} (its setting max_image_mib)"
+            )
+        return len(data) <= self._max_bytes
+
+    async def _send(self, files: list[_File]) -> None:
+        """Send files in one request. If the node refuses one of them, find it by bisection and send the others."""
+        try:
+            if len(files) == 1:
+                await self._client.put_object(*files[0])
+            elif files:
+                await self._client.put_objects([data for _, data in files])
+        except ClientError as error:
+            if not _is_about_a_file(error):
+                raise
+            if len(files) == 1:
+                self._refused.append(f"{self.names[files[0][0]]}: {error.diagnostics()}")
+            else:
+                await self._send(files[: len(files) // 2])
+                await self._send(files[len(files) // 2 :])
+        else:
+            self._not_shared += sum(len(data) > MAX_FILE_BYTES for _, data in files)
+            self.count(len(files))
+
+
+def _is_about_a_file(error: ClientError) -> bool:
+    if isinstance(error, NotANode):  # a reverse proxy may have a lower limit than the node
+        return error.status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE
+    return isinstance(error, NodeRefused) and error.code not in WHOLE_UPLOAD_CODES
+
+
+def _groups(files: Iterator[_File]) -> Iterator[list[_File]]:
+    """Group files into requests of at most `GROUP_IMAGES` files and `GROUP_BYTES` bytes."""
+    group: list[_File] = []
+    size = 0
+    for digest, data in files:
+        if group and (size + len(data) > GROUP_BYTES or len(group) == GROUP_IMAGES):
+            yield group
+            group, size = [], 0
+        group.append((digest, data))
+        size += len(data)
+    if group:
+        yield group

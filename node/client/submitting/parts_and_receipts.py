@@ -1,0 +1,263 @@
+"""Splits a batch into parts that fit the network's limits, builds their headers, and defines the receipt.
+
+This module does no I/O; `delivery` signs and sends the parts.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import accumulate, pairwise
+from typing import TYPE_CHECKING, Any, Final
+
+from ..base.responses import Receipt
+
+if TYPE_CHECKING:
+    from ....consensus.params import Params
+    from ....consensus.payloads import ImageBatch
+    from ....consensus.records import Records
+    from ....consensus.statement import BatchHeader
+    from ..batch.folder import BatchFolder
+    from .outbox import Draft
+
+STATEMENT_OVERHEAD_BYTES: Final = 704
+"""Upper bound of a batch statement's size without its records: header (420 bytes), signature, seed and framing."""
+
+LEVELS: Final = (Receipt.REFUSED, Receipt.QUEUED, Receipt.RELAYED, Receipt.SEALED, Receipt.CONFIRMED)
+"""The receipt levels, from least to most progress. A batch has the lowest level of its statements."""
+
+MISSING: Final = "missing"
+"""The receipt level of a statement that no node has acknowledged."""
+
+
+def make_draft(
+    folder: BatchFolder,
+    *,
+    author: bytes,
+    network: bytes | None,
+    key: str,
+    private: bool,
+    wait: int,
+    with_objects: bool,
+    sealed: bool = False,
+    unpublished: bool = False,
+) -> Draft:
+    """Build the unsigned description of a batch that is stored in the outbox.
+
+    The batch is private if its folder is marked so, or if `private` or `sealed` (encrypted) is set.
+    """
+    from ....consensus.statement import seed_commitment
+    from ..batch.stages import mark_unpublished
+    from .outbox import Draft
+
+    public = folder.public and not private and not sealed
+    stages, model = folder.stages, folder.model
+    if public and unpublished:
+        stages, model = mark_unpublished(stages, model)
+    commitment = folder.seed_commitment if folder.seed is None else seed_commitment(folder.seed)
+    return Draft(
+        author=author,
+        network=network,
+        key=key,
+        path=str(folder.path.absolute()),
+        width=folder.width,
+        height=folder.height,
+        public=public,
+        seed=folder.seed if public else None,
+        # A public batch may commit only to a seed that it reveals.
+        seed_commitment=commitment if folder.seed is not None or not public else None,
+        micro_batch=folder.micro_batch,
+        manifest_hash=folder.manifest_hash,
+        stages=stages,
+        model=model,
+        clustering=folder.clustering,
+        filter=folder.filter,
+        wait=wait,
+        with_objects=with_objects,
+        sizes=tuple((run.count, run.width, run.height) for run in folder.sizes),
+        sealed=sealed,
+        seeds=folder.seeds,
+    )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Part:
+    """A slice of a batch's images that fits into one statement."""
+
+    index: int
+    payload: ImageBatch
+    records_root: bytes
+    perceptual_root: bytes | None = None
+    size: tuple[int, int] | None = None
+    """The width and height of this part's images; None to use those of the batch."""
+    seed_commitment: bytes | None = None
+    """The commitment to this part's seed, if the batch has several seeds."""
+
+
+def records_per_part(params: Params, *, public: bool) -> int:
+    """Return how many records fit into one statement under the network's limits."""
+    from ....consensus.payloads import MAX_BATCH_RECORDS
+    from ....consensus.records import RECORD_BYTES
+    from ....media.pixels.perceptual_hashing import HASH_BYTES
+
+    limit = min(params.max_statement_bytes, params.max_author_bytes, params.max_body_bytes)
+    each = RECORD_BYTES + (HASH_BYTES if public else 0)
+    return min((limit - STATEMENT_OVERHEAD_BYTES) // each, MAX_BATCH_RECORDS)
+
+
+def split(draft: Draft, records: Records, looks: Sequence[bytes], params: Params) -> tuple[Part, ...]:
+    """Divide a batch into as few parts as the limits allow, each with images of one size and seed, in record order."""
+    from ....consensus.payloads import ImageBatch
+    from ....consensus.records import RECORD_BYTES, Records
+    from ....consensus.statement import seed_commitment
+
+    most = records_per_part(params, public=draft.public)
+    parts: list[Part] = []
+    for first, last, size, seed in _runs(draft, len(records)):
+        for start in range(first, last, most):
+            end = min(start + most, last)
+            piece = Records(records.packed[start * RECORD_BYTES : end * RECORD_BYTES])
+            payload = ImageBatch(
+                records=piece,
+                perceptual=b"".join(looks[start:end]) if draft.public else None,
+                seed=seed if draft.public else None,
+            )
+            parts.append(
+                Part(
+                    index=len(parts),
+                    payload=payload,
+                    records_root=piece.root(),
+                    perceptual_root=payload.perceptual_root(),
+                    size=size,
+                    seed_commitment=seed_commitment(seed) if draft.seeds and seed is not None else None,
+                )
+            )
+    return tuple(parts)
+
+
+def _runs(draft: Draft, images: int) -> Iterator[tuple[int, int, tuple[int, int], bytes | None]]:
+    """Yield (start, end, size, seed) for each run of consecutive images with the same size and seed."""
+    sizes = draft.sizes or ((images, draft.width, draft.height),)
+    seeds = draft.seeds or ((images, draft.seed),)
+    size_ends, seed_ends = (list(accumulate(run[0] for run in runs)) for runs in (sizes, seeds))
+    for start, end in pairwise(sorted({0, *size_ends, *seed_ends})):
+        yield start, end, sizes[bisect(size_ends, start)][1:], seeds[bisect(seed_ends, start)][1]
+
+
+def part_header(draft: Draft, parts: Sequence[Part], part: Part, ids: Mapping[str, bytes]) -> BatchHeader:
+    """Build the header to be signed for one slice (`part`) of a batch.
+
+    `ids` maps the labels of the batch's provenance stages to their statement ids.
+    """
+    from ....consensus.statement import ABSENT, BatchHeader, group_id
+    from ..batch.stages import resolve
+
+    def reference(name: str | None) -> bytes:
+        return ABSENT if name is None else resolve(name, ids)
+
+    width, height = part.size or (draft.width, draft.height)
+    return BatchHeader(
+        record_count=len(part.payload.records),
+        records_root=part.records_root,
+        perceptual_root=part.perceptual_root or ABSENT,
+        width=width,
+        height=height,
+        public=draft.public,
+        model=reference(draft.model),
+        clustering=reference(draft.clustering),
+        filter=reference(draft.filter),
+        seed_commitment=(part.seed_commitment if draft.seeds else draft.seed_commitment) or ABSENT,
+        micro_batch=draft.micro_batch,
+        manifest_hash=draft.manifest_hash,
+        group=group_id(item.records_root for item in parts),
+        part_index=part.index,
+        part_count=len(parts),
+    )
+
+
+@dataclass(slots=True, kw_only=True)
+class StatementProgress:
+    """The status of one statement of a submission, which registers a provenance stage or a slice of the images."""
+
+    slot: str
+    label: str
+    """The statement's display name: a provenance stage's label, or a text such as "part 1 of 3"."""
+    images: int = 0
+    id: bytes | None = None
+    level: str = MISSING
+    height: int | None = None
+    confirmations: int = 0
+    reused: bool = False
+    """Whether an earlier submission's statement was reused, so that nothing new was signed."""
+
+    def to_json(self) -> dict[str, Any]:
+        return {
+            "label": self.label,
+            "id": None if self.id is None else self.id.hex(),
+            "level": self.level,
+            "height": self.height,
+            "confirmations": self.confirmations,
+            "images": self.images,
+            "reused": self.reused,
+        }
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SubmissionReceipt:
+    """The result of submitting a batch: the status of each of its statements, and of the upload of its files."""
+
+    network: bytes
+    author: bytes
+    group: bytes
+    images: int
+    stages: tuple[StatementProgress, ...]
+    parts: tuple[StatementProgress, ...]
+    objects: Mapping[str, Any]
+    """A summary of the upload: the number of files `sent`, and the reason if any were `skipped`."""
+    left_out: tuple[str, ...] = ()
+    """The files of the folder that were not submitted. Empty for a resumed submission."""
+    warnings: tuple[str, ...] = ()
+    """Warnings for the user, such as about watermarks that will not resolve. Empty for a resumed submission."""
+
+    @property
+    def missing(self) -> tuple[str, ...]:
+        """The slots (such as `part-0000`) of the statements that were refused, or that no node has acknowledged."""
+        bad = (MISSING, Receipt.REFUSED.value)
+        return tuple(f"{item.slot}" for item in (*self.stages, *self.parts) if item.level in bad)
+
+    @property
+    def level(self) -> str:
+        """The progress of the batch's least advanced image statement, such as `missing` or `queued`."""
+        levels = [item.level for item in self.parts]
+        return MISSING if MISSING in levels else min(levels, key=LEVELS.index)
+
+    @property
+    def confirmations(self) -> int:
+        """The lowest confirmation count among the statements that register the batch's images."""
+        return min(item.confirmations for item in self.parts)
+
+    @property
+    def is_resubmission(self) -> bool:
+        """Whether every statement that registers the batch's images had been submitted before."""
+        return all(item.reused for item in self.parts)
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the receipt for --json and for the outbox."""
+        return {
+            "network_id": self.network.hex(),
+            "author": self.author.hex(),
+            "group": self.group.hex(),
+            "images": self.images,
+            "level": self.level,
+            "confirmations": self.confirmations,
+            "complete": not self.missing,
+            "missing": list(self.missing),
+            "resubmission": self.is_resubmission,
+            "batches": [item.id.hex() for item in self.parts if item.id is not None],
+            "stages": [item.to_json() for item in self.stages],
+            "parts": [item.to_json() for item in self.parts],
+            "objects": dict(self.objects),
+            "left_out": list(self.left_out),
+            "warnings": list(self.warnings),
+        }

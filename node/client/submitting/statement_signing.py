@@ -1,0 +1,71 @@
+"""Signs a single statement with the author's next sequence number, and submits it to a node.
+
+A signature is valid on one network only, so the node's network is first checked against the data directory's
+genesis.
+"""
+
+from __future__ import annotations
+
+import time
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from ..base.errors import RefusedError
+
+if TYPE_CHECKING:
+    from ....consensus.base.signing import LedgerKey
+    from ....consensus.kinds import Kind
+    from ....consensus.payloads import AnyPayload
+    from ...settings.data_dir import DataDir
+    from ..base.api import NodeApi
+    from ..base.responses import NodeStatus, StatementStatus
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Author:
+    """A signing key, together with the network that it may sign for."""
+
+    key: LedgerKey
+    network_id: bytes | None
+    """The expected network. If it is None, as without a genesis file, the node's network is accepted."""
+
+    async def greet(self, client: NodeApi) -> NodeStatus:
+        """Fetch the node's status. Raise RefusedError if the node is not on the expected network."""
+        status = await client.status()
+        if self.network_id is not None and status.network_id != self.network_id:
+            raise RefusedError(
+                f"the node at {client.api} is on network {status.name} ({status.network_id.hex()}), not on the network of this data directory, {self.network_id.hex()}",
+                advice="check the address and the data directory",
+            )
+        return status
+
+    async def say(
+        self, client: NodeApi, kind: Kind, payload: AnyPayload, *, wait: int, timeout: float
+    ) -> StatementStatus:
+        """Sign and submit a statement; with `wait` > 0, return once that many blocks confirm it."""
+        from ....consensus.statement import sign_statement
+
+        status = await self.greet(client)
+        account = await client.account(self.key.public)
+        statement = sign_statement(
+            self.key,
+            status.network_id,
+            payload=payload,
+            kind=kind,
+            sequence=account.next_sequence,
+            claimed_time_ms=time.time_ns() // 1_000_000,
+        )
+        accepted = await client.submit(statement)
+        if wait == 0:
+            return accepted
+        return await client.wait(statement.id, confirmations=wait, timeout_seconds=timeout)
+
+
+def known_network(data_dir: DataDir) -> bytes | None:
+    """Return the network id of the data directory's genesis, None when it holds none."""
+    from ...settings.genesis_file import read_genesis
+
+    try:
+        return read_genesis(data_dir.genesis_file).network_id
+    except FileNotFoundError:
+        return None

@@ -1,0 +1,161 @@
+"""Runs submissions: drafts a batch, stores it in the outbox and delivers it, or resumes unfinished batches.
+
+The commands and the client classes all call `submit_batch` and `resume_batches`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, NotRequired, TypedDict, Unpack
+
+from ..base.errors import ClientError, UsageError
+from ..base.threads import in_thread
+from .delivery import BatchDelivery, Progress
+from .file_upload import max_file_bytes
+from .planning import DraftOptions, draft_batch
+
+if TYPE_CHECKING:
+    from ....consensus.base.signing import LedgerKey
+    from ....consensus.records import Records
+    from ..base.api import NodeApi
+    from ..batch.folder import BatchFolder
+    from .outbox import Outbox, OutboxBatch
+    from .parts_and_receipts import SubmissionReceipt
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Submitter:
+    """Submits batches to one node through one outbox."""
+
+    client: NodeApi
+    outbox: Outbox
+    open_key: Callable[[], LedgerKey]
+    """Returns the signing key. It is called only when the key is needed, since it may prompt for a passphrase."""
+    timeout_seconds: float
+    on_progress: Progress = lambda _step, _done, _total: None
+    on_failure: Callable[[ClientError, SubmissionReceipt | None], object] = lambda _error, _receipt: None
+    """Called before a failed delivery raises its error, with the receipt so far if the node acknowledged a part."""
+    on_warning: Callable[[str], object] = lambda _warning: None
+    """Called before anything is sent, for each warning that is known by then. The receipt lists all warnings."""
+
+    async def submit(self, folder: BatchFolder, **options: Unpack[DraftOptions]) -> SubmissionReceipt:
+        """Store a batch in the outbox and deliver it."""
+        folder, draft = draft_batch(folder, **options)
+        for warning in folder.warnings:
+            self.on_warning(warning)
+        records = await self._encrypted_records(folder) if draft.sealed else folder.records
+        group = await in_thread(self.outbox.keep, draft, records, folder.looks)
+        if options.get("model") is not None and not set(draft.stages) <= set(group.draft().stages):
+            raise UsageError(
+                f"the images of {folder.path} were already submitted with another model or with none",
+                advice="a registration cannot be changed; leave out --model to get its receipt",
+            )
+        return await self.deliver(group, wait=draft.wait, folder=folder, upload=draft.with_objects)
+
+    async def _encrypted_records(self, folder: BatchFolder) -> Records:
+        """Return the records of the encrypted files. Reject a file that is too large for the node before signing."""
+        from ..batch.encryption import ENCRYPTED_FILE_BYTES_MAX, encrypted_records
+
+        try:
+            limit = await max_file_bytes(self.client)
+        except ClientError:  # the batch still goes into the outbox
+            limit = ENCRYPTED_FILE_BYTES_MAX
+        return await in_thread(encrypted_records, folder, self.open_key(), limit)
+
+    async def deliver(
+        self, group: OutboxBatch, *, wait: int, folder: BatchFolder | None = None, upload: bool | None = None
+    ) -> SubmissionReceipt:
+        """Deliver a batch from the outbox; see `BatchDelivery` for `folder` and `upload`."""
+        delivery = BatchDelivery(
+            self.client,
+            self.outbox,
+            group,
+            open_key=self.open_key,
+            timeout_seconds=self.timeout_seconds,
+            folder=folder,
+            with_objects=upload,
+            on_progress=self.on_progress,
+        )
+        with group.locked():
+            try:
+                return await delivery.run(wait=wait)
+            except ClientError as error:
+                receipt = delivery.receipt
+                is_begun = receipt is not None and any(part.id is not None for part in receipt.parts)
+                self.on_failure(error, receipt if is_begun else None)
+                raise
+
+
+class DeliveryOptions(TypedDict):
+    """The timeout and the callbacks of a submission. `Submitter` describes them."""
+
+    timeout_seconds: float
+    on_progress: Progress
+    on_failure: NotRequired[Callable[[ClientError, SubmissionReceipt | None], object]]
+    on_warning: NotRequired[Callable[[str], object]]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ResumedBatch:
+    """The result of resuming one batch of the outbox: either its receipt or an error."""
+
+    path: str
+    """The path from which the batch was first submitted."""
+    receipt: SubmissionReceipt | None = None
+    error: ClientError | None = None
+
+
+async def submit_batch(
+    client: NodeApi,
+    outbox: Outbox,
+    folder: BatchFolder,
+    open_key: Callable[[], LedgerKey],
+    delivery: DeliveryOptions,
+    **options: Unpack[DraftOptions],
+) -> SubmissionReceipt:
+    """Store a batch in the outbox, deliver it to the node, and return its receipt."""
+    return await Submitter(client=client, outbox=outbox, open_key=open_key, **delivery).submit(
+        folder, **options
+    )
+
+
+async def resume_batches(
+    client: NodeApi,
+    outbox: Outbox,
+    open_key: Callable[[str], LedgerKey],
+    delivery: DeliveryOptions,
+    *,
+    wait: int,
+    author: bytes | None = None,
+) -> AsyncIterator[ResumedBatch]:
+    """Deliver each unfinished batch of the outbox and yield its result. A failure does not stop the other batches.
+
+    `open_key` receives the key name that was stored with the batch, which is empty if a program submitted it.
+    With `author`, the batches of all other keys are skipped.
+    """
+    for group, wanted in unfinished(outbox, wait):
+        draft = group.draft()
+        if author not in (None, draft.author):
+            continue
+        submitter = Submitter(client=client, outbox=outbox, open_key=partial(open_key, draft.key), **delivery)
+        try:
+            yield ResumedBatch(path=draft.path, receipt=await submitter.deliver(group, wait=wanted))
+        except ClientError as error:
+            yield ResumedBatch(path=draft.path, error=error)
+
+
+def unfinished(outbox: Outbox, wait: int) -> Iterator[tuple[OutboxBatch, int]]:
+    """Yield each outbox batch that still lacks statements, confirmations or files, with the confirmations to await.
+
+    That number is the larger of `wait` and the one that was first requested.
+    """
+    for group in outbox.groups():
+        draft, receipt = group.draft(), group.receipt()
+        wanted = max(wait, draft.wait)
+        if not (receipt and receipt["complete"] and receipt["confirmations"] >= max(wanted, 1)) or (
+            receipt["objects"].get("failed") and Path(draft.path).exists()
+        ):
+            yield group, wanted

@@ -1,0 +1,85 @@
+"""Resolves the target of `retract` or `erase` (a statement id, an image or its hash) to its registrations."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from ..base.errors import NotFoundError, RefusedError
+
+if TYPE_CHECKING:
+    from ..base.api import NodeApi
+    from ..base.image_responses import Registration
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WithdrawalTarget:
+    """The target of a withdrawal or erasure: a statement id, an image's hash, or the hashes of an image file."""
+
+    digest: bytes
+    """The id or hash that was given, or the file hash if a file was given."""
+    pixel_hash: bytes | None = None
+    is_file: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RegistrationRecord:
+    """A registration of an image whose record the node has not pruned."""
+
+    author: bytes
+    batch: bytes
+    record: int
+    pixel_hash: bytes
+    file_hash: bytes
+
+
+async def claims_of(client: NodeApi, target: WithdrawalTarget) -> list[RegistrationRecord]:
+    """Return the registrations of the target image, oldest first; empty if the target is a statement id or unknown.
+
+    Anyone can register any 32 bytes as a pixel hash or a file hash, so both kinds are always searched.
+
+    Raises:
+        NotFoundError: the target is a file that is not registered.
+        RefusedError: the node has pruned a registration.
+    """
+    if not target.is_file:
+        with suppress(NotFoundError):
+            await client.statement(target.digest)
+            return []
+    found = (
+        *await client.registrations(target.pixel_hash or target.digest),
+        *await client.file_registrations(target.digest),
+    )
+    if target.is_file and not found:
+        raise NotFoundError(
+            "this image is not registered in a block",
+            advice="wait for its block; for an edited copy, give the hash that `facechain audit` prints",
+        )
+    return list(dict.fromkeys(_claim(item) for item in sorted(found, key=lambda item: item.height)))
+
+
+async def oldest_claim(client: NodeApi, file_hash: bytes) -> RegistrationRecord | None:
+    """Return a file's first registration, whose author may erase it. Raise RefusedError if the node has pruned it."""
+    found = await client.file_registrations(file_hash)
+    return _claim(found[0]) if found else None
+
+
+async def is_administrator(client: NodeApi, key: bytes) -> bool:
+    roles = await client.roles(None)
+    return any((entry.role, entry.key, entry.held) == ("admin", key, True) for entry in roles.entries)
+
+
+def _claim(item: Registration) -> RegistrationRecord:
+    if not (item.author and item.batch and item.pixel_hash and item.file_hash) or item.record is None:
+        raise RefusedError(
+            f"the node has pruned block {item.height}, which registers this image",
+            advice="ask a node that keeps all blocks with --api, or give the id of the batch",
+        )
+    return RegistrationRecord(
+        author=item.author,
+        batch=item.batch,
+        record=item.record,
+        pixel_hash=item.pixel_hash,
+        file_hash=item.file_hash,
+    )

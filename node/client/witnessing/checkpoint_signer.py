@@ -1,0 +1,154 @@
+"""Signs checkpoint votes so that a key never contradicts itself.
+
+For each vote, the key's earlier votes are read and compared with the node's chain. The new vote is then
+written to disk, and only after that signed and sent. `CheckpointSigner` signs no other kind of statement.
+"""
+
+from __future__ import annotations
+
+import time
+from itertools import islice
+from typing import TYPE_CHECKING, Final, Self
+
+from ..base.checkpoints import MARGIN_BLOCKS
+from ..base.errors import RefusedError, UsageError
+from ..base.http import NodeRefused
+from ..submitting.delivery import SEQUENCE_REFUSALS, SIGNINGS_MAX
+from .vote_file import Vote, VoteFile
+
+if TYPE_CHECKING:
+    from ....consensus.base.signing import LedgerKey
+    from ....consensus.statement import Statement
+    from ...settings.data_dir import DataDir
+    from ..base.api import NodeApi
+    from ..base.checkpoints import Checkpoints
+    from ..base.responses import StatementStatus
+    from ..submitting.statement_signing import Author
+    from .vote_file import VoteLog
+
+VOTES_COMPARED_MAX: Final = 150
+"""Maximum number of a key's earlier checkpoint votes that are compared with the node's chain.
+
+Further votes above the newest checkpoint count as conflicts.
+"""
+
+
+class Contradiction(RefusedError):
+    """The key has already voted for a block that conflicts with the node's chain."""
+
+
+class CheckpointSigner:
+    """Signs checkpoints with one key, and records each vote before it is sent."""
+
+    def __init__(self, key: LedgerKey, network_id: bytes, file: VoteFile) -> None:
+        """`file` records the key's earlier votes on this network."""
+        self._key = key
+        self._network_id = network_id
+        self._file = file
+
+    @classmethod
+    def of(cls, data_dir: DataDir, key: LedgerKey, network_id: bytes) -> Self:
+        """Return a checkpoint signer that records its votes in the data directory."""
+        return cls(key, network_id, VoteFile.of(data_dir, key.public, network_id))
+
+    async def vouch(self, client: NodeApi, height: int, *, anew: bool = False) -> StatementStatus:
+        """Sign and submit a checkpoint vote for the block at `height` of the node's chain.
+
+        An earlier vote for that block is sent again unchanged. With `anew`, it gets a new sequence number and
+        time.
+
+        Raises:
+            Contradiction: the key voted for another block at that height, or for a branch that may still
+                become final.
+            RefusedError: the node refused the statement.
+        """
+        with self._file.held() as votes:
+            newest = islice(votes.newest_first(), VOTES_COMPARED_MAX)
+            checkpoint_status = await client.checkpoints(at=(height, *(vote.height for vote in newest)))
+            block_hash = _uncontradicted_hash(checkpoint_status, height, votes)
+            vote = votes.at(height)
+            if vote is None or anew:
+                vote = await self._draft(client, height, block_hash)
+                votes.keep(vote)
+            return await self._submit(client, votes, vote)
+
+    async def _draft(self, client: NodeApi, height: int, block_hash: bytes) -> Vote:
+        account = await client.account(self._key.public)
+        return Vote(
+            height=height,
+            hash=block_hash,
+            sequence=account.next_sequence,
+            time_ms=time.time_ns() // 1_000_000,
+        )
+
+    async def _submit(self, client: NodeApi, votes: VoteLog, vote: Vote) -> StatementStatus:
+        """Submit a vote. If its sequence number is taken, record the vote with the next number and retry."""
+        for _ in range(SIGNINGS_MAX):
+            try:
+                return await client.submit(self._sign(vote))
+            except NodeRefused as error:
+                if error.code not in SEQUENCE_REFUSALS:
+                    raise
+            vote = await self._draft(client, vote.height, vote.hash)
+            votes.keep(vote)
+        raise RefusedError(
+            f"the checkpoint of block {vote.height} could not get a sequence number, because another "
+            "program keeps signing with the same key"
+        )
+
+    def _sign(self, vote: Vote) -> Statement:
+        from ....consensus.kinds import Kind
+        from ....consensus.payloads import Checkpoint
+        from ....consensus.statement import sign_statement
+
+        return sign_statement(
+            self._key,
+            self._network_id,
+            payload=Checkpoint(height=vote.height, block_hash=vote.hash),
+            kind=Kind.CHECKPOINT,
+            sequence=vote.sequence,
+            claimed_time_ms=vote.time_ms,
+        )
+
+
+async def create_checkpoint(
+    client: NodeApi,
+    author: Author,
+    data_dir: DataDir,
+    *,
+    height: int | None,
+    wait: int,
+    timeout_seconds: float,
+) -> tuple[int, StatementStatus]:
+    """Sign and submit a checkpoint vote. Return the block's height and the vote's status.
+
+    If `height` is None, vote for the block `MARGIN_BLOCKS` below the tip.
+    """
+    node = await author.greet(client)
+    tip = node.height
+    wanted = tip - MARGIN_BLOCKS if height is None else height
+    if not 0 <= wanted <= tip:
+        block = f"block {MARGIN_BLOCKS} blocks below the tip" if height is None else f"block {height}"
+        raise UsageError(f"there is no {block}: the node's tip is at height {tip}")
+    status = await CheckpointSigner.of(data_dir, author.key, node.network_id).vouch(client, wanted, anew=True)
+    if wait:
+        status = await client.wait(status.id, confirmations=wait, timeout_seconds=timeout_seconds)
+    return wanted, status
+
+
+def _uncontradicted_hash(checkpoint_status: Checkpoints, height: int, votes: VoteLog) -> bytes:
+    """Return the hash of the node's block at `height`. Raise Contradiction if it conflicts with an earlier vote."""
+    found = checkpoint_status.chain.get(height)
+    if found is None:
+        raise RefusedError(f"the node has no block {height}: its tip is at height {checkpoint_status.height}")
+    same = votes.at(height)
+    contradicts = same is not None and same.hash != found
+    vote = same if contradicts else checkpoint_status.find_contradiction(votes.newest_first())
+    if vote is None:
+        return found
+    here = checkpoint_status.chain.get(vote.height)
+    instead = f"ends at height {checkpoint_status.height}" if here is None else f"has {here.hex()} there"
+    raise Contradiction(
+        f"this key signed block {vote.height} {vote.hash.hex()} as a checkpoint, but the node's chain {instead}",
+        advice="see docs/checkpoints.md",
+    )

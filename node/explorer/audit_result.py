@@ -1,0 +1,121 @@
+"""Builds the template values for the result of checking an uploaded image. `media.verdict.lookup` does the search."""
+
+from __future__ import annotations
+
+import base64
+from dataclasses import replace
+from enum import StrEnum
+from typing import Any, Final
+
+from ...consensus.audit.evidence_verification import Subject
+from ...consensus.audit.judgement import Judgement
+from ...consensus.audit.outcome import Result
+from ...consensus.audit.search_coverage import Search
+from ...media.pixels.pixel_hashing import ImageRejected, Pixels
+from ...media.verdict.audited_image import examine_image
+from ...media.verdict.lookup import Candidate, Lookup
+from ..api.base.chain_snapshot import ChainSnapshot
+from ..api.base.limits import CLAIMS_MAX, LOOK_BITS, LOOK_MATCH_DISTANCE, LOOK_PAIRS_MEASURED
+from ..api.base.not_registered import search_in
+from ..api.handlers.detection import DROPPED, Upload, judge_hashes
+from ..api.views.images import claim_view, load_claim, search_perceptual_hash, search_perceptual_hashes
+from ..api.views.revocation_status import reasons_view
+from ..index.linear_search import HashQuery
+from ..proofs.local_audit import judge_places
+from .thumbnails import small_copy
+
+__all__ = ["DROPPED", "Upload", "Verdict", "audit", "audit_view", "data_url", "examine"]
+
+NEAREST_SHOWN: Final = 3
+
+Verdict = StrEnum("Verdict", {**{item.name: item.value for item in Result}, "UNREADABLE": "unreadable"})  # type: ignore[misc]
+"""Values of the page's `data-verdict` attribute: an audit result, or `unreadable` for a file that is no image."""
+
+
+def data_url(pixels: Pixels) -> str:
+    """Return a thumbnail of an image as a `data:` URL that a page can embed."""
+    made = small_copy(pixels)
+    return f"data:{made.media_type};base64,{base64.b64encode(made.data).decode()}"
+
+
+def audit_view(snapshot: ChainSnapshot, upload: Upload, lookup: Lookup | None) -> dict[str, Any]:
+    """Return the template values for an uploaded image's registry result. `lookup` is None if decoding failed."""
+    view = {
+        "height": snapshot.height,
+        "threshold": LOOK_MATCH_DISTANCE,
+        "change": "",
+        "look_bits": LOOK_BITS,
+        "pairs_measured": LOOK_PAIRS_MEASURED,
+        "upload": upload,
+        "verdict": Verdict("unreadable"),
+        "judgement": None,
+        "reasons": [],
+        "matched": "",
+        "match": None,
+        "claims": [],
+        "nearest": [],
+    }
+    if lookup is None or upload.look is None:
+        return view
+    judgement, match = lookup.judgement, lookup.match
+    view |= {"verdict": Verdict(judgement.result.value), "judgement": judgement, "match": match}
+    view |= {"reasons": reasons_view(judgement.reasons)}
+    claims = _claims(snapshot, judgement)
+    if match is not None:
+        view |= {"matched": "look", "change": match.change, "threshold": match.threshold}
+        return view | {"nearest": [{"distance": match.distance, "claim": claims[0]}]}
+    if claims:
+        is_by_pixels = upload.pixel_hash is not None and claims[0]["pixel_hash"] == upload.pixel_hash.hex()
+        return view | {"matched": "pixels" if is_by_pixels else "file", "claims": claims}
+    nearest = search_perceptual_hash(snapshot, upload.look, max_distance=LOOK_BITS, limit=NEAREST_SHOWN)[0]
+    return view | {"nearest": [{"distance": bits, "claim": claim_view(snapshot, at)} for bits, at in nearest]}
+
+
+def _claims(snapshot: ChainSnapshot, judgement: Judgement) -> list[dict[str, Any]]:
+    """Return the JSON for all registrations of the matched image, starting with the one that decided the result."""
+    first = None if judgement.primary is None else judgement.primary.story
+    if first is None:
+        return []
+    places = snapshot.chain.claims_of_pixels(first.record.pixel_hash, limit=CLAIMS_MAX)
+    claims = [claim_view(snapshot, place) for place in places]
+    return sorted(claims, key=lambda claim: claim.get("batch") != first.batch.hex())
+
+
+def examine(data: bytes) -> Upload:
+    """Hash and decode an uploaded file for `audit`. A malformed file gives an undecoded `Upload`, not an error."""
+    try:
+        image = examine_image(data, "image")
+    except ImageRejected as error:
+        return Upload.undecoded(data, error.diagnostics())
+    return replace(Upload.of(image, data_url), readings=image.readings())
+
+
+def audit(snapshot: ChainSnapshot, upload: Upload, asked: Search | None = None) -> dict[str, Any]:
+    """Return the audit page's template values using hashes only. Kept for code written against release a9bab1c.
+
+    No pixels are compared, so a visual match is never confirmed. The explorer itself uses `check_upload`.
+    """
+    judgement = judge_hashes(
+        snapshot, Subject(pixel_hash=upload.pixel_hash, file_hash=upload.file_hash), asked
+    )
+    wanted = [HashQuery(look=item.look, max_distance=item.match_distance) for item in upload.readings]
+    nearest = [] if judgement.claims or not wanted else search_perceptual_hashes(snapshot, wanted, limit=1)[0]
+    if not nearest or (claim := load_claim(snapshot, nearest[0].place)) is None:
+        return audit_view(snapshot, upload, Lookup(judgement=judgement))
+    near, reading = nearest[0], upload.readings[nearest[0].wanted]
+    match = Candidate(
+        pixel_hash=claim.record.pixel_hash,
+        file_hash=claim.record.file_hash,
+        distance=near.distance,
+        threshold=reading.match_distance,
+        change=reading.change.value,
+    )
+    judgement, _ = judge_places(
+        snapshot.chain,
+        snapshot.chain.claims_of_pixels(match.pixel_hash, limit=CLAIMS_MAX),
+        Subject(),
+        distance=near.distance,
+        change=match.change,
+        search=search_in(snapshot, asked),
+    )
+    return audit_view(snapshot, upload, Lookup(judgement=judgement, match=match))

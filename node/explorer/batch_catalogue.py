@@ -1,0 +1,111 @@
+"""Caches the list of all batches and stages on the chain, in order of height, for the gallery pages.
+
+The list is read from the state once. After that only new blocks are read, unless the chain is reorganised.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import islice
+from threading import Lock
+from typing import Final
+
+from ...consensus.kinds import Kind, StageType
+from ...consensus.payloads import Stage
+from ...consensus.state import StageEntry
+from ..api.base.chain_snapshot import ChainSnapshot
+from ..store.schema import Table
+
+BLOCKS_READ_MAX: Final = 200
+"""Maximum number of new blocks read incrementally.
+
+If more have arrived, the catalogue is rebuilt from the state.
+"""
+
+_ID_BYTES: Final = 32
+
+
+@dataclass(frozen=True, slots=True)
+class CatalogueEntry:
+    """A batch or stage on the chain, as listed in the explorer's catalogue."""
+
+    height: int
+    id: bytes
+    author: bytes
+    stage_type: int
+    """The `StageType` of a provenance stage (such as training), or 0 for an image batch."""
+
+
+class Catalogue:
+    """A thread-safe, cached list of the chain's batches and stages."""
+
+    def __init__(self) -> None:
+        self._lock = Lock()
+        self._tip = b""
+        self._height = -1
+        self._entries: list[CatalogueEntry] = []
+
+    def newest(
+        self,
+        snapshot: ChainSnapshot,
+        stage_type: int,
+        *,
+        author: bytes | None = None,
+        skip: int = 0,
+        limit: int,
+    ) -> tuple[list[CatalogueEntry], int]:
+        """Return a page of the provenance stages of one `StageType`, newest first, and their total number.
+
+        A `stage_type` of 0 selects image batches instead.
+        """
+        with self._lock:
+            self._follow(snapshot)
+            entries = [
+                entry
+                for entry in self._entries
+                if entry.stage_type == stage_type and author in {None, entry.author}
+            ]
+        return list(islice(reversed(entries), skip, skip + limit)), len(entries)
+
+    def counted(self, snapshot: ChainSnapshot, stage_type: int) -> Counter[bytes]:
+        """Count by author the provenance stages of one `StageType`, or the image batches if `stage_type` is 0."""
+        with self._lock:
+            self._follow(snapshot)
+            return Counter(entry.author for entry in self._entries if entry.stage_type == stage_type)
+
+    def _follow(self, snapshot: ChainSnapshot) -> None:
+        """Update the cached list of batches and provenance stages to match a snapshot's tip."""
+        chain = snapshot.chain
+        tip = chain.tip_hash()
+        if tip == self._tip:
+            return
+        is_above = 0 <= snapshot.height - self._height <= BLOCKS_READ_MAX
+        if self._tip and is_above and chain.block_hash(self._height) == self._tip:
+            for height in range(self._height + 1, snapshot.height + 1):
+                self._entries.extend(sorted(_entries_at(snapshot, height), key=_age))
+        else:
+            self._entries = sorted(_all_entries(snapshot), key=_age)
+        self._tip, self._height = tip, snapshot.height
+
+
+def _age(entry: CatalogueEntry) -> tuple[int, bytes]:
+    return entry.height, entry.id
+
+
+def _all_entries(snapshot: ChainSnapshot) -> Iterator[CatalogueEntry]:
+    for key, value in snapshot.chain.reader.scan(Table.STAGES):
+        if len(key) == _ID_BYTES:
+            entry = StageEntry.decode(value)
+            yield CatalogueEntry(entry.height, key, entry.author, entry.stage_type)
+
+
+def _entries_at(snapshot: ChainSnapshot, height: int) -> Iterator[CatalogueEntry]:
+    for statement in snapshot.chain.statements_at(height):
+        if statement is None:
+            continue
+        if statement.kind is Kind.IMAGE_BATCH:
+            yield CatalogueEntry(height, statement.id, statement.author, 0)
+        elif statement.kind is Kind.STAGE and isinstance(payload := statement.decode_payload(), Stage):
+            yield CatalogueEntry(height, statement.id, statement.author, StageType(payload.stage_type))

@@ -1,0 +1,143 @@
+"""Builds the paginated image grids of the explorer's block, batch and home pages."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from itertools import islice
+from typing import Any, Final
+
+from ...consensus.audit.outcome import Result
+from ...consensus.payloads import ImageBatch
+from ...consensus.records import NO_CLUSTER, Record
+from ...consensus.statement import BatchHeader, Statement
+from ..api.base.chain_snapshot import ChainSnapshot
+from ..api.base.image_files import ObjectFolder
+from ..api.base.limits import NEWEST_FACES
+from ..index.chain_index import Place
+from ..proofs.batch_cache import CachedBatch
+from ..store.schema import Table
+from .revocation_status import ImageStatuses
+
+BATCHES_SEARCHED_MAX: Final = 20
+FACES_TRIED_MAX: Final = 64
+"""Maximum number of images examined in each batch when choosing the newest images for the home page."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Page:
+    """One page of an image grid, with its page number and the totals of pages and images."""
+
+    faces: list[dict[str, Any]]
+    number: int
+    """The page number, starting at 1."""
+    pages: int
+    total: int
+
+
+def face_page(
+    statements: Iterable[Statement],
+    objects: ObjectFolder | None,
+    *,
+    number: int,
+    per_page: int,
+    snapshot: ChainSnapshot | None = None,
+) -> Page:
+    """Return page `number`, counted from 1, of the grid of images that these statements register.
+
+    If `snapshot` is given, each image also gets its revocation status.
+    """
+    batches = [(item, item.header.batch) for item in statements]
+    total = sum(0 if batch is None else batch.record_count for _, batch in batches)
+    pages = max(-(-total // per_page), 1)
+    number = min(number, pages)
+    first = (number - 1) * per_page
+    faces = list(_faces(batches, objects, first, first + per_page))
+    if snapshot is not None:
+        add_revocation_status(faces, ImageStatuses(snapshot))
+    return Page(faces=faces, number=number, pages=pages, total=total)
+
+
+def add_revocation_status(faces: Iterable[dict[str, Any]], standings: ImageStatuses) -> None:
+    """Set the key `against` of each displayed image to its revocation status, such as `withdrawn`.
+
+    The value is None for a verified image.
+    """
+    for face in faces:
+        batch, pixels = bytes.fromhex(face["batch"]), bytes.fromhex(face["pixel_hash"])
+        result = standings.of_image(batch, face["index"], pixels)
+        face["against"] = None if result is Result.VERIFIED else result.value
+
+
+def _faces(
+    batches: Iterable[tuple[Statement, BatchHeader | None]],
+    objects: ObjectFolder | None,
+    first: int,
+    last: int,
+) -> Iterator[dict[str, Any]]:
+    """Yield the template values for images `first` to `last` - 1, counted across all the given batches.
+
+    Only the batches that contain those images are decoded.
+    """
+    start = 0
+    for statement, batch in batches:
+        if batch is None:
+            continue
+        stop = start + batch.record_count
+        if start < last and first < stop:
+            payload = ImageBatch.decode(statement.payload)
+            for index in range(max(first - start, 0), min(last - start, batch.record_count)):
+                yield _face(payload.records[index], statement, index, objects, public=batch.public)
+        start = stop
+
+
+def _face(
+    record: Record, batch: Statement, index: int, objects: ObjectFolder | None, *, public: bool
+) -> dict[str, Any]:
+    return {
+        "pixel_hash": record.pixel_hash.hex(),
+        "file_hash": record.file_hash.hex(),
+        "batch": batch.id.hex(),
+        "index": index,
+        "generator_index": record.generator_index,
+        "cluster": None if record.cluster == NO_CLUSTER else record.cluster,
+        "public": public,
+        "held": is_held(objects, record.file_hash),
+        "against": None,
+    }
+
+
+def face_view(opened: CachedBatch, index: int, objects: ObjectFolder | None) -> dict[str, Any]:
+    """Return the template values for one image of a decoded batch, without its revocation status."""
+    return _face(opened.records[index], opened.statement, index, objects, public=opened.batch.public)
+
+
+def newest_faces(snapshot: ChainSnapshot, objects: ObjectFolder | None) -> list[dict[str, Any]]:
+    """Return the template values for the newest public images that are neither withdrawn nor disputed."""
+    return list(islice(_verified_faces(snapshot, objects), NEWEST_FACES))
+
+
+def _verified_faces(snapshot: ChainSnapshot, objects: ObjectFolder | None) -> Iterator[dict[str, Any]]:
+    standings = ImageStatuses(snapshot)
+    for key, _ in snapshot.chain.reader.scan(Table.LOOKS, reverse=True, limit=BATCHES_SEARCHED_MAX):
+        opened = snapshot.batches.open(snapshot.chain, Place.decode(key))
+        if opened is not None:
+            numbers = range(min(len(opened.records), FACES_TRIED_MAX))
+            yield from (
+                face_view(opened, number, objects) for number in verified_indexes(numbers, opened, standings)
+            )
+
+
+def verified_indexes(numbers: Iterable[int], opened: CachedBatch, standings: ImageStatuses) -> Iterator[int]:
+    """Yield those of a batch's image indexes that are neither withdrawn nor disputed, individually or as a batch."""
+    batch = opened.statement.id
+    if standings.of_batch(batch) is not Result.VERIFIED:
+        return
+    for number in numbers:
+        if standings.of_image(batch, number, opened.records[number].pixel_hash) is Result.VERIFIED:
+            yield number
+
+
+def is_held(objects: ObjectFolder | None, digest: bytes) -> bool:
+    """Return whether this node has a displayable file with this hash."""
+    return objects is not None and objects.can_show(digest)

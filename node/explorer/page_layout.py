@@ -1,0 +1,91 @@
+"""Provides what all explorer pages share: rendering in the common layout, form uploads and error pages."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from aiohttp import web
+from aiohttp.typedefs import Handler
+
+from ..api.base.parameters import late_body
+from ..api.base.problems import ApiProblem, bad_request
+from ..api.handlers.context import context_of
+from ..api.views.node_status import live_status
+from ..proofs.key_names import names_of
+from ..wire.limits import MAX_HTTP_BODY_BYTES
+from .rendering import render
+
+Page = Callable[[web.Request], Awaitable[web.StreamResponse]]
+
+
+async def show_page(request: web.Request, template: str, **values: Any) -> web.Response:
+    """Render a template with the values that every page needs: node status, root path and the names of keys."""
+    context = context_of(request)
+    key_names = await context.reader.view(lambda snapshot: names_of(snapshot.chain, snapshot.state))
+    names = {key.hex(): name for key, name in key_names.items()}
+    values |= {"status": live_status(context.node), "detect_only": context.config.detect_only}
+    text = render(template, path=request.path, root=root_of(request), names=names, **values)
+    return web.Response(text=text, content_type="text/html")
+
+
+def root_of(request: web.Request) -> str:
+    """Return the relative URL from the requested page to the site root, which a proxy may have put under a prefix."""
+    return "../" * (request.rel_url.raw_path.count("/") - 1) or "./"
+
+
+async def uploaded_image(request: web.Request) -> bytes:
+    """Return the file uploaded in the form's `image` field. Raises `ApiProblem` 400 if there is none."""
+    data = (await uploaded_files(request)).get("image")
+    if not data:
+        raise ApiProblem(400, "bad-request", "no image was sent; choose one and try again", expected="a file")
+    return data
+
+
+async def uploaded_files(request: web.Request) -> dict[str, bytes]:
+    """Return the contents of the files in a multipart form, by field name."""
+    seconds = context_of(request).config.read_body_seconds
+    if request.content_type != "multipart/form-data":
+        raise bad_request("form", expected="multipart/form-data", got=request.content_type)
+    try:
+        async with asyncio.timeout(seconds):
+            form = await request.post()
+    except TimeoutError:
+        raise late_body(seconds) from None
+    except web.HTTPRequestEntityTooLarge:
+        raise ApiProblem(
+            413, "oversized", f"the upload is larger than the limit of {MAX_HTTP_BODY_BYTES} bytes"
+        ) from None
+    except ValueError as error:
+        raise bad_request("form", expected="multipart/form-data", got=str(error)) from error
+    return {name: field.file.read() for name, field in form.items() if isinstance(field, web.FileField)}
+
+
+def as_page(handler: Page) -> Page:
+    """Wrap a page handler so that an `ApiProblem` is shown as an HTML error page."""
+
+    async def answer(request: web.Request) -> web.StreamResponse:
+        try:
+            return await handler(request)
+        except ApiProblem as problem:
+            response = await show_page(request, "error.html", problem=problem)
+            response.set_status(problem.status)
+            response.headers.update(problem.headers)
+            return response
+
+    return answer
+
+
+@web.middleware
+async def not_found_as_page(request: web.Request, handler: Handler) -> web.StreamResponse:
+    """Show browsers an HTML page for an unknown path. Other clients get the API's JSON error."""
+    try:
+        return await handler(request)
+    except web.HTTPNotFound:
+        if request.method not in {"GET", "HEAD"} or "text/html" not in request.headers.get("Accept", ""):
+            raise
+        problem = ApiProblem(404, "no-such-path", "There is no page at this address.", got=request.path)
+        response = await show_page(request, "error.html", problem=problem)
+        response.set_status(problem.status)
+        return response

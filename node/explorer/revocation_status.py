@@ -1,0 +1,50 @@
+"""Computes the revocation status of the many images on an explorer page, using a shortcut for most.
+
+An image that was registered once and that no other statement refers to has the same status as its batch.
+"""
+
+from __future__ import annotations
+
+from ...consensus.audit.outcome import Result, result_of
+from ..api.base.chain_snapshot import ChainSnapshot
+from ..index.chain_index import RecordPlace
+from ..proofs.batch_cache import CachedBatch
+from ..proofs.revocation_status import RevocationReader
+
+
+class ImageStatuses:
+    """Computes and caches the revocation status of batches and images while one page is rendered."""
+
+    def __init__(self, snapshot: ChainSnapshot) -> None:
+        self._snapshot = snapshot
+        self._standings = RevocationReader(snapshot.chain, snapshot.state)
+        self._batches: dict[bytes, Result] = {}
+        self._opened: dict[bytes, CachedBatch | None] = {}
+
+    def of_batch(self, batch: bytes) -> Result:
+        """Return a batch's revocation status, such as verified, withdrawn or disputed."""
+        if batch not in self._batches:
+            opened = self._open(batch)
+            at_hand = None if opened is None else opened.statement
+            self._batches[batch] = result_of(self._standings.of_statement(batch, at_hand=at_hand))
+        return self._batches[batch]
+
+    def _open(self, batch: bytes) -> CachedBatch | None:
+        if batch not in self._opened:
+            chain = self._snapshot.chain
+            place = chain.place_of(batch)
+            self._opened[batch] = None if place is None else self._snapshot.batches.open(chain, place)
+        return self._opened[batch]
+
+    def of_image(self, batch: bytes, index: int, pixel_hash: bytes) -> Result:
+        """Return the revocation status of image `index` in a batch. An unconfirmed or pruned image counts as verified."""
+        opened = self._open(batch)
+        chain = self._snapshot.chain
+        is_named = opened is None or index in opened.named
+        if is_named or len(chain.claims_of_pixels(pixel_hash, limit=2)) > 1:
+            place = chain.place_of(batch)
+            if place is not None:
+                return self._standings.in_list(RecordPlace(place.height, place.index, index), pixel_hash)
+            outcome = self._standings.of_pixels(pixel_hash)
+            return Result.VERIFIED if outcome is None else outcome.result
+        return self.of_batch(batch)

@@ -1,0 +1,103 @@
+"""Resolves the text in the explorer's search field: a block height, a key's name, or a full or abbreviated hash."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import islice
+from typing import Final
+
+from ..api.base.chain_snapshot import ChainSnapshot
+from ..api.handlers.context import ApiContext
+from ..api.views.accounts import role_entries
+from ..proofs.key_names import names_of
+from ..store.record_runs.table import checked_live_runs, pixel_hashes_from
+from ..store.schema import Table
+
+FOUND_MAX: Final = 20
+DIGITS: Final = 64
+DIGITS_MIN: Final = 6
+"""Minimum number of hex digits that count as an abbreviated hash in a search."""
+
+_HEIGHT: Final = re.compile(r"#?\d{1,3}([ ,.'’\u00a0\u202f]?\d{3})*|#?\d{1,19}")
+_HASH: Final = re.compile(rf"(0x)?([0-9a-f]{{{DIGITS_MIN},{DIGITS}}})(…|\.\.\.)?")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SearchResult:
+    """One search result: a block, statement, image or account."""
+
+    kind: str
+    """The type of result, which is also its page's URL prefix: `block`, `statement`, `image` or `account`."""
+    name: str
+    """The result's identifier: a block height, or a hash or key of 64 hex digits."""
+
+    @property
+    def page(self) -> str:
+        """The URL of the result's page, relative to the site root."""
+        return f"{self.kind}/{self.name}"
+
+
+async def find(context: ApiContext, text: str) -> list[SearchResult]:
+    """Return the search results for a text. A match as a height or name takes precedence over hash prefixes."""
+    wanted = " ".join(text.split())
+    if _HEIGHT.fullmatch(wanted):
+        height = int(re.sub(r"\D", "", wanted))
+        if await context.reader.view(lambda snapshot: height <= snapshot.height):
+            return [SearchResult(kind="block", name=str(height))]
+    found = await context.reader.view(lambda snapshot: list(_named(snapshot, wanted)))
+    digits = _HASH.fullmatch(wanted.lower().replace(" ", ""))
+    if found or digits is None:
+        return found
+    start = digits[2]
+    pool = context.node.pool
+    if len(start) == DIGITS:
+        digest = bytes.fromhex(start)
+        if pool.get_by_id(digest) is not None or pool.dropped(digest) is not None:
+            return [SearchResult(kind="statement", name=start)]
+    return await context.reader.view(lambda snapshot: list(islice(_with_prefix(snapshot, start), FOUND_MAX)))
+
+
+def _named(snapshot: ChainSnapshot, wanted: str) -> Iterator[SearchResult]:
+    """Yield the accounts whose name equals the search text, ignoring case."""
+    for key, name in names_of(snapshot.chain, snapshot.state).items():
+        if name.casefold() == wanted.casefold():
+            yield SearchResult(kind="account", name=key.hex())
+
+
+def _with_prefix(snapshot: ChainSnapshot, digits: str) -> Iterator[SearchResult]:
+    """Yield the blocks, statements, images and keys whose hash or key starts with these hex digits.
+
+    An image is found by its file hash only if all 64 digits are given.
+    """
+    chain, seen = snapshot.chain, set[bytes]()
+    first = bytes.fromhex(digits.ljust(DIGITS, "0"))
+    last = bytes.fromhex(digits.ljust(DIGITS, "f"))
+    for kind, table in (("block", Table.HEADERS), ("statement", Table.STATEMENTS)):
+        for key, _ in chain.reader.scan(table, start=first, limit=FOUND_MAX):
+            if key > last:
+                break
+            yield SearchResult(kind=kind, name=key.hex())
+    for digest in _images(snapshot, first, last):
+        if digest not in seen:
+            seen.add(digest)
+            yield SearchResult(kind="image", name=digest.hex())
+    if len(digits) == DIGITS and chain.claims_of_file(first, limit=1):
+        yield SearchResult(kind="image", name=digits)
+    keys = {key for _, key, _ in role_entries(snapshot) if first <= key <= last}
+    if len(digits) == DIGITS and snapshot.state.next_sequence(first):
+        keys.add(first)
+    for key in sorted(keys):
+        yield SearchResult(kind="account", name=key.hex())
+
+
+def _images(snapshot: ChainSnapshot, first: bytes, last: bytes) -> Iterator[bytes]:
+    """Yield the registered pixel hashes that sort between `first` and `last` inclusive, possibly with repeats."""
+    reader = snapshot.chain.reader
+    for run in checked_live_runs(reader, Table.PIXEL_RUNS):
+        packed = pixel_hashes_from(reader, run, run, first, FOUND_MAX)
+        for at in range(0, len(packed), len(first)):
+            if packed[at : at + len(first)] > last:
+                break
+            yield packed[at : at + len(first)]

@@ -1,0 +1,80 @@
+"""Lists the image files of a block, in the order by which peers number them, and finds private and withdrawn ones.
+
+Calls may read the store, so make them in an executor.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from ...consensus.block import Body
+from ...consensus.payloads import ImageBatch
+from ...consensus.state import StateView
+from ...consensus.statement import Statement
+from ..index.chain_index import ChainReader
+from ..proofs.related_statements import RelatedStatements
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BlockImages:
+    """File hashes of the images in a block's batches, in the order of their records."""
+
+    block_hash: bytes
+    height: int
+    time_s: int
+    files: tuple[bytes, ...]
+    private: frozenset[bytes]
+    """Hashes of the files that only private batches register. Nodes accept these only if they are encrypted."""
+    withdrawn: frozenset[bytes]
+    """Hashes of the files that were withdrawn, individually or with their batch."""
+
+
+def block_files(body: Body) -> tuple[bytes, ...]:
+    """Return the file hashes of all images in a block."""
+    return tuple(name for statement in body.statements for name in batch_files(statement))
+
+
+def private_files(body: Body) -> frozenset[bytes]:
+    """Return the hashes of a block's files that only private batches register. These must be encrypted."""
+    if all(item.header.batch is None or item.header.batch.public for item in body.statements):
+        return frozenset()
+    found: dict[bool, set[bytes]] = {False: set(), True: set()}
+    for statement in body.statements:
+        if statement.header.batch is not None:
+            found[statement.header.batch.public].update(batch_files(statement))
+    return frozenset(found[False] - found[True])
+
+
+def batch_files(statement: Statement) -> list[bytes]:
+    """Return the file hashes of a batch statement, or an empty list for any other statement."""
+    if statement.header.batch is None:
+        return []
+    return ImageBatch.decode(statement.payload).records.file_hashes()
+
+
+def images_at(chain: ChainReader, state: StateView, height: int) -> BlockImages | None:
+    """Return the images of the active block at a height; None when there is none, or its records were pruned."""
+    block_hash = chain.block_hash(height)
+    sealed = None if block_hash is None else chain.sealed_header(block_hash)
+    body = None if block_hash is None else chain.body(block_hash)
+    if block_hash is None or sealed is None or body is None:
+        return None
+    batches = [(statement.id, files) for statement in body.statements if (files := batch_files(statement))]
+    return BlockImages(
+        block_hash=block_hash,
+        height=height,
+        time_s=sealed.header.time_ms // 1_000,
+        files=tuple(name for _, files in batches for name in files),
+        private=private_files(body),
+        withdrawn=frozenset(name for item in batches for name in _withdrawn(chain, state, *item)),
+    )
+
+
+def _withdrawn(chain: ChainReader, state: StateView, batch: bytes, files: list[bytes]) -> Iterable[bytes]:
+    """Return those of a batch's `files` that were withdrawn, individually or with the batch."""
+    entry = state.stage(batch)
+    if entry is not None and entry.retracted_height:
+        return files
+    records = RelatedStatements(chain).withdrawals(batch)
+    return [files[record] for record in records if record is not None and record < len(files)]

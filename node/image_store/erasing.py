@@ -1,0 +1,96 @@
+"""Deletes the image files, and their reference copies, that erasure requests on the chain name.
+
+All requests are carried out again at each start, since a restored backup may have brought files back. Until a
+file is deleted, `withheld` keeps it from being served.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+from ...consensus.publication import Erasure, FileState
+from ..chain.runner import ChainRunner
+from ..index.chain_index import ChainReader
+from ..proofs.file_states import FileStates
+from .block_images import batch_files
+from .folders import ImageFolders
+
+AGAIN_SECONDS: Final = 60.0
+"""Delay before an erasure is repeated, to catch files that were still in transit or to retry a failure."""
+FILES_PER_READ: Final = 4_096
+"""Maximum number of files checked in one snapshot of the store, which must not stay open for long."""
+
+_log = logging.getLogger(__name__)
+
+
+class Eraser:
+    """A background task that deletes this node's copies of files named in erasure requests."""
+
+    def __init__(self, runner: ChainRunner, folders: ImageFolders) -> None:
+        """Subscribe to changes of the tip. Nothing is deleted until `run` is called."""
+        self._chain = runner.chain
+        self._folders = folders
+        self._states = FileStates()
+        self._known = 0
+        self._wake = asyncio.Event()
+        runner.moved.subscribe(lambda _update, _drops: self._wake.set())
+
+    async def run(self) -> None:
+        """Carry out erasure requests as they are confirmed, until cancelled."""
+        clock = asyncio.get_running_loop().time
+        again: list[Erasure] = []
+        again_at: float | None = None
+        while True:
+            self._wake.clear()
+            is_due = again_at is not None and clock() >= again_at
+            try:
+                new = await asyncio.to_thread(self._new_requests)
+                due = [*again, *new] if is_due else new
+                again += new
+                if due:
+                    await asyncio.to_thread(self._erase, due)
+                again = new if is_due else again
+            except Exception:  # noqa: BLE001 - a failure with images must not stop the node
+                _log.exception("erased files could not be deleted; trying again in %g s", AGAIN_SECONDS)
+            if is_due or again_at is None:
+                again_at = clock() + AGAIN_SECONDS if again else None
+            with suppress(TimeoutError):
+                async with asyncio.timeout_at(again_at):
+                    await self._wake.wait()
+
+    def _new_requests(self) -> list[Erasure]:
+        with self._chain.snapshot() as chain:
+            found = self._chain.erasures.since(chain, self._known)
+        self._known += len(found)
+        return [item.erasure for item in found]
+
+    def _erase(self, requests: Sequence[Erasure]) -> None:
+        named: set[bytes] = set()
+        for request in requests:
+            with self._chain.snapshot() as chain:
+                files = _files_of(chain, request)
+            if files is None:
+                named |= self._folders.digests()
+                break
+            named.update(files)
+        ordered, deleted = sorted(named), 0
+        for start in range(0, len(ordered), FILES_PER_READ):
+            with self._chain.snapshot() as chain:
+                some = ordered[start : start + FILES_PER_READ]
+                erased = [name for name in some if self._states.state(chain, name) is FileState.ERASED]
+            deleted += self._folders.erase(erased)
+        if deleted:
+            _log.info("deleted %d erased files and references", deleted)
+
+
+def _files_of(chain: ChainReader, request: Erasure) -> list[bytes] | None:
+    """Return the file hashes that an erasure request covers, or None if they are unknown because of pruning."""
+    found = chain.statement(request.batch)
+    if found is None:
+        return None
+    files = batch_files(found[1])
+    return files if request.record is None else files[request.record : request.record + 1]

@@ -1,0 +1,323 @@
+"""Downloads from peers the registered images that this node lacks.
+
+Block sync has priority over images, newer blocks' images come first, and images that no peer had are retried
+later. `missing` determines what is needed, `sync.image_fetch` chooses the peers, and `fetched` stores the
+files.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Final
+
+from ...consensus.base.errors import ConsensusError
+from ...consensus.block import Block
+from ...consensus.kinds import Kind
+from ...consensus.payloads import Retract
+from ...media.pixels.frames import check_image
+from ...media.pixels.png_batch_decoder import is_plain
+from ..chain.runner import ChainRunner
+from ..chain.update import ChainUpdate
+from ..index.lazy_block import blocks_in_memory
+from ..keys.encrypted_files import is_encrypted_image
+from ..mempool import Drop
+from ..store.errors import StoreError
+from ..sync.actions import Action, PeerId
+from ..sync.image_fetch import FileDelivery, FileFetch, WantedFiles
+from ..sync.image_fetch_schedule import ImageFetchSchedule
+from ..sync.reply_timing import ReplyClock
+from ..wire.messages import Files, HeldFiles
+from .folders import ImageFolders
+from .missing import MissingImages
+
+SEARCHES_MAX: Final = 4
+"""Number of concurrent searches for missing images at which new ones start only when a new block arrives."""
+
+TICK_SECONDS: Final = 0.5
+"""Interval between checks for overdue peer responses, and for whether block sync has caught up."""
+
+FIT_SECONDS: Final = 60.0
+"""Interval between checks of the cache's disk use. Fetching also pauses this long after an error."""
+
+SINGLE_MAX: Final = 64
+"""Maximum number of individually requested images that are fetched at the same time."""
+
+_log = logging.getLogger(__name__)
+
+
+class ImageFetcher:
+    """Fetches the registered images that this node lacks. `run` works until it is cancelled."""
+
+    def __init__(
+        self,
+        *,
+        runner: ChainRunner,
+        folders: ImageFolders,
+        clocks: Mapping[PeerId, ReplyClock],
+        is_behind: Callable[[], bool],
+        perform: Callable[[Iterable[Action]], None],
+    ) -> None:
+        """`is_behind` returns whether blocks are still being synced. `perform` carries out the network actions."""
+        self._runner = runner
+        self._folders = folders
+        self._is_behind = is_behind
+        self._perform = perform
+        self._fetch = FileFetch(clocks)
+        self._agenda = ImageFetchSchedule()
+        self._missing = MissingImages(runner.chain, folders)
+        self._wake = asyncio.Event()
+        self._paused_until = self._fit_at = 0.0
+        self._is_scanned = False
+        """Whether the cache folder has been scanned since start-up."""
+        self._has_news = False
+        """Whether a new block has arrived, whose images take priority."""
+        self._keeping: set[asyncio.Task[None]] = set()
+        self._awaited: dict[bytes, asyncio.Future[bytes | None]] = {}
+        """Futures of the individually requested images, by file hash."""
+        self._withdrawn: list[Retract] = []
+        self._disconnected: list[Block] = []
+        """Disconnected blocks whose cached images have yet to be removed."""
+        runner.moved.subscribe(self._on_update)
+
+    # Events.
+
+    def on_connected(self, peer: PeerId) -> None:
+        """Use a new peer as a source of images, if fetching is enabled."""
+        if not self._folders.fetched.is_wanted:
+            return
+        self._fetch.on_connected(peer)
+        self._agenda.on_peer(time.monotonic())
+        self._wake.set()
+
+    def on_disconnected(self, peer: PeerId) -> Sequence[Action]:
+        """Forget a peer, and request its outstanding files from others."""
+        self._wake.set()
+        return self._fetch.on_disconnected(peer, time.monotonic())
+
+    def on_held_files(self, peer: PeerId, message: HeldFiles) -> Sequence[Action]:
+        """Handle a peer's list of the files that it has."""
+        self._wake.set()
+        return self._fetch.on_held_files(peer, message, time.monotonic())
+
+    def on_files(self, peer: PeerId, message: Files) -> Sequence[Action]:
+        """Handle files from a peer. They are stored in the background while its next messages are read."""
+        actions, delivery = self._fetch.on_files(peer, message, time.monotonic())
+        if not actions:
+            task = asyncio.create_task(self._take(peer, delivery), name=f"peer {peer} images")
+            self._keeping.add(task)
+            task.add_done_callback(self._keeping.discard)
+        return actions
+
+    def _on_update(self, update: ChainUpdate, _drops: Sequence[Drop]) -> None:
+        if update.connected:
+            first, last = update.connected[0].header, update.connected[-1].header
+            age = time.time() - last.time_ms / 1_000
+            self._agenda.on_news(first.height, last.height, age=age, now=time.monotonic())
+        for block in blocks_in_memory(update.connected):
+            retracts = (item.decode_payload() for item in block.body.statements if item.kind is Kind.RETRACT)
+            self._withdrawn += [item for item in retracts if isinstance(item, Retract)]
+        self._disconnected += blocks_in_memory(update.disconnected)
+        self._wake.set()
+
+    async def fetch(self, digest: bytes) -> bytes | None:
+        """Return a registered image from local storage or else from a peer, or None if it is unavailable."""
+        data = await asyncio.to_thread(self._folders.get, digest)
+        if data is not None or not self._fetch.has_peers or time.monotonic() < self._paused_until:
+            return data
+        waiting = self._awaited.get(digest)
+        if waiting is None:
+            if len(self._awaited) >= SINGLE_MAX:
+                return None
+            waiting = self._awaited[digest] = asyncio.get_running_loop().create_future()
+            wanted = None
+            try:
+                wanted = await asyncio.to_thread(self._missing.one, digest)
+            finally:
+                if wanted is None:
+                    self._answer(digest, None)
+                else:
+                    self._want(wanted)
+        return await asyncio.shield(waiting)
+
+    def _answer(self, digest: bytes, data: bytes | None) -> None:
+        waiting = self._awaited.pop(digest, None)
+        if waiting is not None and not waiting.done():
+            waiting.set_result(data)
+
+    # The background task.
+
+    async def run(self) -> None:
+        """Fetch missing images until cancelled."""
+        try:
+            while True:
+                if time.monotonic() >= self._paused_until:
+                    await self._step_safely()
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(self._idle_seconds()):
+                        await self._wake.wait()
+                self._wake.clear()
+        finally:
+            for digest in list(self._awaited):
+                self._answer(digest, None)
+            if self._keeping:
+                await asyncio.wait(self._keeping)
+
+    def _schedule_all_blocks(self) -> None:
+        chain = self._runner.chain
+        self._agenda.on_blocks(max(chain.pruned_below, 1), chain.tree.tip.height)
+
+    def _idle_seconds(self) -> float:
+        """Return how long the fetcher may sleep if no event wakes it."""
+        now = time.monotonic()
+        if now < self._paused_until:
+            return self._paused_until - now
+        if self._fetch.searches:
+            return TICK_SECONDS
+        due = self._agenda.seconds_until_next(now) if self._fetch.has_peers else None
+        if due is None:
+            return FIT_SECONDS
+        return max(due, TICK_SECONDS) if self._is_behind() else due
+
+    async def _step_safely(self) -> None:
+        try:
+            if not self._is_scanned:
+                await asyncio.to_thread(self._folders.fetched.count_files)
+                self._schedule_all_blocks()
+                self._is_scanned = True
+            await self._clean()
+            await self._step()
+        except (OSError, StoreError, ConsensusError) as error:
+            self._pause(error)
+        except Exception as error:  # noqa: BLE001 - a failure with images must not stop the node
+            _log.exception("unexpected error while fetching images")
+            self._pause(error)
+
+    def _pause(self, error: Exception) -> None:
+        """Pause fetching for `FIT_SECONDS` after an error, and schedule all blocks to be examined again."""
+        _log.warning("fetching images is paused for %g s: %s", FIT_SECONDS, error)
+        self._paused_until = time.monotonic() + FIT_SECONDS
+        self._fetch.drop(range(self._runner.chain.tree.tip.height + 1))
+        self._schedule_all_blocks()
+
+    async def _clean(self) -> None:
+        """Remove cached images that were withdrawn, were in disconnected blocks, or exceed the quota."""
+        left, self._disconnected = self._disconnected, []
+        if left:
+            await asyncio.to_thread(self._missing.forget, left, self._runner.mempool.pool)
+        withdrawn, self._withdrawn = self._withdrawn, []
+        for height in await asyncio.to_thread(self._missing.withdraw, withdrawn) if withdrawn else ():
+            self._fetch.drop(range(height, height + 1))
+            # Check the block again shortly, because some of its files may still be in transit.
+            self._agenda.on_searched(height, got=1, left=1, now=time.monotonic())
+        if time.monotonic() >= self._fit_at:
+            self._fit_at = time.monotonic() + FIT_SECONDS
+            await asyncio.to_thread(self._folders.fetched.fit)
+
+    async def _step(self) -> None:
+        """Time out overdue requests, and start searches for more missing images."""
+        self._perform(self._fetch.on_tick(time.monotonic()))
+        self._note_finished()
+        self._has_news |= self._agenda.take_news(time.monotonic())
+        while self._fetch.has_peers and not self._is_behind():
+            if self._fetch.searches >= SEARCHES_MAX and not self._has_news:
+                return
+            found = await self._next()
+            if found is None:
+                return
+            for wanted in found:
+                self._want(wanted)
+
+    def _want(self, wanted: WantedFiles) -> None:
+        self._perform(self._fetch.want(wanted, time.monotonic()))
+        self._note_finished()
+
+    def _note_finished(self) -> None:
+        while self._fetch.finished:
+            item = self._fetch.finished.pop()
+            if not item.wanted.is_single:
+                now = time.monotonic()
+                self._agenda.on_searched(item.wanted.height, got=item.got, left=item.left, now=now)
+            elif item.left:
+                self._answer(item.wanted.missing[0], None)
+
+    async def _next(self) -> Sequence[WantedFiles] | None:
+        """Return the missing images of the next block that is due to be examined, or None if no block is due."""
+        height = None if self._has_news else self._agenda.next_due(time.monotonic())
+        self._has_news = False
+        if height is not None:
+            found = await asyncio.to_thread(self._missing.at, height)
+        else:
+            heights = self._agenda.next_range()
+            if heights is None:
+                return None
+            found, highest = await asyncio.to_thread(self._missing.newest, *heights)
+            self._agenda.put_back(heights[0], highest)
+        if found and not await asyncio.to_thread(self._folders.fetched.room_for, found[0].time_s):
+            self._forget(found[0])
+            return ()
+        return () if found and self._is_early(found) else found
+
+    def _is_early(self, found: Sequence[WantedFiles]) -> bool:
+        return self._agenda.leaves_time(
+            found[0].height,
+            missing=sum(len(wanted.missing) for wanted in found),
+            age=time.time() - found[0].time_s,
+            now=time.monotonic(),
+        )
+
+    def _forget(self, wanted: WantedFiles) -> None:
+        """Stop fetching the images of the block of `wanted` and of all older blocks, because the cache is full."""
+        self._agenda.forget(wanted.height + 1)
+        self._fetch.drop(range(wanted.height + 1))
+
+    async def _take(self, peer: PeerId, delivery: FileDelivery | None) -> None:
+        """Store the files that a peer sent, then request more from it."""
+        try:
+            if delivery is not None:
+                await self._keep(delivery)
+        except (OSError, StoreError, ConsensusError) as error:
+            self._pause(error)
+        finally:
+            self._perform(self._fetch.on_kept(peer, time.monotonic()))
+            self._wake.set()
+
+    async def _keep(self, delivery: FileDelivery) -> None:
+        images = await asyncio.to_thread(_images_of, delivery.files, delivery.wanted.private)
+        # Check again, since a file may have been erased or withdrawn while it was in transit.
+        allowed = await asyncio.to_thread(self._missing.allowed, images)
+        wanted_still = {digest: images[digest] for digest in allowed}
+        for digest in delivery.files:
+            if digest not in images:
+                self._missing.refuse(digest)
+            self._answer(digest, wanted_still.get(digest))
+        wanted = delivery.wanted
+        if (
+            not await asyncio.to_thread(self._folders.fetched.keep, wanted_still, wanted.time_s)
+            and not wanted.is_single
+        ):
+            self._forget(wanted)
+
+
+def _images_of(files: Mapping[bytes, bytes], private: frozenset[bytes]) -> dict[bytes, bytes]:
+    """Return those of the downloaded `files` that this node accepts, since any bytes can be registered.
+
+    Encrypted files are always accepted. Others must be valid images whose hashes are not in `private`.
+    """
+    return {
+        digest: data
+        for digest, data in files.items()
+        if is_encrypted_image(data) or (digest not in private and _is_image(data))
+    }
+
+
+def _is_image(data: bytes) -> bool:
+    if not is_plain(data):
+        try:
+            check_image(data)
+        except ConsensusError:
+            return False
+    return True

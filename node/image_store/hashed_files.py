@@ -1,0 +1,115 @@
+"""Stores files under their SHA-256, in subfolders named by the first two hex digits.
+
+Files are written atomically. Quotas and permissions are the caller's job. Calls do file I/O, so make them in
+an executor.
+"""
+
+# ruff: noqa: PTH108, PTH110, PTH123, PTH208 - thousands of images come at once; paths as objects would double the time
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from ...consensus.base.hashing import HASH_BYTES, sha256
+from ...media.files.atomic_write import Durability, write_file
+
+FOLDER_MODE: Final = 0o700
+FILE_MODE: Final = 0o666
+"""Permissions of new files, before the process's umask is applied."""
+
+NAME_CHARACTERS: Final = 2 * HASH_BYTES
+
+
+LISTED_FROM: Final = 10_000
+"""Number of hashes from which listing the subfolders is faster than checking each file.
+
+Peers cannot ask about this many (`MAX_FILES_LISTED`), which matters because listing slows down as the folder
+grows.
+"""
+
+
+class HashedFiles:
+    """A folder of files named by their SHA-256. It keeps no state in memory."""
+
+    def __init__(self, root: Path) -> None:
+        """`root` is created when the first file is written."""
+        self.root = root
+
+    def path(self, digest: bytes) -> str:
+        """Return the path for the file with this hash, whether or not it exists."""
+        name = digest.hex()
+        return f"{self.root}/{name[:2]}/{name}"
+
+    def get(self, digest: bytes, *, size: int = -1) -> bytes | None:
+        """Return a file, or its first `size` bytes. Return None if it is missing.
+
+        A full read checks the hash and deletes a damaged file so that it can be fetched again. Peers would
+        ban this node for sending it.
+        """
+        path = self.path(digest)
+        try:
+            with open(path, "rb", buffering=0) as file:
+                data = file.read(size)
+        except FileNotFoundError:
+            return None
+        if size < 0 and sha256(data) != digest:
+            with suppress(FileNotFoundError):
+                os.unlink(path)
+            return None
+        return data
+
+    def __contains__(self, digest: bytes) -> bool:
+        return os.path.exists(self.path(digest))
+
+    def among(self, digests: Collection[bytes]) -> set[bytes]:
+        """Return those of `digests` that are in the folder."""
+        if len(digests) < LISTED_FROM:
+            return {digest for digest in digests if digest in self}
+        wanted: dict[int, list[bytes]] = {}
+        for digest in digests:
+            wanted.setdefault(digest[0], []).append(digest)
+        found = set[bytes]()
+        for first, some in wanted.items():
+            with suppress(OSError):  # the subfolder does not exist yet, or is unreadable
+                names = set(os.listdir(f"{self.root}/{first:02x}"))
+                found.update(digest for digest in some if digest.hex() in names)
+        return found
+
+    def files(self) -> Iterator[tuple[str, os.stat_result]]:
+        """Yield the path and `stat` result of every file. Temporary files are deleted, and foreign names skipped."""
+        for folder in filter(Path.is_dir, self.root.glob("??")):
+            with os.scandir(folder) as found:
+                for item in found:
+                    with suppress(FileNotFoundError):  # removed meanwhile
+                        if item.name.startswith("."):
+                            os.unlink(item.path)
+                        elif len(item.name) == NAME_CHARACTERS:
+                            yield item.path, item.stat()
+
+    def written_before(self, time_s: float, *, first: int) -> list[bytes]:
+        """Return the hashes that start with the byte `first` and whose files were created before a Unix time.
+
+        This uses ctime, which copying or restoring a file does not preserve.
+        """
+        found = []
+        with suppress(FileNotFoundError), os.scandir(f"{self.root}/{first:02x}") as items:
+            for item in items:
+                with suppress(FileNotFoundError, ValueError):  # removed meanwhile, or a foreign file
+                    if len(item.name) == NAME_CHARACTERS and item.stat().st_ctime < time_s:
+                        found.append(bytes.fromhex(item.name))
+        return found
+
+    def write(self, digest: bytes, data: bytes, *, time_s: int | None = None) -> None:
+        """Write a file atomically but without fsync, with the modification time `time_s` (Unix seconds) if given."""
+        path = self.path(digest)
+        write = partial(write_file, path, data, mode=FILE_MODE, durability=Durability.NONE, modified_s=time_s)
+        try:
+            write()
+        except FileNotFoundError:  # the first image of its sub-folder
+            Path(path).parent.mkdir(FOLDER_MODE, parents=True, exist_ok=True)
+            write()

@@ -1,0 +1,41 @@
+"""Stores *references*: small copies of unpublished images, used to confirm visual matches and never served."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
+
+from ...media.matching.comparison import Comparison
+from ...media.matching.reference_thumbnail import REFERENCE_BYTES_MAX, compare_with_reference
+from ...media.pixels.pixel_hashing import Pixels
+from .fetched_cache import FetchedImages
+
+
+class References:
+    """Reference copies by the registered file's hash, with a quota that evicts the oldest. Calls do file I/O."""
+
+    def __init__(self, root: Path, *, quota_bytes: int) -> None:
+        """Store the reference copies in `root`. A quota of 0 stores none."""
+        self._files = FetchedImages(root, quota_bytes=quota_bytes)
+        self._is_counted = False
+
+    def keep(self, references: Mapping[bytes, bytes], time_s: int) -> bool:
+        """Store references received at the Unix time `time_s`. Return False if they do not fit. Raises OSError."""
+        if not self._is_counted:
+            self._files.count_files()
+            self._is_counted = True
+        return self._files.keep(references, time_s)
+
+    def compare(self, image: Pixels, file_hash: bytes) -> Comparison | None:
+        """Compare an image with the reference copy of a registered file. Return None if there is no such copy."""
+        # Pass a size to skip the hash check: a reference is named by the original's hash, not its own.
+        data = self._files.get(file_hash, size=REFERENCE_BYTES_MAX)
+        return None if data is None else compare_with_reference(image, data)
+
+    def remove(self, digests: Iterable[bytes]) -> int:
+        """Delete the reference copies of these files, and return how many existed."""
+        return self._files.remove(digests)
+
+    def digests(self) -> Iterator[bytes]:
+        """Yield the hashes of all files that have a reference copy."""
+        return self._files.digests()

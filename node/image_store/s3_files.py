@@ -1,0 +1,90 @@
+"""Keeps image files in an S3 bucket, together with a local index of its contents.
+
+A write counts only once the bucket has confirmed it. A deletion hides the file at once, and `maintain` later
+deletes the object. The class is thread-safe. Calls block, so make them in an executor.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from pathlib import Path
+from typing import Final
+
+from ...consensus.base.hashing import sha256
+from .s3_bucket import S3Bucket, StorageUnavailable
+from .s3_index import HEAD_BYTES, BucketIndex, ObjectState
+
+FILES_PER_STEP: Final = 64
+"""Maximum number of files that one call of `maintain` processes."""
+
+_log = logging.getLogger(__name__)
+
+
+class BucketFiles:
+    """Image files in an S3 bucket. Only `get`, `write` and `maintain` use the network and raise StorageUnavailable."""
+
+    def __init__(self, url: str, index: Path) -> None:
+        """`index` is the path of the local index. It and the bucket are opened on first use."""
+        self.bucket = S3Bucket(url)
+        self.index = BucketIndex(index, self.bucket.url)
+        self._locks = [threading.Lock() for _ in range(256)]
+        """One lock per first byte of a hash, so that a file is never written and deleted at the same time."""
+        self._next_page: str | None = None
+
+    def __contains__(self, digest: bytes) -> bool:
+        return self.index.state(digest) is ObjectState.STORED
+
+    def get(self, digest: bytes, *, size: int = -1) -> bytes | None:
+        """Return a file, or its first `size` bytes. Return None if it is missing or damaged."""
+        state = self.index.state(digest)
+        if state is not ObjectState.STORED and (state is ObjectState.DELETING or self.index.is_listed()):
+            return None
+        head = self.index.head(digest)
+        if head is not None and 0 <= size <= HEAD_BYTES:
+            return head[:size]
+        data = self.bucket.read(digest, size=size if size < 0 else max(size, HEAD_BYTES))
+        if data is None or (size < 0 and sha256(data) != digest):
+            if state is ObjectState.STORED:
+                _log.warning("%s is missing or damaged in the image store; upload it again", digest.hex())
+                self.index.doubt(digest)  # nothing is deleted: the server may have answered wrongly
+            return None
+        if head is None:
+            self.index.set_head(digest, data)
+        return data if size < 0 else data[:size]
+
+    def write(self, digest: bytes, data: bytes) -> None:
+        """Store a file, unless it is there already."""
+        with self._locks[digest[0]]:
+            if digest in self:
+                return
+            if not self.bucket.is_available:
+                raise StorageUnavailable
+            self.index.begin_write(digest, data)
+            self.bucket.write(digest, data)
+            self.index.confirm_write(digest)
+
+    def maintain(self) -> bool:
+        """Do one step of listing the bucket or finishing pending writes and deletions. Return True if more remains."""
+        if not self.index.is_listed():
+            files, self._next_page = self.bucket.page(self._next_page)
+            self.index.add_listed(files)
+            if self._next_page is not None:
+                return True
+            self.index.mark_listed()
+        unsettled = self.index.unsettled(FILES_PER_STEP)
+        for digest in unsettled:
+            with self._locks[digest[0]]:
+                self._settle(digest)
+        return len(unsettled) == FILES_PER_STEP
+
+    def _settle(self, digest: bytes) -> None:
+        state = self.index.state(digest)
+        if state is ObjectState.DELETING:
+            self.bucket.delete(digest)
+            self.index.forget(digest, state)
+        elif state is ObjectState.WRITING:
+            if sha256(self.bucket.read(digest) or b"") == digest:
+                self.index.confirm_write(digest)
+            else:
+                self.index.forget(digest, state)

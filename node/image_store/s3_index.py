@@ -1,0 +1,180 @@
+"""Lists a node's S3 objects in a local SQLite database, so that checking for files and quota needs no request.
+
+It also records pending writes and deletions, so that they survive a crash or an outage. A missing index is
+rebuilt by listing the bucket. The index is thread-safe, and its calls do file I/O.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+import threading
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from enum import IntEnum
+from pathlib import Path
+from typing import Any, Final
+
+HEAD_BYTES: Final = 16
+"""Number of leading bytes of each file that the index keeps, enough to show whether the file is encrypted."""
+
+_SCHEMA: Final = """
+PRAGMA journal_mode = WAL;
+CREATE TABLE IF NOT EXISTS bucket (url TEXT NOT NULL, is_listed INTEGER NOT NULL);
+CREATE TABLE IF NOT EXISTS files (
+    digest BLOB PRIMARY KEY, state INTEGER NOT NULL, size INTEGER NOT NULL, added_s REAL NOT NULL, head BLOB
+) WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS unsettled ON files (state) WHERE state != 0;
+"""
+
+
+class ObjectState(IntEnum):
+    """The state of an S3 object according to the local index."""
+
+    STORED = 0
+    WRITING = 1
+    """A write is unconfirmed, or a read failed to return the file. The bucket must be checked."""
+    DELETING = 2
+
+
+class BucketIndex:
+    """A local list of the files in a bucket. The file is opened on first use; its errors are raised as OSError."""
+
+    def __init__(self, path: Path, url: str) -> None:
+        """If the index at `path` was built for another bucket URL, it is cleared when it is opened."""
+        self._path = path
+        self._url = url
+        self._lock = threading.RLock()
+        self._connection: sqlite3.Connection | None = None
+        self._is_listed = False
+        self.count = 0
+        self.size_bytes = 0
+        self.changes = [0] * 256
+        """Number of files added since start-up, for each first byte of the hash."""
+
+    def is_listed(self) -> bool:
+        """Return whether the index is complete, because the whole bucket has been listed once."""
+        with self._transaction():
+            return self._is_listed
+
+    def mark_listed(self) -> None:
+        """Record that the whole bucket has been listed."""
+        with self._transaction() as database:
+            database.execute("UPDATE bucket SET is_listed = 1")
+            self._is_listed = True
+
+    def state(self, digest: bytes) -> ObjectState | None:
+        """Return the state of a file; None for an unknown one."""
+        rows = self._rows("SELECT state FROM files WHERE digest = ?", digest)
+        return ObjectState(rows[0][0]) if rows else None
+
+    def size_of(self, digest: bytes) -> int | None:
+        """Return the size in bytes of the file with this hash, or None if it is not known to be stored in S3."""
+        rows = self._rows("SELECT size FROM files WHERE digest = ? AND state = 0", digest)
+        return rows[0][0] if rows else None
+
+    def head(self, digest: bytes) -> bytes | None:
+        """Return the first bytes of a stored file, if they are known."""
+        rows = self._rows("SELECT head FROM files WHERE digest = ? AND state = 0", digest)
+        return rows[0][0] if rows else None
+
+    def set_head(self, digest: bytes, data: bytes) -> None:
+        """Record the first bytes of a file."""
+        self._rows("UPDATE files SET head = ? WHERE digest = ?", data[:HEAD_BYTES], digest)
+
+    def stored(self, first: int, *, before_s: float) -> list[bytes]:
+        """Return the hashes that start with the byte `first`, of files stored in S3 before the Unix time `before_s`."""
+        query = "SELECT digest FROM files WHERE digest BETWEEN ? AND ? AND state = 0 AND added_s < ?"
+        return [row[0] for row in self._rows(query, bytes([first]), bytes([first]) + b"\xff" * 32, before_s)]
+
+    def unsettled(self, limit: int) -> list[bytes]:
+        """Return the hashes of up to `limit` files with a pending write or deletion."""
+        return [row[0] for row in self._rows("SELECT digest FROM files WHERE state != 0 LIMIT ?", limit)]
+
+    def begin_write(self, digest: bytes, data: bytes) -> None:
+        """Record that a file which is not stored is about to be written."""
+        row = (digest, ObjectState.WRITING, len(data), time.time(), data[:HEAD_BYTES])
+        self._rows("INSERT OR REPLACE INTO files VALUES (?, ?, ?, ?, ?)", *row)
+
+    def confirm_write(self, digest: bytes) -> None:
+        """Record that a file is in the bucket, unless it was deleted meanwhile."""
+        with self._transaction() as database:
+            for (size,) in self._rows("SELECT size FROM files WHERE digest = ? AND state = 1", digest):
+                database.execute("UPDATE files SET state = 0 WHERE digest = ?", (digest,))
+                self._count(digest, size)
+
+    def doubt(self, digest: bytes) -> None:
+        """Mark a stored file as unconfirmed, so that it does not count until `confirm_write` is called."""
+        with self._transaction() as database:
+            if (size := self.size_of(digest)) is not None:
+                database.execute("UPDATE files SET state = 1 WHERE digest = ?", (digest,))
+                self.count -= 1
+                self.size_bytes -= size
+
+    def add_listed(self, files: Iterable[tuple[bytes, int]]) -> None:
+        """Record hashes and sizes from a listing. Files that are already known keep their state."""
+        with self._transaction() as database:
+            for digest, size in files:
+                row = (digest, size, time.time())
+                if database.execute("INSERT OR IGNORE INTO files VALUES (?, 0, ?, ?, NULL)", row).rowcount:
+                    self._count(digest, size)
+
+    def begin_delete(self, digests: Iterable[bytes]) -> int:
+        """Record that files are to be deleted; return how many of them were stored."""
+        with self._transaction() as database:
+            before = self.count
+            for digest in digests:
+                query = "SELECT state, size FROM files WHERE digest = ?"
+                row = database.execute(query, (digest,)).fetchone()
+                if row is not None or not self._is_listed:
+                    database.execute("INSERT OR REPLACE INTO files VALUES (?, 2, 0, 0, NULL)", (digest,))
+                if row is not None and row[0] == ObjectState.STORED:
+                    self.count -= 1
+                    self.size_bytes -= row[1]
+            return before - self.count
+
+    def forget(self, digest: bytes, state: ObjectState) -> None:
+        """Remove a file's entry if it still has the given `state`."""
+        self._rows("DELETE FROM files WHERE digest = ? AND state = ?", digest, state)
+
+    def close(self) -> None:
+        """Close the SQLite database."""
+        with self._lock:
+            if self._connection is not None:
+                self._connection.close()
+                self._connection = None
+
+    def _count(self, digest: bytes, size: int) -> None:
+        self.count += 1
+        self.size_bytes += size
+        self.changes[digest[0]] += 1
+
+    def _rows(self, query: str, *values: object) -> list[Any]:
+        with self._transaction() as database:
+            return database.execute(query, values).fetchall()
+
+    @contextmanager
+    def _transaction(self) -> Iterator[sqlite3.Connection]:
+        with self._lock:
+            try:
+                with self._connection or self._open() as database:
+                    yield database
+            except sqlite3.Error as error:
+                self.close()  # the totals are counted again when it is opened
+                raise OSError(
+                    f"{self._path.name}: {error}; if the file is damaged, stop the node and delete it"
+                ) from error
+
+    def _open(self) -> sqlite3.Connection:
+        self._connection = database = sqlite3.connect(self._path, check_same_thread=False)
+        database.executescript(_SCHEMA)
+        with database:
+            row = database.execute("SELECT is_listed FROM bucket WHERE url = ?", (self._url,)).fetchone()
+            if row is None:
+                database.execute("DELETE FROM files")
+                database.execute("DELETE FROM bucket")
+                database.execute("INSERT INTO bucket VALUES (?, 0)", (self._url,))
+        self._is_listed = bool(row and row[0])
+        totals = database.execute("SELECT count(*), total(size) FROM files WHERE state = 0").fetchone()
+        self.count, self.size_bytes = totals[0], int(totals[1])
+        return database

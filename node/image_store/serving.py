@@ -1,0 +1,131 @@
+"""Answers peers' requests for image files, one request at a time.
+
+Each peer has a byte rate limit. A peer that exceeds it gets an empty answer, so that it asks others and
+returns later.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections import OrderedDict
+from collections.abc import Callable
+from functools import partial
+from typing import Final, TypeAlias, TypeVar
+
+from ...consensus.base.errors import ConsensusError
+from ...consensus.block import Block
+from ..keys.encrypted_files import MAGIC, is_encrypted_image
+from ..store.errors import StoreError
+from ..sync.actions import PeerId
+from ..sync.byte_rate_limit import ByteAllowance
+from ..sync.image_fetch import set_bits
+from ..wire.chunks import cut_files
+from ..wire.limits import (
+    FILE_BURST_BYTES,
+    FILE_BYTES_PER_SECOND,
+    MAX_FILE_BYTES,
+    MAX_FILE_CHUNK_BYTES,
+    MAX_FILES_LISTED,
+)
+from ..wire.messages import Files, GetFiles, GetHeldFiles, HeldFiles
+from .block_images import block_files, private_files
+from .folders import ImageFolders
+
+T = TypeVar("T")
+
+_Listed: TypeAlias = tuple[tuple[bytes, ...], frozenset[bytes]]
+"""The file hashes of a block, and the subset that is private."""
+_NONE: Final[_Listed] = ((), frozenset())
+
+NO_FILES: Final = Files(files=(), size=0, data=b"")
+
+LISTED_MAX: Final = 65_536
+"""Maximum number of hashes in the cache of each block's file hashes. The newest entry is kept even if larger."""
+
+_log = logging.getLogger(__name__)
+
+
+class ImageServer:
+    """Answers peers' requests for images, within a rate limit for each peer."""
+
+    def __init__(self, folders: ImageFolders | None, block: Callable[[bytes], Block | None]) -> None:
+        """`block` loads a block by hash from any thread. `folders` is None if the node stores no images."""
+        self._folders = folders
+        self._block = block
+        self._lists: OrderedDict[bytes, _Listed] = OrderedDict()
+        self._allowances: dict[PeerId, ByteAllowance] = {}
+        self._reading = asyncio.Lock()
+        self._last = (b"", b"")
+
+    def on_disconnected(self, peer: PeerId) -> None:
+        """Discard a peer's rate limit state."""
+        self._allowances.pop(peer, None)
+
+    async def held_files(self, message: GetHeldFiles) -> HeldFiles:
+        """Answer a peer's question about which images of a block this node can serve."""
+        held = await self._read(partial(self._held, message), b"")
+        return HeldFiles(block_hash=message.block_hash, start=message.start, held=held)
+
+    async def _read(self, read: Callable[[], T], otherwise: T) -> T:
+        """Run a disk read in a thread, one at a time. If it fails, log the error and return `otherwise`."""
+        try:
+            async with self._reading:
+                return await asyncio.to_thread(read)
+        except (OSError, StoreError, ConsensusError) as error:
+            _log.warning("images cannot be served: %s", error)
+            return otherwise
+
+    def _held(self, message: GetHeldFiles) -> bytes:
+        if self._folders is None:
+            return b""
+        files, private = self._files_of(message.block_hash)
+        listed = files[message.start : message.start + MAX_FILES_LISTED]
+        held = self._folders.held(listed)
+        held = [item for item in held if self._fits(listed[item])]
+        return set_bits(
+            [item for item in held if listed[item] not in private or self._is_sealed(listed[item])]
+        )
+
+    def _fits(self, digest: bytes) -> bool:
+        """Return whether a file is within the wire protocol's size limit. Peers ban the sender of a larger one."""
+        return self._folders is not None and (self._folders.uploaded.size_of(digest) or 0) <= MAX_FILE_BYTES
+
+    def _file(self, folders: ImageFolders, digest: bytes) -> bytes | None:
+        """Read a file for a peer. The last large file is cached, because each of its chunks is a separate request."""
+        if digest == self._last[0] and folders.held((digest,)):
+            return self._last[1]
+        data = folders.get(digest) if self._fits(digest) else None
+        if data is not None and len(data) > MAX_FILE_CHUNK_BYTES:
+            self._last = digest, data
+        return data if data is None or len(data) <= MAX_FILE_BYTES else None
+
+    def _is_sealed(self, digest: bytes) -> bool:
+        return self._folders is not None and is_encrypted_image(
+            self._folders.get(digest, size=len(MAGIC)) or b""
+        )
+
+    def _files_of(self, block_hash: bytes) -> _Listed:
+        found = self._lists.pop(block_hash, None)
+        if found is None:
+            block = self._block(block_hash)
+            found = _NONE if block is None else (block_files(block.body), private_files(block.body))
+        if found[0]:
+            self._lists[block_hash] = found
+            while len(self._lists) > 1 and sum(len(files) for files, _ in self._lists.values()) > LISTED_MAX:
+                self._lists.popitem(last=False)
+        return found
+
+    async def files(self, peer: PeerId, message: GetFiles) -> Files:
+        """Answer a request for files with as many as fit into one message, or none if the peer is over its limit."""
+        now = time.monotonic()
+        allowance = self._allowances.get(peer)
+        if allowance is None:
+            allowance = ByteAllowance(FILE_BURST_BYTES, FILE_BYTES_PER_SECOND, now)
+            self._allowances[peer] = allowance
+        if self._folders is None or not allowance.has_left(now):
+            return NO_FILES
+        answer = await self._read(partial(cut_files, message, partial(self._file, self._folders)), NO_FILES)
+        allowance.take(len(answer.data))
+        return answer

@@ -1,0 +1,136 @@
+"""Stores the files uploaded to this node, in a local folder or in an S3 bucket if one is configured.
+
+The caller decides which files may be stored. Files that were local before a bucket was configured are served
+from the folder until `maintain` has moved them. The class is thread-safe. Calls block, so make them in an
+executor.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+import threading
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import suppress
+from itertools import islice
+from pathlib import Path
+
+from .hashed_files import FOLDER_MODE, HashedFiles
+from .s3_files import FILES_PER_STEP, BucketFiles
+
+
+class UploadedFiles(HashedFiles):
+    """The files that were uploaded to this node. Call `open` before reading `count` or `size_bytes`."""
+
+    def __init__(self, root: Path, remote: BucketFiles | None = None) -> None:
+        """`remote` is the S3 bucket for new uploads, if any. Nothing is opened until `open` is called."""
+        super().__init__(root)
+        self.remote = remote
+        self._local = HashedFiles(root)
+        self._lock = threading.Lock()
+        self._local_count = 0
+        self._local_bytes = 0
+
+    def open(self) -> None:
+        """Make the folder, remove unfinished files and count the rest. The bucket need not be reachable."""
+        self.root.mkdir(mode=FOLDER_MODE, parents=True, exist_ok=True)
+        with self._lock:
+            self._local_count = self._local_bytes = 0
+            for _, state in self._local.files():
+                self._local_count += 1
+                self._local_bytes += state.st_size
+        if self.remote is not None:
+            self.remote.bucket.client()
+            self.remote.index.is_listed()
+
+    def close(self) -> None:
+        """Close the bucket's index."""
+        if self.remote is not None:
+            self.remote.index.close()
+
+    @property
+    def count(self) -> int:
+        """Number of uploaded files, local and in the bucket."""
+        return self._local_count + (0 if self.remote is None else self.remote.index.count)
+
+    @property
+    def size_bytes(self) -> int:
+        """Total size of the uploaded files, local and in the bucket."""
+        return self._local_bytes + (0 if self.remote is None else self.remote.index.size_bytes)
+
+    def get(self, digest: bytes, *, size: int = -1) -> bytes | None:
+        """Return a file, or its first `size` bytes, or None if it is missing. Raises StorageUnavailable."""
+        data = self._local.get(digest, size=size)
+        return self.remote.get(digest, size=size) if data is None and self.remote is not None else data
+
+    def __contains__(self, digest: bytes) -> bool:
+        return digest in self._local or (self.remote is not None and digest in self.remote)
+
+    def among(self, digests: Collection[bytes]) -> set[bytes]:
+        """Return those of `digests` that are stored locally or in the bucket."""
+        found = self._local.among(digests)
+        if self.remote is not None:
+            found.update(digest for digest in digests if digest in self.remote)
+        return found
+
+    def digests(self) -> Iterator[bytes]:
+        """Yield the hashes of all files, without using the network."""
+        for first in range(256):
+            yield from self.written_before(math.inf, first=first)
+
+    def size_of(self, digest: bytes) -> int | None:
+        """Return the size of a file in bytes; None if it is not here."""
+        with suppress(FileNotFoundError):
+            return os.stat(self.path(digest)).st_size  # noqa: PTH116 - thousands at a time
+        return None if self.remote is None else self.remote.index.size_of(digest)
+
+    def written_before(self, time_s: float, *, first: int) -> list[bytes]:
+        """Return the hashes that start with the byte `first` and whose files were stored before a Unix time."""
+        remote = [] if self.remote is None else self.remote.index.stored(first, before_s=time_s)
+        return [*self._local.written_before(time_s, first=first), *remote]
+
+    def write(self, digest: bytes, data: bytes, *, time_s: int | None = None) -> None:
+        """Store a file. `time_s` sets its modification time if it is stored locally. Raises StorageUnavailable."""
+        if self.remote is not None:
+            self.remote.write(digest, data)
+            return
+        with self._lock:
+            if digest not in self._local:
+                self._local.write(digest, data, time_s=time_s)
+                self._local_count += 1
+                self._local_bytes += len(data)
+
+    def remove(self, digests: Iterable[bytes]) -> int:
+        """Delete files and return how many existed. This also works while the bucket is unavailable."""
+        digests = list(digests)
+        removed = sum(map(self._remove_local, digests))
+        return removed + (0 if self.remote is None else self.remote.index.begin_delete(digests))
+
+    def maintain(self) -> bool:
+        """Do one step of bucket maintenance or of moving local files there. Return True if more remains.
+
+        Raises StorageUnavailable.
+        """
+        if self.remote is None:
+            return False
+        if self.remote.maintain():
+            return True
+        paths = [
+            Path(path) for path, _ in islice(self._local.files(), FILES_PER_STEP if self._local_count else 0)
+        ]
+        for digest in (bytes.fromhex(path.name) for path in paths):
+            if (data := self._local.get(digest)) is not None:
+                self.remote.write(digest, data)
+                if not self._remove_local(digest):  # it was deleted while it was being copied
+                    self.remote.index.begin_delete((digest,))
+        return bool(paths)
+
+    def _remove_local(self, digest: bytes) -> bool:
+        path = Path(self.path(digest))
+        with self._lock, suppress(FileNotFoundError):
+            size = path.stat().st_size
+            path.unlink()
+            self._local_count -= 1
+            self._local_bytes -= size
+            return True
+        return False

@@ -1,0 +1,95 @@
+"""Writes and reads the stored form of blocks: headers, bodies, state changes and undo data.
+
+Every function works inside the caller's transaction, and assumes that the block has been validated as needed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import groupby
+from operator import attrgetter
+
+from ...consensus.base.errors import ConsensusError
+from ...consensus.base.kv import Delta
+from ...consensus.block import Block, SealedHeader
+from ...consensus.state_transition import CheckedStatement
+from ..store.interface import Reader, Writer
+from ..store.schema import Table
+from .chain_index import (
+    HEADER_FLAG_BODY,
+    HEADER_FLAG_INVALID,
+    TIP_KEY,
+    ChainReader,
+    delete_index,
+    write_index,
+)
+from .errors import StoreDamaged
+
+
+def write_connected(writer: Writer, block: Block, delta: Delta, checked: Sequence[CheckedStatement]) -> None:
+    """Write the state changes, undo data and indexes of the new tip. :func:`write_header_and_body` writes the block itself."""
+    apply_delta(writer, delta)
+    writer.put(Table.UNDO, block.hash, delta.encode())
+    write_index(writer, block.header.height, block.hash, checked)
+    writer.put(Table.META, TIP_KEY, block.hash)
+
+
+def write_disconnected(writer: Writer, block: Block) -> None:
+    """Undo :func:`write_connected` for the tip block, keeping its header and body. Raises StoreDamaged."""
+    undo = writer.get(Table.UNDO, block.hash)
+    if undo is None:
+        raise StoreDamaged(block.hash, "undo data")
+    apply_delta(writer, Delta.decode(undo).inverse())
+    checked = [CheckedStatement(statement, statement.decode_payload()) for statement in block.body.statements]
+    delete_index(writer, block.header.height, block.hash, checked)
+    writer.delete(Table.UNDO, block.hash)
+    writer.put(Table.META, TIP_KEY, block.header.previous)
+
+
+def write_header_and_body(writer: Writer, block: Block) -> None:
+    """Write header and body of a block that may be connected later."""
+    writer.put(Table.HEADERS, block.hash, block.sealed.encode() + bytes([HEADER_FLAG_BODY]))
+    writer.put(Table.BODIES, block.hash, block.body.encode())
+
+
+def write_header(writer: Writer, sealed: SealedHeader) -> None:
+    """Store a header without its body, so that a stored descendant can be linked to the chain on reload."""
+    writer.put(Table.HEADERS, sealed.hash, sealed.encode() + bytes([0]))
+
+
+def write_refused(writer: Writer, block_hash: bytes, sealed: SealedHeader | None) -> None:
+    """Mark a block as invalid in the store, and delete its body.
+
+    `sealed` may be None if the header is already stored. If it is not stored either, no mark is written.
+    """
+    row = None if sealed is None else sealed.encode()
+    if row is None:
+        stored = writer.get(Table.HEADERS, block_hash)
+        row = None if stored is None else stored[:-1]
+    if row is not None:
+        writer.put(Table.HEADERS, block_hash, row + bytes([HEADER_FLAG_INVALID]))
+    writer.delete(Table.BODIES, block_hash)
+
+
+def apply_delta(writer: Writer, delta: Delta) -> None:
+    """Write the changes of a block to the state."""
+    for bucket, changes in groupby(delta, key=attrgetter("bucket")):
+        kept: list[tuple[bytes, bytes]] = []
+        for change in changes:
+            if change.new is None:
+                writer.delete(bucket, change.key)
+            else:
+                kept.append((change.key, change.new))
+        writer.put_many(bucket, kept)
+
+
+def stored_block(reader: Reader, block_hash: bytes) -> Block:
+    """Load a block from the store. Raises StoreDamaged if it is missing or cannot be decoded."""
+    chain = ChainReader(reader)
+    try:
+        sealed, body = chain.sealed_header(block_hash), chain.body(block_hash)
+    except ConsensusError as error:
+        raise StoreDamaged(block_hash, "header or body", error.diagnostics()) from error
+    if sealed is None or body is None:
+        raise StoreDamaged(block_hash, "header or body")
+    return Block(sealed, body)

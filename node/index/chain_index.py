@@ -1,0 +1,334 @@
+"""Indexes the active chain by height, statement id, batch, image hash and reference, and reads those indexes.
+
+A block's index rows depend only on the block, so disconnecting it derives the same rows again and deletes
+them. Pixel and file hashes are kept separately, as sorted runs (`store.record_runs`). `ChainReader` is the
+entry point for queries.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+
+from ...consensus.base.errors import DecodeError
+from ...consensus.block import Body, SealedHeader
+from ...consensus.kinds import Kind
+from ...consensus.payloads import Attestation, ImageBatch, Retract, RoleApproval, Stage, ViewGrant
+from ...consensus.records import Records
+from ...consensus.state_transition import CheckedStatement
+from ...consensus.statement import ABSENT, BatchHeader, Statement, StatementHeader
+from ..store.interface import Reader, Writer
+from ..store.record_runs.bloom_filters import RunFilters
+from ..store.record_runs.row_layout import PlacedRecords, plain_rows
+from ..store.record_runs.table import LOGICAL_NAMES, RUN_TABLES, add_block, find, remove_block
+from ..store.schema import Table, height_key, prefix_stop
+from .erasures import ErasureIndex, SignedErasure
+from .errors import RowDamaged, StoreDamaged
+from .pruned_body import IndexRow, PrunedBody
+
+HEADER_FLAG_INVALID = 1
+HEADER_FLAG_BODY = 2
+"""Flags in the last byte of a stored header: 1 if the block is invalid, 2 if its body is stored."""
+
+TIP_KEY = b"tip"
+BODY_DECODE_BYTES_MAX = 1 << 27
+"""Largest stored body that is decoded. No genesis allows bodies this large."""
+BODIES_KEPT = 4
+"""Number of decoded bodies that a `ChainReader` caches, since one request often reads a block repeatedly."""
+
+_PLACE = struct.Struct(">QI")
+_RECORD_PLACE = struct.Struct(">QII")
+_HASH_BYTES = 32
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Place:
+    """The position of a statement on the active chain: block height and index in the block."""
+
+    height: int
+    index: int
+
+    def encode(self) -> bytes:
+        """Return height u64 followed by index u32."""
+        return _PLACE.pack(self.height, self.index)
+
+    @classmethod
+    def decode(cls, data: bytes) -> Place:
+        """Read 12 bytes; raises DecodeError."""
+        return cls(*_unpack(_PLACE, data))
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class RecordPlace:
+    """The position of a record on the active chain: block height, statement index and record index."""
+
+    height: int
+    statement: int
+    record: int
+
+    @classmethod
+    def decode(cls, data: bytes) -> RecordPlace:
+        """Read 16 bytes; raises DecodeError."""
+        return cls(*_unpack(_RECORD_PLACE, data))
+
+    @property
+    def place(self) -> Place:
+        """The position of the batch statement that contains the record."""
+        return Place(self.height, self.statement)
+
+
+def _unpack(layout: struct.Struct, data: bytes) -> tuple[int, ...]:
+    if len(data) != layout.size:
+        raise DecodeError("place", expected=f"{layout.size} bytes", got=f"{len(data)} bytes")
+    return layout.unpack(data)
+
+
+def block_rows(height: int, block_hash: bytes, checked: Sequence[CheckedStatement]) -> Iterator[IndexRow]:
+    """Yield a block's index rows as (table, key, value), except those of the record index."""
+    yield Table.ACTIVE, height_key(height), block_hash
+    for index, item in enumerate(checked):
+        place = Place(height, index).encode()
+        yield Table.STATEMENTS, item.statement.id, place
+        for named in references(item):
+            yield Table.REFERENCES, named + place, bytes([item.statement.kind])
+        if isinstance(item.payload, ImageBatch):
+            yield from _batch_rows(item.statement, item.payload, place)
+
+
+def _batch_rows(statement: Statement, payload: ImageBatch, place: bytes) -> Iterator[IndexRow]:
+    batch = statement.header.batch
+    root = ABSENT if batch is None else batch.records_root
+    yield Table.BATCHES, statement.author + root + place, statement.id
+    if payload.perceptual is not None:
+        yield Table.LOOKS, place, payload.perceptual
+
+
+def placed_records(checked: Sequence[CheckedStatement]) -> tuple[PlacedRecords, ...]:
+    """Return the records of a block's batches."""
+    return tuple(
+        PlacedRecords(index, item.payload.records.packed)
+        for index, item in enumerate(checked)
+        if isinstance(item.payload, ImageBatch)
+    )
+
+
+def payload_rows(height: int, block_hash: bytes, checked: Sequence[CheckedStatement]) -> Iterator[IndexRow]:
+    """Yield the index rows that cannot be rebuilt after pruning: the perceptual, pixel and file hashes of batches."""
+    yield from (row for row in block_rows(height, block_hash, checked) if row[0] == Table.LOOKS)
+    batches = placed_records(checked)
+    for table, column in RUN_TABLES:
+        yield from ((LOGICAL_NAMES[table], row, b"") for row in plain_rows(height, batches, column))
+
+
+def references(item: CheckedStatement) -> tuple[bytes, ...]:
+    """Return the distinct ids of the statements that this statement references."""
+    payload, batch = item.payload, item.statement.header.batch
+    named: tuple[bytes, ...] = ()
+    if isinstance(payload, Stage):
+        named = payload.inputs
+    elif isinstance(payload, Retract):
+        named = (payload.target,)
+    elif isinstance(payload, (Attestation, ViewGrant)):
+        named = (payload.batch,)
+    elif isinstance(payload, RoleApproval):
+        named = (payload.proposal,)
+    elif batch is not None:
+        named = batch_references(batch)
+    return tuple(dict.fromkeys(named))
+
+
+def batch_references(batch: BatchHeader) -> tuple[bytes, ...]:
+    """Return the ids of the provenance stages (model, clustering and filter) that a batch references."""
+    named = (item for item in (batch.model, batch.clustering, batch.filter) if item != ABSENT)
+    return tuple(dict.fromkeys(named))
+
+
+def write_index(writer: Writer, height: int, block_hash: bytes, checked: Sequence[CheckedStatement]) -> None:
+    """Add a newly connected block to the indexes."""
+    write_rows(writer, block_rows(height, block_hash, checked))
+    add_block(writer, height, placed_records(checked))
+
+
+def write_rows(writer: Writer, rows: Iterable[IndexRow]) -> None:
+    """Write (table, key, value) rows, grouped by table and sorted for speed."""
+    by_table: dict[str, list[tuple[bytes, bytes]]] = {}
+    for table, key, value in rows:
+        by_table.setdefault(table, []).append((key, value))
+    for table, items in by_table.items():
+        writer.put_many(table, sorted(items))
+
+
+def delete_index(writer: Writer, height: int, block_hash: bytes, checked: Sequence[CheckedStatement]) -> None:
+    """Remove the tip block from the indexes. Raises StoreError if its records are not indexed."""
+    for table, key, _ in block_rows(height, block_hash, checked):
+        writer.delete(table, key)
+    if placed_records(checked):
+        remove_block(writer, height)
+
+
+def pick_statement(statements: Sequence[Statement | None], place: Place) -> Statement | None:
+    """Return the statement at `place` from its block's `statements`, or None if it was pruned.
+
+    Raises RowDamaged if the block has no statement at that position.
+    """
+    if place.index >= len(statements):
+        raise RowDamaged(f"statement {place.index} of block {place.height}", f"{len(statements)} statements")
+    return statements[place.index]
+
+
+class ChainReader:
+    """Answers queries about the active chain from one snapshot of the store."""
+
+    def __init__(
+        self, reader: Reader, filters: RunFilters | None = None, erasures: ErasureIndex | None = None
+    ) -> None:
+        """`reader` must stay open. `filters` and `erasures` are the chain's shared caches, which speed up queries."""
+        self.reader = reader
+        self._filters = filters or RunFilters(bytes_max=0)
+        self._erasures = erasures
+        self._tip_hash: bytes | None = None
+        self._kept: dict[bytes, Body | tuple[Statement | None, ...]] = {}
+        """Cache of decoded bodies, or of the remaining statements of pruned ones, by block hash."""
+
+    def tip_hash(self) -> bytes:
+        """Return the hash of the snapshot's tip."""
+        if self._tip_hash is None:
+            self._tip_hash = self.reader.get(Table.META, TIP_KEY) or b""
+        return self._tip_hash
+
+    def block_hash(self, height: int) -> bytes | None:
+        """Return the active block hash at a height."""
+        return self.reader.get(Table.ACTIVE, height_key(height))
+
+    def sealed_header(self, block_hash: bytes) -> SealedHeader | None:
+        """Return a stored header with its producer's signature, or None."""
+        row = self.reader.get(Table.HEADERS, block_hash)
+        return None if row is None else SealedHeader.decode(row[:-1])
+
+    def sealed_rows(self, hashes: Iterable[bytes]) -> Iterator[bytes]:
+        """Yield the encoded, signed headers of these blocks, stopping at the first that is not stored."""
+        for block_hash in hashes:
+            row = self.reader.get(Table.HEADERS, block_hash)
+            if row is None:
+                return
+            yield row[:-1]
+
+    def body(self, block_hash: bytes) -> Body | None:
+        """Return a block's body, or None if it is not stored or was pruned."""
+        kept = self._kept.pop(block_hash, None)
+        if kept is not None:
+            self._kept[block_hash] = kept
+            return kept if isinstance(kept, Body) else None
+        data = self.reader.get(Table.BODIES, block_hash)
+        if data is None:
+            return None
+        body = Body.decode(data, max_bytes=BODY_DECODE_BYTES_MAX)
+        self._keep(block_hash, body)
+        return body
+
+    def _keep(self, block_hash: bytes, held: Body | tuple[Statement | None, ...]) -> None:
+        if len(self._kept) == BODIES_KEPT:
+            del self._kept[next(iter(self._kept))]
+        self._kept[block_hash] = held
+
+    def place_of(self, statement: bytes) -> Place | None:
+        """Return the position of a statement id on the active chain, or None."""
+        data = self.reader.get(Table.STATEMENTS, statement)
+        return None if data is None else Place.decode(data)
+
+    def statements_at(self, height: int) -> tuple[Statement | None, ...]:
+        """Return the statements of the active block at `height`, with None for each pruned batch.
+
+        Raises:
+            StoreDamaged, RowDamaged: the block is missing or damaged.
+        """
+        block_hash = self.block_hash(height)
+        if block_hash is None:
+            raise RowDamaged(f"hash of the block at height {height}")
+        body = self.body(block_hash)
+        if body is not None:
+            return body.statements
+        kept = self._kept.get(block_hash)
+        if not isinstance(kept, tuple):
+            kept = tuple(stub.statement() for stub in self._pruned(block_hash).stubs)
+            self._keep(block_hash, kept)
+        return kept
+
+    def _pruned(self, block_hash: bytes) -> PrunedBody:
+        row = self.reader.get(Table.PRUNED, block_hash)
+        if row is None:
+            raise StoreDamaged(block_hash, "body")
+        return PrunedBody.decode(row)
+
+    def batches_at(self, height: int) -> Iterator[tuple[Place, BatchHeader, Records | None]]:
+        """Yield the position, header and records of each batch in an active block. Pruned records are None.
+
+        Raises the same errors as `statements_at`.
+        """
+        for index, statement in enumerate(self.statements_at(height)):
+            if statement is not None and statement.header.batch is not None:
+                records = ImageBatch.decode(statement.payload).records
+                yield Place(height, index), statement.header.batch, records
+            elif statement is None:
+                batch = self._pruned(self.block_hash(height) or b"").stubs[index].header.batch
+                if batch is not None:
+                    yield Place(height, index), batch, None
+
+    def statement_at(self, place: Place) -> Statement | None:
+        """Return the statement at a place, payload included; None when that was pruned."""
+        return pick_statement(self.statements_at(place.height), place)
+
+    def header_at(self, place: Place) -> tuple[bytes, StatementHeader]:
+        """Return the id and the signed header of the statement at a place, also where its payload was pruned."""
+        found = (
+            self.statement_at(place) or self._pruned(self.block_hash(place.height) or b"").stubs[place.index]
+        )
+        return found.id, found.header
+
+    def erasures_of(self, batch: bytes) -> dict[int | None, SignedErasure]:
+        """Return a batch's erasure requests by record index. The key None means the whole batch."""
+        self._erasures = self._erasures or ErasureIndex()
+        return self._erasures.of_batch(self, batch)
+
+    def statement(self, statement: bytes) -> tuple[Place, Statement] | None:
+        """Return the position and contents of the statement with this id, or None if it is unconfirmed or pruned."""
+        place = self.place_of(statement)
+        found = None if place is None else self.statement_at(place)
+        return None if place is None or found is None else (place, found)
+
+    def batches_of(self, author: bytes, records_root: bytes) -> tuple[bytes, ...]:
+        """Return the ids of an author's batches with this records root, oldest first."""
+        prefix = author + records_root
+        rows = self.reader.scan(Table.BATCHES, start=prefix, stop=prefix_stop(prefix))
+        return tuple(value for _, value in rows)
+
+    def batch_places(self) -> Iterator[Place]:
+        """Yield the positions of all batches, in no particular order."""
+        return (Place.decode(key[2 * _HASH_BYTES :]) for key, _ in self.reader.scan(Table.BATCHES))
+
+    def claims_of_pixels(self, pixel_hash: bytes, *, limit: int) -> tuple[RecordPlace, ...]:
+        """Return the positions of up to `limit` records with this pixel hash, oldest first."""
+        return self._record_places(Table.PIXEL_RUNS, pixel_hash, limit)
+
+    def claims_of_file(self, file_hash: bytes, *, limit: int) -> tuple[RecordPlace, ...]:
+        """Return the positions of up to `limit` records with this file hash, oldest first."""
+        return self._record_places(Table.FILE_RUNS, file_hash, limit)
+
+    def _record_places(self, table: Table, digest: bytes, limit: int) -> tuple[RecordPlace, ...]:
+        runs = self._filters.runs_with(self.reader, table, digest, tip_hash=self.tip_hash())
+        found = find(self.reader, table, digest, limit=limit, runs=runs)
+        return tuple(RecordPlace.decode(place) for place in found)
+
+    def looks(self, first_height: int = 0) -> Iterator[tuple[Place, bytes]]:
+        """Yield each batch's position and its images' concatenated perceptual hashes, from `first_height` up.
+
+        Batches without perceptual hashes are skipped.
+        """
+        rows = self.reader.scan(Table.LOOKS, start=height_key(first_height))
+        return ((Place.decode(key), column) for key, column in rows)
+
+    def naming(self, statement: bytes, kind: Kind) -> Iterator[Place]:
+        """Yield the positions of the statements of `kind` that reference the given statement id, oldest first."""
+        rows = self.reader.scan(Table.REFERENCES, start=statement, stop=prefix_stop(statement))
+        return (Place.decode(key[_HASH_BYTES:]) for key, value in rows if value[0] == kind)

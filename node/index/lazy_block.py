@@ -1,0 +1,60 @@
+"""Bounds the memory of a deep reorganisation by leaving most block bodies in the store.
+
+Code that needs every block loads those bodies one at a time. Code that only announces new data, such as
+events and inventory, skips them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final
+
+from ...consensus.block import Block, Body, SealedHeader
+
+HELD_BODY_BYTES: Final = 32 * 2**20
+"""Maximum number of bytes of bodies that one chain update keeps in memory. Further bodies are loaded on demand."""
+
+ReadBlock = Callable[[bytes], Block]
+"""A function that loads a block by hash, and raises StoreDamaged if it is missing."""
+
+
+class StoredBlock(Block):
+    """A block whose body is read from the store each time that it is asked for."""
+
+    __slots__ = ("_read",)
+
+    def __init__(self, sealed: SealedHeader, read: ReadBlock) -> None:
+        object.__setattr__(self, "sealed", sealed)
+        object.__setattr__(self, "_read", read)
+
+    @property
+    def body(self) -> Body:
+        """The block's body, loaded from the store on each access."""
+        read: ReadBlock = object.__getattribute__(self, "_read")
+        return read(self.hash).body
+
+
+class HeldBodies:
+    """Keeps the first `HELD_BODY_BYTES` of a chain update's bodies in memory, and loads later ones on demand."""
+
+    def __init__(self, read: ReadBlock) -> None:
+        self._read = read
+        self._held = 0
+
+    def hold(self, block: Block) -> Block:
+        """Return the block itself if its body fits the memory budget, otherwise a lazy `StoredBlock`."""
+        if isinstance(block, StoredBlock):
+            return block
+        size = block.body.byte_count()
+        if self._held + size > HELD_BODY_BYTES:
+            return StoredBlock(block.sealed, self._read)
+        self._held += size
+        return block
+
+
+BodyBudget = HeldBodies  # released name
+
+
+def blocks_in_memory(blocks: Iterable[Block]) -> Iterator[Block]:
+    """Yield the blocks whose bodies are in memory."""
+    return (block for block in blocks if not isinstance(block, StoredBlock))

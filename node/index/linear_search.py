@@ -1,0 +1,123 @@
+"""Searches perceptual hashes linearly by Hamming distance, for the hashes that `perceptual_index` has no tables for."""
+
+from __future__ import annotations
+
+import heapq
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import accumulate
+from typing import TYPE_CHECKING, Final
+
+from ...media.pixels.perceptual_hashing import HASH_BYTES
+from .chain_index import Place, RecordPlace
+
+if TYPE_CHECKING:
+    import numpy as np
+    from numpy.typing import NDArray
+
+HASHES_AT_ONCE: Final = 16_384
+"""Number of hashes compared at a time, chosen to fit the CPU cache. Small batches are combined to cut overhead."""
+
+_WORDS: Final = HASH_BYTES // 8
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HashQuery:
+    """A search query: a perceptual hash (`look`) and the number of bits that may differ."""
+
+    look: bytes
+    max_distance: int
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class HashMatch:
+    """A registered image that matches a query. Matches sort by distance, then oldest first."""
+
+    distance: int
+    place: RecordPlace
+    wanted: int
+    """Index of the query hash that the image matched."""
+
+
+def find_near(
+    columns: Iterable[tuple[Place, bytes]],
+    wanted: Sequence[HashQuery],
+    *,
+    limit: int,
+    scanned_max: int | None = None,
+) -> tuple[list[HashMatch], int, bool]:
+    """Scan batches' perceptual hashes for the `limit` images nearest to `wanted` by Hamming distance.
+
+    `columns` gives each batch's position and concatenated hashes. The scan stops after about `scanned_max`
+    hashes. Returns the matches, the number of hashes compared, and whether all batches were scanned.
+    """
+    best: list[HashMatch] = []
+    scanned, is_complete = 0, True
+    held: list[tuple[Place, bytes]] = []
+    waiting = 0
+    for place, column in columns:
+        if scanned_max is not None and scanned + waiting >= scanned_max:
+            is_complete = False
+            break
+        held.append((place, column))
+        waiting += len(column) // HASH_BYTES
+        if waiting >= HASHES_AT_ONCE:
+            best = heapq.nsmallest(limit, [*best, *_near(held, wanted, limit)])
+            scanned, waiting, held = scanned + waiting, 0, []
+    if held:
+        best = heapq.nsmallest(limit, [*best, *_near(held, wanted, limit)])
+    return best, scanned + waiting, is_complete
+
+
+def scan(hashes: NDArray[np.uint64], wanted: Sequence[HashQuery], limit: int) -> list[tuple[int, int, int]]:
+    """Find the `limit` rows of `hashes` that are nearest to the `wanted` hashes by Hamming distance.
+
+    `hashes` has the shape (n, 4). Each match is returned as (distance, row, index into `wanted`).
+    """
+    import numpy as np  # noqa: PLC0415 - loaded at the first search
+
+    best: list[tuple[int, int, int]] = []
+    for start in range(0, len(hashes), HASHES_AT_ONCE):
+        distances, nearest = _compare(hashes[start : start + HASHES_AT_ONCE], wanted)
+        rows = np.flatnonzero(nearest >= 0)
+        rows = rows[np.argsort(distances[rows], kind="stable")[:limit]]
+        found = zip(distances[rows].tolist(), (start + rows).tolist(), nearest[rows].tolist(), strict=True)
+        best = heapq.nsmallest(limit, [*best, *found])
+    return best
+
+
+def _near(
+    held: Sequence[tuple[Place, bytes]], wanted: Sequence[HashQuery], limit: int
+) -> Iterator[HashMatch]:
+    """Yield the `limit` images nearest to `wanted` by Hamming distance, among the batches in `held`."""
+    import numpy as np  # noqa: PLC0415 - loaded at the first search
+
+    hashes = np.frombuffer(b"".join(column for _, column in held), dtype=np.uint64).reshape(-1, _WORDS)
+    ends = list(accumulate(len(column) // HASH_BYTES for _, column in held))
+    for distance, row, number in scan(hashes, wanted, limit):
+        column = bisect_right(ends, row)
+        place, record = held[column][0], row - (ends[column - 1] if column else 0)
+        yield HashMatch(distance, RecordPlace(place.height, place.index, record), number)
+
+
+def _compare(
+    hashes: NDArray[np.uint64], wanted: Sequence[HashQuery]
+) -> tuple[NDArray[np.uint16], NDArray[np.int16]]:
+    """Return each hash's Hamming distance to the closest `wanted` hash, and the index of that one.
+
+    The index is -1 where no `wanted` hash is within its own `max_distance`.
+    """
+    import numpy as np  # noqa: PLC0415 - loaded at the first search
+
+    words = np.ascontiguousarray(hashes.T)
+    least = np.full(len(hashes), 8 * HASH_BYTES + 1, dtype=np.uint16)
+    nearest = np.full(len(hashes), -1, dtype=np.int16)
+    for number, item in enumerate(wanted):
+        apart = np.bitwise_count(words ^ np.frombuffer(item.look, dtype=np.uint64)[:, None])
+        # A count of up to 128 bits fits into a byte, but 256 does not.
+        distances = np.add(apart[0] + apart[1], apart[2] + apart[3], dtype=np.uint16)
+        near = np.flatnonzero(distances <= item.max_distance)
+        near = near[distances[near] < least[near]]
+        least[near], nearest[near] = distances[near], number
+    return least, nearest

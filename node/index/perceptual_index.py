@@ -1,0 +1,107 @@
+"""Searches the whole chain for images with a similar perceptual hash.
+
+The in-memory index is only a cache of the store. Each search checks it against the given snapshot and scans
+any blocks that it lacks, so it needs no notification of new blocks or reorganisations. Pruning does not
+remove perceptual hashes. See `docs/scaling.md`, section "Search".
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Sequence
+from itertools import groupby
+from typing import TYPE_CHECKING, Final
+
+from ...media.pixels.perceptual_hashing import HASH_BYTES
+from .chain_index import ChainReader, RecordPlace
+from .linear_search import HashMatch, HashQuery, find_near
+
+if TYPE_CHECKING:
+    from .perceptual_segment import Segment
+
+INDEXED_HASHES_MAX: Final = 16_000_000
+"""Maximum number of hashes indexed in memory, which takes 1.5 GB. Further hashes are scanned in the store."""
+
+SEGMENT_HASHES_MIN: Final = 16_384
+"""Minimum number of new hashes for which an in-memory segment is built. Until then they are scanned in the store."""
+
+SEGMENT_GROWTH: Final = 4
+"""Minimum size ratio of an in-memory index segment to the next newer one. Below it, the two are merged."""
+
+
+class HashIndex:
+    """A thread-safe, in-memory index of a chain's perceptual hashes. It is built at the first search."""
+
+    def __init__(self) -> None:
+        self._segments: tuple[Segment, ...] = ()
+        self._updating = threading.Lock()
+
+    @property
+    def indexed(self) -> int:
+        """How many hashes are in memory."""
+        return sum(len(segment.hashes) for segment in self._segments)
+
+    def search(
+        self, chain: ChainReader, wanted: Sequence[HashQuery], *, limit: int
+    ) -> tuple[list[HashMatch], int]:
+        """Return up to `limit` images nearest to the `wanted` hashes by Hamming distance, each image once.
+
+        The second result is the number of hashes searched. The call blocks, and takes longest when it has to
+        extend the index.
+        """
+        # While one thread indexes, the others scan what is missing.
+        if self._updating.acquire(blocking=False):
+            try:
+                self._update(chain)
+            finally:
+                self._updating.release()
+        segments = self._segments_on(chain)
+        found, scanned, _ = find_near(chain.looks(_next_height(segments)), wanted, limit=limit)
+        found += (near for segment in segments for near in segment.nearest(wanted, limit))
+        nearest: dict[RecordPlace, HashMatch] = {}
+        for near in sorted(found):
+            nearest.setdefault(near.place, near)
+        return list(nearest.values())[:limit], scanned + sum(segment.count for segment in segments)
+
+    def _segments_on(self, chain: ChainReader) -> tuple[Segment, ...]:
+        """Return the index's in-memory segments (ranges of blocks), trimmed to the blocks that are on `chain`."""
+        kept = []
+        for segment in self._segments:
+            part = segment.on(chain)
+            if part is not None:
+                kept.append(part)
+            if part is not segment:
+                break
+        return tuple(kept)
+
+    def _update(self, chain: ChainReader) -> None:
+        self._segments = self._segments_on(chain)
+        first_height = _next_height(self._segments)
+        last_height, count = _new_blocks(chain, first_height, INDEXED_HASHES_MAX - self.indexed)
+        if count < SEGMENT_HASHES_MIN:
+            return
+        from .perceptual_segment import Segment  # noqa: PLC0415 - numpy is loaded at the first search
+
+        # Merged segments are freed first and read again, so that no hash is in memory twice.
+        while self._segments and self._segments[-1].count < SEGMENT_GROWTH * count:
+            first_height, count = self._segments[-1].first_height, count + self._segments[-1].count
+            self._segments = self._segments[:-1]
+        self._segments += (Segment.read(chain, first_height, last_height, count),)
+
+
+def _next_height(segments: Sequence[Segment]) -> int:
+    return segments[-1].last_height + 1 if segments else 0
+
+
+def _new_blocks(chain: ChainReader, first_height: int, hashes_max: int) -> tuple[int, int]:
+    """Take blocks from `first_height` up while they have at most `hashes_max` perceptual hashes in total.
+
+    Returns the height of the last block taken, and their number of hashes.
+    """
+    last_height, count = first_height, 0
+    for height, batches in groupby(chain.looks(first_height), key=lambda batch: batch[0].height):
+        more = sum(len(column) for _, column in batches) // HASH_BYTES
+        if count + more > hashes_max:
+            break
+        last_height, count = height, count + more
+    return last_height, count

@@ -1,0 +1,106 @@
+"""Keeps the perceptual hashes of a range of blocks in memory, as one segment of `perceptual_index`."""
+
+from __future__ import annotations
+
+from array import array
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Final, Self
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ...media.pixels.perceptual_hashing import HASH_BYTES
+from .chain_index import ChainReader, RecordPlace
+from .linear_search import HashMatch, HashQuery, scan
+from .multi_index import Hashes, MultiIndex
+
+TABLES_FROM_HASHES: Final = 131_072
+"""Minimum number of hashes for which a segment builds a `MultiIndex`. Below this, a linear scan is as fast."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Segment:
+    """The perceptual hashes of a range of blocks, in chain order. Immutable, so threads can share it."""
+
+    first_height: int
+    anchors: tuple[tuple[int, bytes | None], ...]
+    """(height, hash) of sample blocks, used to find how much of the segment a reorganisation has left valid.
+
+    The first is the segment's last valid block, and earlier ones follow at doubling distances.
+    """
+    count: int
+    """Number of valid rows in `hashes`. After a reorganisation, the rows beyond it are stale."""
+    hashes: Hashes
+    tables: MultiIndex | None
+    heights: NDArray[np.int64]
+    statements: NDArray[np.uint32]
+    first_rows: NDArray[np.uint32]
+    """Each batch's first row in `hashes`. `heights` and `statements` give the batch's position in the chain."""
+
+    @classmethod
+    def read(cls, chain: ChainReader, first_height: int, last_height: int, count: int) -> Self:
+        """Load and index the perceptual hashes of a range of blocks. `count` is the number of hashes in them."""
+        octets = np.empty(count * HASH_BYTES, np.uint8)
+        heights, statements, first_rows, filled = array("q"), array("I"), array("I"), 0
+        for place, column in chain.looks(first_height):
+            if place.height > last_height:
+                break
+            heights.append(place.height)
+            statements.append(place.index)
+            first_rows.append(filled // HASH_BYTES)
+            octets[filled : filled + len(column)] = np.frombuffer(column, np.uint8)
+            filled += len(column)
+        hashes = octets.view(np.uint64).reshape(count, -1)
+        depths = (2**power - 1 for power in range((last_height - first_height + 1).bit_length()))
+        return cls(
+            first_height=first_height,
+            anchors=tuple((last_height - depth, chain.block_hash(last_height - depth)) for depth in depths),
+            count=count,
+            hashes=hashes,
+            tables=MultiIndex(hashes) if count >= TABLES_FROM_HASHES else None,
+            heights=np.asarray(heights),
+            statements=np.asarray(statements),
+            first_rows=np.asarray(first_rows),
+        )
+
+    @property
+    def last_height(self) -> int:
+        """Height of the segment's last valid block."""
+        return self.anchors[0][0]
+
+    def on(self, chain: ChainReader) -> Self | None:
+        """Return the segment, trimmed after a reorganisation to blocks that are on `chain`, or None if none remains."""
+        for number, (height, block_hash) in enumerate(self.anchors):
+            if chain.block_hash(height) == block_hash:
+                if number == 0:
+                    return self
+                after = int(np.searchsorted(self.heights, height, side="right"))
+                return replace(self, anchors=self.anchors[number:], count=int(self.first_rows[after]))
+        return None
+
+    def nearest(self, wanted: Sequence[HashQuery], limit: int) -> list[HashMatch]:
+        """Return matches that include this segment's `limit` images nearest to `wanted` by Hamming distance.
+
+        The list may be longer than `limit`, and an image may appear more than once.
+        """
+        found: list[tuple[int, int, int]] = []
+        scanned: list[int] = []
+        for number, item in enumerate(wanted):
+            near = None if self.tables is None else self.tables.within(item.look, item.max_distance)
+            if near is None:
+                scanned.append(number)
+                continue
+            rows, distances = near
+            ranked = np.unique((distances.astype(np.int64) << 32 | rows)[rows < self.count])[:limit]
+            found += ((*divmod(rank, 1 << 32), number) for rank in ranked.tolist())
+        if scanned:
+            near_rows = scan(self.hashes[: self.count], [wanted[number] for number in scanned], limit)
+            found += ((distance, row, scanned[number]) for distance, row, number in near_rows)
+        return [HashMatch(distance, self._place(row), number) for distance, row, number in found]
+
+    def _place(self, row: int) -> RecordPlace:
+        batch = int(np.searchsorted(self.first_rows, np.uint32(row), side="right")) - 1
+        return RecordPlace(
+            int(self.heights[batch]), int(self.statements[batch]), row - int(self.first_rows[batch])
+        )

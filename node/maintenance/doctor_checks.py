@@ -1,0 +1,207 @@
+"""Checks a node's environment for `facechain doctor`: files, disk, limits, ports, clock and peers.
+
+Each check reports what it found and, if something is wrong, how to fix it.
+"""
+
+from __future__ import annotations
+
+import shutil
+import socket
+import stat
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from datetime import timedelta
+from enum import StrEnum
+from pathlib import Path
+from typing import Any, Final
+
+from ...consensus.base.errors import ConsensusError
+from ..clock_health import CLOCK_ADVICE
+from ..index.chain_index import ChainReader
+from ..keys.keystore import SUFFIX, Keystore
+from ..open_file_limit import RESERVED_DESCRIPTORS, raise_limit
+from ..settings.config import NodeConfig
+from ..settings.genesis_file import read_genesis
+from ..settings.value_types import Endpoint
+from ..store.errors import StoreError
+from ..store.lmdb_file import DATA_NAME
+from .errors import MaintenanceRefused
+from .read_only_store import ReadOnlyStore
+
+FREE_DISK_BYTES_MIN: Final = 2**30
+"""Free disk space recommended for growth, in addition to the store's own size, which an upgrade needs."""
+CHECKPOINT_LAG_BLOCKS: Final = 256
+"""Blocks since the last checkpoint after which a warning is given: four times the usual interval."""
+CONNECT_SECONDS: Final = 3.0
+
+
+class CheckSeverity(StrEnum):
+    """The severity of a check's result."""
+
+    GOOD = "good"
+    WARNING = "warning"
+    """The node can run, but something is missing or will fail later."""
+    PROBLEM = "problem"
+    """The node cannot run, or cannot run as configured."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DoctorFinding:
+    """The result of one check: its name, severity, what was `found`, and the suggested fix (`cure`)."""
+
+    name: str
+    state: CheckSeverity
+    found: str
+    cure: str = ""
+
+
+def good(name: str, found: str) -> DoctorFinding:
+    """Return the result of a check that found nothing wrong."""
+    return DoctorFinding(name=name, state=CheckSeverity.GOOD, found=found)
+
+
+def problem(name: str, found: str, cure: str) -> DoctorFinding:
+    """Return the result of a check that found a fault which stops the node from working."""
+    return DoctorFinding(name=name, state=CheckSeverity.PROBLEM, found=found, cure=cure)
+
+
+def warning(name: str, found: str, cure: str) -> DoctorFinding:
+    """Return the result of a check that found something which will cause a problem later."""
+    return DoctorFinding(name=name, state=CheckSeverity.WARNING, found=found, cure=cure)
+
+
+def examine_files(config: NodeConfig) -> Iterator[DoctorFinding]:
+    """Check the data directory, genesis file, disk, file limit and mining key. The node may be running."""
+    yield _folder(config)
+    yield _genesis(config)
+    yield _disk(config)
+    yield _descriptors(config)
+    if config.mine:
+        yield _mining_key(config)
+
+
+def examine_start(config: NodeConfig, *, now_ms: int) -> Iterator[DoctorFinding]:
+    """Check the clock, the ports and the configured peers of a node that is not running."""
+    yield _clock(config, now_ms)
+    for name, endpoint in (("port for peers", config.listen), ("port for the API", config.api)):
+        yield _port(name, endpoint)
+    for peer in config.peers:
+        yield _peer(peer)
+
+
+def examine_checkpoint(height: int, checkpoint_height: int | None) -> DoctorFinding:
+    """Check that there is a recent checkpoint. Without one, proof files verify only together with headers."""
+    cure = "each administrator should run: facechain checkpoint witness --key NAME"
+    if checkpoint_height is None:
+        return warning("checkpoint", "none, so proof files do not verify on other machines", cure)
+    found = f"block {checkpoint_height}, {height - checkpoint_height} blocks below the tip"
+    if height - checkpoint_height > CHECKPOINT_LAG_BLOCKS:
+        return warning("checkpoint", f"{found}; proofs of newer images do not verify on other machines", cure)
+    return good("checkpoint", found)
+
+
+def examine_uploads(uploads: Mapping[str, Any]) -> Iterator[DoctorFinding]:
+    """Check the space for uploaded images, and the bucket, from `uploads` in a running node's status."""
+    found = f"{uploads['bytes'] / 2**20:,.1f} of {uploads['capacity_bytes'] / 2**20:,.1f} MiB used"
+    if not uploads["nearly_full"]:
+        yield good("uploads", found)
+    elif uploads["capacity_bytes"] < uploads["quota_bytes"]:
+        yield warning("uploads", f"{found}; the disk is the limit", "free disk space, or set image_store")
+    else:
+        yield warning("uploads", found, "raise the setting uploaded_images_mib and restart the node")
+    if not uploads["available"]:
+        cure = "check the server, the bucket and the AWS_* variables; node.log has the error"
+        yield problem("image store", "not available, so images cannot be uploaded or served", cure)
+
+
+def _folder(config: NodeConfig) -> DoctorFinding:
+    root = config.data_dir
+    if not root.is_dir():
+        return problem(
+            "data directory", f"{root} does not exist", "name another --data-dir, or start the node once"
+        )
+    for folder in (config.layout.keys, config.layout.store):
+        if folder.is_dir() and stat.S_IMODE(folder.stat().st_mode) & (stat.S_IRWXG | stat.S_IRWXO):
+            return problem("data directory", f"other users can read {folder}", f"run: chmod 700 {folder}")
+    return good("data directory", str(root))
+
+
+def _genesis(config: NodeConfig) -> DoctorFinding:
+    path = config.genesis_file
+    try:
+        genesis = read_genesis(path)
+    except FileNotFoundError:
+        return problem(
+            "genesis",
+            f"{path} does not exist",
+            "start the node once with --genesis, or create a network with: facechain network init",
+        )
+    except (OSError, ConsensusError) as error:
+        return problem("genesis", f"{path}: {error}", "get the file again from the network's creator")
+    return good("genesis", f"network {genesis.name} {genesis.network_id.hex()[:16]}…")
+
+
+def _disk(config: NodeConfig) -> DoctorFinding:
+    place = next(folder for folder in (config.data_dir, *config.data_dir.parents) if folder.exists())
+    free = shutil.disk_usage(place).free
+    file = config.layout.store / DATA_NAME
+    needed = FREE_DISK_BYTES_MIN + (file.stat().st_size if file.exists() else 0)
+    found = f"{free / 2**30:.1f} GiB free"
+    if free < needed:
+        return warning(
+            "disk", found, f"free disk space: {needed / 2**30:.1f} GiB are enough for growth and an upgrade"
+        )
+    return good("disk", found)
+
+
+def _descriptors(config: NodeConfig) -> DoctorFinding:
+    limit, wanted = raise_limit(), RESERVED_DESCRIPTORS + config.max_inbound + config.max_outbound
+    if limit < wanted:
+        return warning(
+            "open files", f"at most {limit}", f"allow {wanted} or more, for example: ulimit -n 65536"
+        )
+    return good("open files", f"at most {limit}")
+
+
+def _mining_key(config: NodeConfig) -> DoctorFinding:
+    if config.mining_key is None:
+        return problem("mining key", "none", "set mining_key, or set mine = false")
+    is_path = "/" in config.mining_key or config.mining_key.endswith(SUFFIX)
+    path = Path(config.mining_key) if is_path else Keystore(config.layout.keys).path(config.mining_key)
+    if not path.is_file():
+        return problem("mining key", f"{path} does not exist", "list the keys with: facechain key list")
+    return good("mining key", str(path))
+
+
+def _clock(config: NodeConfig, now_ms: int) -> DoctorFinding:
+    """Check that the local clock is not behind the newest stored block."""
+    try:
+        with ReadOnlyStore.open(config.layout.store) as store, store.read() as reader:
+            chain = ChainReader(reader)
+            tip = chain.sealed_header(chain.tip_hash())
+    except (MaintenanceRefused, StoreError):
+        return good("clock", "no block yet to compare it with")
+    if tip is not None and tip.header.time_ms > now_ms:
+        behind = timedelta(seconds=(tip.header.time_ms - now_ms) // 1_000)
+        return problem("clock", f"the newest block is {behind} ahead of this machine's clock", CLOCK_ADVICE)
+    return good("clock", "not behind the newest block")
+
+
+def _port(name: str, endpoint: Endpoint) -> DoctorFinding:
+    family = socket.AF_INET6 if ":" in endpoint.host else socket.AF_INET
+    try:
+        socket.create_server((endpoint.host, endpoint.port), family=family).close()
+    except OSError as error:
+        return problem(
+            name, f"{endpoint}: {error.strerror}", "stop the other program, or choose another port"
+        )
+    return good(name, f"{endpoint} is free")
+
+
+def _peer(peer: Endpoint) -> DoctorFinding:
+    try:
+        socket.create_connection((peer.host, peer.port), CONNECT_SECONDS).close()
+    except OSError as error:
+        reason = "no answer in time" if isinstance(error, TimeoutError) else error.strerror or str(error)
+        return warning("peer", f"{peer}: {reason}", "ask its operator, or add another peer")
+    return good("peer", f"{peer} answers")

@@ -1,0 +1,164 @@
+"""Opens an existing store for maintenance: read-only next to a running node, or exclusively with its lock."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final, Self
+
+import lmdb
+
+from ...consensus.base.kv import Bucket
+from ..store.errors import StoreCorrupt, StoreError, StoreSchema
+from ..store.instance_lock import InstanceLock
+from ..store.lmdb_errors import store_error
+from ..store.lmdb_file import DATA_NAME, check_file
+from ..store.lmdb_store import DATABASES_MAX, READERS_MAX
+from ..store.lmdb_transaction import LmdbReader
+from ..store.schema import BUCKETS, OLDEST_SCHEMA, SCHEMA_KEY, SCHEMA_VERSION, Table
+from .errors import MaintenanceRefused
+
+SPARE_MAP_BYTES: Final = 1 << 30
+"""Bytes by which LMDB's memory map exceeds twice the data file's size, as a running node may grow the file."""
+ADDED_LATER: Final = frozenset(
+    table.value for table in (Table.PRUNED, Table.RUNS, Table.PIXEL_RUNS, Table.FILE_RUNS)
+) | {Bucket.RECORD_INDEX.value}
+"""Buckets that a store from an earlier release may lack. A node creates them when it opens the store."""
+
+
+class TolerantReader(LmdbReader):
+    """A reader that treats buckets which an older store lacks as empty."""
+
+    def get(self, bucket: str, key: bytes, /) -> bytes | None:
+        """See `port.Reader.get`."""
+        return super().get(bucket, key) if bucket in self._databases else None
+
+    def scan(
+        self,
+        bucket: str,
+        /,
+        *,
+        start: bytes = b"",
+        stop: bytes | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+    ) -> Iterator[tuple[bytes, bytes]]:
+        """See `port.Reader.scan`."""
+        if bucket not in self._databases:
+            return iter(())
+        return super().scan(bucket, start=start, stop=stop, reverse=reverse, limit=limit)
+
+    def count(self, bucket: str, /) -> int:
+        """See `port.Reader.count`."""
+        return super().count(bucket) if bucket in self._databases else 0
+
+
+class ReadOnlyStore:
+    """A store opened read-only. Create it with :meth:`open` and use it as a context manager."""
+
+    def __init__(
+        self, folder: Path, environment: lmdb.Environment, databases: dict[str, lmdb._Database]
+    ) -> None:
+        self.folder = folder
+        self.environment = environment
+        self.databases = databases
+
+    @classmethod
+    def open(cls, folder: Path, *, oldest: int = SCHEMA_VERSION) -> Self:
+        """Open the store in `folder`. `oldest` is the oldest schema version that the caller can read.
+
+        Raises MaintenanceRefused (no store there), StoreCorrupt, StoreSchema or StoreError.
+        """
+        path = require_store(folder)
+        check_file(folder)
+        size = path.stat().st_size
+        try:
+            environment = lmdb.Environment(
+                str(folder),
+                map_size=2 * size + SPARE_MAP_BYTES,
+                readonly=True,
+                create=False,
+                max_readers=READERS_MAX,
+                max_dbs=DATABASES_MAX,
+            )
+        except lmdb.Error as error:
+            raise store_error(error, folder) from error
+        try:
+            return cls(folder, environment, _databases(folder, environment, oldest))
+        except BaseException:
+            environment.close()
+            raise
+
+    @contextmanager
+    def read(self) -> Iterator[LmdbReader]:
+        """Open a consistent snapshot of all buckets."""
+        try:
+            transaction = self.environment.begin()
+        except lmdb.Error as error:
+            raise store_error(error, self.folder) from error
+        reader = TolerantReader(transaction, self.databases, self.folder)
+        try:
+            yield reader
+        finally:
+            reader.end()
+            transaction.abort()
+
+    def copy_to(self, folder: Path) -> None:
+        """Write a compacted, consistent copy of the store into an empty folder. Raises StoreError."""
+        try:
+            self.environment.copy(str(folder), compact=True)
+        except lmdb.Error as error:
+            raise store_error(error, folder) from error
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.environment.close()
+
+
+def require_store(folder: Path) -> Path:
+    """Return the path of the store's data file, or raise MaintenanceRefused if there is no store."""
+    path = folder / DATA_NAME
+    if not path.is_file() or path.stat().st_size == 0:
+        raise MaintenanceRefused(f"there is no store at {path}; check --data-dir")
+    return path
+
+
+@contextmanager
+def exclusive_access(folder: Path) -> Iterator[None]:
+    """Hold the store's instance lock; StoreLocked names the process that has it."""
+    require_store(folder)
+    with InstanceLock.acquire(folder):
+        yield
+
+
+def _databases(folder: Path, environment: lmdb.Environment, oldest: int) -> dict[str, lmdb._Database]:
+    found: dict[str, lmdb._Database] = {}
+    try:
+        if environment.stat()["entries"] == 0:
+            raise no_chain_error(folder)
+        for bucket in BUCKETS:
+            try:
+                found[bucket] = environment.open_db(bucket.encode(), create=False)
+            except lmdb.NotFoundError:
+                if bucket not in ADDED_LATER:
+                    raise _missing(folder, bucket) from None
+        with environment.begin() as transaction:
+            schema = transaction.get(SCHEMA_KEY, db=found[Table.META])
+    except lmdb.Error as error:
+        raise store_error(error, folder) from error
+    got = None if schema is None else int.from_bytes(schema, "big")
+    if got is None or not oldest <= got <= SCHEMA_VERSION:
+        raise StoreSchema(folder, expected=SCHEMA_VERSION, got=got, oldest=OLDEST_SCHEMA)
+    return found
+
+
+def no_chain_error(folder: Path | str) -> MaintenanceRefused:
+    """Return the error for a store that has no chain, because the node's first start was interrupted."""
+    return MaintenanceRefused(f"the store in {folder} has no chain yet; start the node once")
+
+
+def _missing(folder: Path, bucket: str) -> StoreError:
+    return StoreCorrupt(folder / DATA_NAME, expected=f"the table {bucket!r}", got="a file without it")

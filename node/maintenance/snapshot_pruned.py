@@ -1,0 +1,103 @@
+"""Exports and imports the part of a snapshot that represents pruned block bodies.
+
+The remaining statements are checked against each header's body root. The pixel hashes of pruned records are
+checked where the chain commits to them, since protocol version 2. Their file hashes cannot be checked, and
+are taken on trust from the snapshot's author.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import chain
+from typing import Final
+
+from ...consensus.base.encoding import as_array, as_bytes, pack, unpack
+from ...consensus.base.errors import DecodeError
+from ...consensus.block import SealedHeader
+from ..index.chain_index import HEADER_FLAG_BODY, write_rows
+from ..index.pruned_body import PRUNED_ROWS_KEY, IndexRow, PrunedBody
+from ..store.interface import Reader, Store, Writer
+from ..store.meta_keys import PRUNED_KEY
+from ..store.schema import Table, height_key
+from .errors import check_same
+from .progress import STEP_ROWS, silent
+from .snapshot_file import SnapshotFrame, SnapshotWriter
+from .verify import verify_reader
+from .verify_index import pruned_rows
+from .verify_report import Level, VerifyReport
+
+RUNS: Final = (Table.RUNS, Table.PIXEL_RUNS, Table.FILE_RUNS)
+"""The record index's tables. A pruned snapshot copies them whole, because their rows mix many blocks."""
+
+Frames = Iterator[tuple[SnapshotFrame, bytes]]
+
+
+def write_dropped(reader: Reader, writer: SnapshotWriter, hashes: Sequence[bytes]) -> int:
+    """Export the remains of pruned bodies. Return the height of the first unpruned block above block 0."""
+    below = int.from_bytes(reader.get(Table.META, PRUNED_KEY) or b"", "big")
+    if not below:
+        return 1
+    for table, key, value in _rows(reader, below):
+        writer.put(SnapshotFrame.ROW, pack([table, key, value]))
+    for block_hash in hashes[1:below]:
+        writer.put(SnapshotFrame.DROPPED, reader.get(Table.PRUNED, block_hash) or b"")
+    return below
+
+
+def _rows(reader: Reader, below: int) -> Iterator[IndexRow]:
+    yield Table.META, PRUNED_ROWS_KEY, reader.get(Table.META, PRUNED_ROWS_KEY) or b""
+    for table in RUNS:
+        yield from ((table, key, value) for key, value in reader.scan(table))
+    yield from ((Table.LOOKS, key, value) for key, value in reader.scan(Table.LOOKS, stop=height_key(below)))
+
+
+def read_dropped(store: Store, headers: Sequence[SealedHeader], frames: Frames) -> tuple[int, Frames]:
+    """Import the remains of pruned bodies. Return the first unpruned height and the remaining frames.
+
+    Raises:
+        DecodeError: a frame is malformed.
+        StoreDamage: a pruned body does not match its header.
+    """
+    rows: list[IndexRow] = []
+    height = 1
+    for kind, content in frames:
+        if kind is SnapshotFrame.ROW and height == 1:
+            rows.append(_row(content))
+        elif kind is SnapshotFrame.DROPPED and height < len(headers):
+            rows += _block_rows(headers[height], content)
+            height += 1
+        else:
+            frames = chain([(kind, content)], frames)
+            break
+        if len(rows) >= STEP_ROWS:
+            store.transact(_put(rows))
+            rows = []
+    if height > 1:
+        rows.append((Table.META, PRUNED_KEY, height_key(height)))
+    store.transact(_put(rows))
+    return height, frames
+
+
+def _put(rows: Iterable[IndexRow]) -> Callable[[Writer], None]:
+    return lambda writer: write_rows(writer, rows)
+
+
+def _row(content: bytes) -> IndexRow:
+    table, key, value = as_array(unpack(content, max_bytes=len(content)), "row", 3)
+    if table not in {*RUNS, Table.LOOKS} and (table, key) != (Table.META, PRUNED_ROWS_KEY):
+        raise DecodeError("row", expected="a row of the record index", got=repr(table)[:40])
+    return str(table), as_bytes(key, "key"), as_bytes(value, "value")
+
+
+def _block_rows(sealed: SealedHeader, content: bytes) -> Iterator[IndexRow]:
+    kept = PrunedBody.decode(content)
+    check_same(f"body root of block {sealed.height}", sealed.header.body_root, kept.root())
+    yield Table.HEADERS, sealed.hash, sealed.encode() + bytes([HEADER_FLAG_BODY])
+    yield Table.PRUNED, sealed.hash, content
+    yield from pruned_rows(sealed.height, sealed.hash, kept)
+
+
+def check_dropped(store: Store) -> None:
+    """Verify all indexes of a store imported from a pruned snapshot. Raises StoreDamage."""
+    with store.read() as reader:
+        verify_reader(reader, VerifyReport(level=Level.INDEXES), silent, name="the snapshot")

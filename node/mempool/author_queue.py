@@ -1,0 +1,77 @@
+"""Keeps one author's pooled statements in sequence order and tracks their size. Validation happens in `pool`."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import islice
+
+from ...consensus.state_transition import CheckedStatement
+from ...consensus.statement import Statement
+from .dry_run import Key
+
+
+@dataclass(frozen=True, slots=True, kw_only=True, eq=False)
+class PoolEntry:
+    """One pooled statement."""
+
+    checked: CheckedStatement
+    size_bytes: int
+    arrival: int
+    """A counter that orders the pool's statements by arrival."""
+    keys: tuple[Key, ...]
+    """The state keys that the statement would write, for `dry_run.PendingChanges.forget`."""
+
+    @property
+    def statement(self) -> Statement:
+        return self.checked.statement
+
+
+class AuthorQueue:
+    """One author's mempool entries, with consecutive sequence numbers."""
+
+    def __init__(self) -> None:
+        self.entries: deque[PoolEntry] = deque()
+        self.size_bytes = 0
+        self.protected = 0
+        """Statements with a lower sequence number than this are protected from eviction."""
+
+    def __len__(self) -> int:
+        return len(self.entries)
+
+    @property
+    def following(self) -> int:
+        """The sequence number after the last entry's. The queue must not be empty."""
+        return self.entries[-1].statement.sequence + 1
+
+    def append(self, entry: PoolEntry) -> None:
+        """Add the statement with the next sequence."""
+        self.entries.append(entry)
+        self.size_bytes += entry.size_bytes
+
+    def pop_first(self) -> PoolEntry:
+        """Remove and return the entry with the lowest sequence number."""
+        entry = self.entries.popleft()
+        self.size_bytes -= entry.size_bytes
+        return entry
+
+    def pop_last(self) -> PoolEntry:
+        """Remove and return the entry with the highest sequence number."""
+        entry = self.entries.pop()
+        self.size_bytes -= entry.size_bytes
+        return entry
+
+    def evictable(self) -> Iterator[PoolEntry]:
+        """Yield the unacknowledged entries, highest sequence number first."""
+        for entry in reversed(self.entries):
+            if entry.statement.sequence < self.protected:
+                return
+            yield entry
+
+    def up_to(self, sequence: int) -> tuple[PoolEntry, ...]:
+        """Return the entries up to and including a sequence."""
+        if not self.entries:
+            return ()
+        count = sequence + 1 - self.entries[0].statement.sequence
+        return tuple(islice(self.entries, max(0, count)))

@@ -1,0 +1,153 @@
+"""Applies pooled statements to an in-memory overlay of the tip's state, to check that they are valid together.
+
+Changes are tracked per statement, so that any statement can be removed again. Nothing is written to the
+store.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from itertools import islice
+from typing import Final
+
+from ...consensus.base.errors import RuleViolation
+from ...consensus.base.kv import Bucket, StateReader
+from ...consensus.header_node import HeaderNode
+from ...consensus.params import Params
+from ...consensus.payloads import first_version
+from ...consensus.state import StateView
+from ...consensus.state_transition import CheckedStatement, Transition
+from .limits import MempoolRefusal
+
+Key = tuple[Bucket, bytes]
+
+_PER_BLOCK: Final = frozenset({Bucket.HISTORY, Bucket.META_STATE})
+"""Buckets that the block itself writes, not its statements."""
+
+OWN_SEALER: Final = "own-sealer"
+
+ALONE_SPACINGS: Final = 16
+ALONE_BLOCKS: Final = 64
+"""Number of consecutive blocks by one producer after which it counts as the only active producer.
+
+Fewer blocks suffice if they span `ALONE_SPACINGS` target block intervals.
+"""
+
+
+def check_version(checked: CheckedStatement, transition: Transition) -> None:
+    """Reject a statement that uses fields of a later protocol version, which a block could not contain yet.
+
+    Raises:
+        MempoolRefusal: not a `RuleViolation`, because the sending peer may simply be ahead of this node.
+    """
+    first = first_version(checked.payload)
+    if first > transition.version:
+        raise MempoolRefusal(
+            "bad-payload",
+            f"the statement needs protocol version {first}, but the network is at version {transition.version}; "
+            "administrators must schedule the upgrade first",
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TipState:
+    """The chain's tip and its state, as the mempool sees them. Valid only while the store read is open."""
+
+    height: int
+    hash: bytes
+    state: StateView
+    lone_sealer: bytes | None = None
+    """The key of the only active producer, if there is just one.
+
+    Statements that this key's own blocks may not contain are rejected, since no other producer would mine
+    them.
+    """
+
+
+def lone_sealer(tip: HeaderNode, spacing_ms: int) -> bytes | None:
+    """Return the tip's producer if no other key has mined a block for a long time, otherwise None."""
+    for count, node in enumerate(islice(tip.ancestors(), ALONE_BLOCKS), start=1):
+        if not node.height or node.producer != tip.producer:
+            return None
+        if count == ALONE_BLOCKS or tip.time_ms - node.time_ms >= ALONE_SPACINGS * spacing_ms:
+            return tip.producer
+    return None
+
+
+def add_to(transition: Transition, checked: CheckedStatement) -> None:
+    """Apply one statement to `transition`, with a clearer error if it revokes the only active producer."""
+    try:
+        transition.add(checked)
+    except RuleViolation as error:
+        if error.code != OWN_SEALER:
+            raise
+        raise RuleViolation(
+            OWN_SEALER,
+            expected="another active producer, whose block can include this",
+            got="blocks of that key alone; let another producer mine, then ask again",
+        ) from error
+
+
+class _Layered:
+    """A state reader with pending changes in front of the tip's state."""
+
+    def __init__(self, base: StateReader, writes: Mapping[Key, dict[bytes, bytes | None]]) -> None:
+        self._base = base
+        self._writes = writes
+
+    def get(self, bucket: Bucket, key: bytes, /) -> bytes | None:
+        written = self._writes.get((bucket, key))
+        if written:
+            return next(reversed(written.values()))
+        return self._base.get(bucket, key)
+
+
+class PendingChanges:
+    """The state changes that a sequence of unconfirmed statements would make in the next block."""
+
+    def __init__(self, params: Params) -> None:
+        self._params = params
+        self._writes: dict[Key, dict[bytes, bytes | None]] = {}
+        """For each state key, the values written to it by leaf hash. The last write wins."""
+
+    def begin(self, tip: TipState) -> Transition:
+        """Start a transition on top of the tip and all pending changes. Roles are read from the tip alone."""
+        transition = Transition(
+            _Layered(tip.state.reader, self._writes),
+            self._params,
+            height=tip.height + 1,
+            parent_hash=tip.hash,
+            sealer=tip.lone_sealer,
+        )
+        transition.parent = tip.state
+        return transition
+
+    def keep(self, leaf: bytes, transition: Transition) -> tuple[Key, ...]:
+        """Record the changes of `transition` for the statement `leaf`, and return the changed keys for `forget`."""
+        keys = []
+        for bucket, key, new in transition.state.overlay.changed():
+            if bucket not in _PER_BLOCK:
+                self._writes.setdefault((bucket, key), {})[leaf] = new
+                keys.append((bucket, key))
+        return tuple(keys)
+
+    def apply(self, tip: TipState, checked: CheckedStatement) -> tuple[Key, ...]:
+        """Apply one statement to the pending state, and return the state keys that it changed.
+
+        If it raises RuleViolation, nothing is changed.
+        """
+        transition = self.begin(tip)
+        add_to(transition, checked)
+        return self.keep(checked.statement.leaf, transition)
+
+    def forget(self, leaf: bytes, keys: tuple[Key, ...]) -> None:
+        """Undo the writes of the statement `leaf`. Later writes to the same keys are kept."""
+        for key in keys:
+            written = self._writes[key]
+            del written[leaf]
+            if not written:
+                del self._writes[key]
+
+    def clear(self) -> None:
+        self._writes.clear()

@@ -1,0 +1,144 @@
+"""Throttles this node's clients so that their backlog is about what the chain confirms in a few seconds.
+
+Statements relayed by peers are not throttled here; the pool's own limits bound them.
+
+Every node sees the space that a block frees. If each filled it, the network would accept many times what it
+can confirm. A node therefore measures how fast its *own* clients' statements are confirmed, and allows a few
+seconds' worth plus a small constant. A node that takes more than its share slows everyone down, which lowers
+all allowances, while the constant lifts the small ones. Busy nodes thus converge on equal shares.
+
+Authors on one node share in the same way. When the allowance is used up, authors with fewer waiting
+statements than the others may still submit, so one busy author cannot lock the others out.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Container
+from dataclasses import dataclass
+from math import ceil
+from typing import Final
+
+BACKLOG_SECONDS: Final = 2.5
+"""Target time in which the chain should confirm the statements that wait in the mempool.
+
+On networks where `BACKLOG_SPACINGS` block intervals take longer, that longer time is the target.
+"""
+BACKLOG_SPACINGS: Final = 2
+OWN_MIN: Final = 32
+"""Number of waiting statements that a node's clients are always allowed, before rate-based additions."""
+IDLE_STATEMENTS: Final = 256
+"""Extra burst of statements allowed on an idle network.
+
+It is reduced by the statements confirmed in the last `IDLE_SECONDS`, and by those waiting from other nodes.
+"""
+IDLE_SECONDS: Final = 10.0
+POOL_BACKLOG_FACTOR: Final = 4.0
+"""Mempool size at which clients' submissions are refused, as a multiple of the target backlog.
+
+The target backlog is what the chain confirms in a few seconds, but at least `IDLE_STATEMENTS`. Statements
+relayed by peers count towards the size.
+"""
+RESERVE: Final = 0.5
+"""Extra capacity reserved for authors with few waiting statements, as a fraction of the node's allowance."""
+RATE_BLOCKS: Final = 6
+"""Number of recent blocks over which confirmation rates are measured."""
+RATE_SECONDS_MIN: Final = 1.0
+"""Shortest period over which a rate is measured, because blocks arrive almost at once during catch-up."""
+RETRY_SECONDS_MAX: Final = 60
+
+
+@dataclass(frozen=True, slots=True)
+class _Confirmed:
+    """The number of statements that one block confirmed: in total, and from this node's clients."""
+
+    at: float
+    all: int
+    own: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SubmissionLimits:
+    """The current limits on waiting statements, beyond which clients are asked to retry later."""
+
+    own: int
+    """Maximum number of waiting statements from this node's clients."""
+    all: int
+    """Pool size, including relayed statements, at which this node's clients are refused."""
+    retry_seconds: int
+    """Estimated time until more statements are accepted, at the current confirmation rate."""
+
+
+class Allowance:
+    """Computes how many more statements clients may submit. All times are seconds on one monotonic clock."""
+
+    def __init__(self, *, spacing_ms: int) -> None:
+        """`spacing_ms` is the network's target interval between blocks."""
+        self._seconds = max(BACKLOG_SECONDS, BACKLOG_SPACINGS * spacing_ms / 1_000)
+        self._blocks: deque[_Confirmed] = deque(maxlen=RATE_BLOCKS + 1)
+        self._own: dict[bytes, bytes] = {}
+        """The author of each waiting statement from this node's clients, by leaf hash."""
+        self._authors: Counter[bytes] = Counter()
+        self._own_left = 0
+
+    def on_taken(self, leaf: bytes, author: bytes) -> None:
+        """Record that a client's statement entered the pool."""
+        if leaf not in self._own:
+            self._own[leaf] = author
+            self._authors[author] += 1
+
+    def on_left(self, leaf: bytes) -> None:
+        """Record that a statement left the pool."""
+        author = self._own.pop(leaf, None)
+        if author is None:
+            return
+        self._own_left += 1
+        self._authors[author] -= 1
+        if not self._authors[author]:
+            del self._authors[author]
+
+    def on_block(self, statements: int, now: float) -> None:
+        """Record how many statements a block confirmed. Call `on_left` for the confirmed statements first."""
+        self._blocks.append(_Confirmed(now, statements, self._own_left))
+        self._own_left = 0
+
+    def keep(self, leaves: Container[bytes]) -> None:
+        """Forget all statements that are not in `leaves`, after the pool has been rebuilt."""
+        for leaf in [leaf for leaf in self._own if leaf not in leaves]:
+            self.on_left(leaf)
+
+    def rates(self, now: float) -> tuple[float, float]:
+        """Return the recent confirmation rate in statements per second: in total, and for this node's clients."""
+        if not self._blocks:
+            return 0.0, 0.0
+        seconds = max(now - self._blocks[0].at, RATE_SECONDS_MIN)
+        later = list(self._blocks)[1:]
+        return sum(block.all for block in later) / seconds, sum(block.own for block in later) / seconds
+
+    def limits(self, waiting: int, now: float) -> SubmissionLimits:
+        """Return the current submission limits, given that `waiting` statements are in the pool."""
+        every, own = self.rates(now)
+        # Copy first: the writer thread may append while a request handler reads.
+        blocks = list(self._blocks)
+        recent = sum(block.all for block in blocks if now - block.at < IDLE_SECONDS)
+        others = max(0, waiting - len(self._own))
+        idle = max(0, IDLE_STATEMENTS - recent - others)
+        limit = OWN_MIN + idle + int(self._seconds * own)
+        excess = max(0, len(self._own) - limit)
+        return SubmissionLimits(
+            own=limit,
+            all=int(POOL_BACKLOG_FACTOR * max(IDLE_STATEMENTS, self._seconds * every)),
+            retry_seconds=min(ceil(1 + (excess / own if own else 0)), RETRY_SECONDS_MAX),
+        )
+
+    def room(self, author: bytes | None, limits: SubmissionLimits, *, coming: int = 0) -> int:
+        """Return how many more statements `author` may submit; 0 or less means none.
+
+        With `author` None, return the most that any author may submit. `coming` counts client statements that
+        are about to enter the pool.
+        """
+        own = len(self._own) + coming
+        reserve = int(limits.own * (1 + RESERVE)) - own
+        if author is not None:
+            reserve = min(reserve, limits.own // max(1, len(self._authors)) - self._authors[author])
+        return max(limits.own - own, reserve)

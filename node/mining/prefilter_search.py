@@ -1,0 +1,82 @@
+"""The base class of the fast nonce searches, which compare only the first 32 bits of each hash with the target.
+
+The few nonces that pass this filter are confirmed with `hashlib`. Each backend is also tested against
+`hashlib` before it is used. This module imports only the standard library.
+"""
+
+from __future__ import annotations
+
+import struct
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import Final
+
+from .search import NONCE_SPACE, PREFIX_BYTES, TARGET_BYTES, search
+from .sha256_midstate import BLOCK_BYTES, state_after
+
+WORD_SPACE: Final = 2**32
+TAIL: Final = PREFIX_BYTES - PREFIX_BYTES % BLOCK_BYTES
+"""Offset in a header at which its last 64-byte SHA-256 block begins."""
+FIRST_WORD_BITS: Final = 8 * TARGET_BYTES - 32
+
+
+class SearchSelfTestFailed(Exception):
+    """A compiled nonce search gave a different result than `hashlib` in its self-test."""
+
+
+class FirstWordSearch(ABC):
+    """A faster drop-in replacement for `search.search`. Subclasses filter nonces by their hash's first 32 bits."""
+
+    name: str
+    """The backend's name, for messages."""
+    group: int
+    """Number of nonces that the `first` method tests at once. It reports which such set matched, not which nonce."""
+
+    @abstractmethod
+    def first(self, words: Sequence[int], high: int, low: int, count: int, limit: int) -> int:
+        """Return the offset of the first group of nonces with a hash whose first word is at most `limit`, or -1.
+
+        `words` is the result of `words_of`. The nonces have `high` as their upper 32 bits, and `low` to `low
+        + count - 1` as their lower 32 bits.
+        """
+
+    def __call__(self, prefix: bytes, target: int, start: int, count: int) -> int | None:
+        """Return the first nonce in start..start + count - 1 that gives a hash strictly below `target`, or None."""
+        if len(prefix) != PREFIX_BYTES or start < 0 or start + count > NONCE_SPACE or not 0 < target < 2**256:
+            return search(prefix, target, start, count)
+        words = self.words(prefix)
+        limit, end, nonce = target >> FIRST_WORD_BITS, start + count, start
+        while nonce < end:
+            high, low = divmod(nonce, WORD_SPACE)
+            span = min(end - nonce, WORD_SPACE - low)
+            offset = self.first(words, high, low, span, limit)
+            if offset < 0:
+                nonce += span
+                continue
+            group = min(self.group, span - offset)
+            found = search(prefix, target, nonce + offset, group)
+            if found is not None:
+                return found
+            nonce += offset + group
+        return None
+
+    def words(self, prefix: bytes) -> Sequence[int]:
+        """Return the SHA-256 midstate and the remaining words of a header prefix. See `words_of`."""
+        return words_of(prefix)
+
+    def check(self, nonces: int = 2**14) -> None:
+        """Run a self-test, and raise CodeIsWrong unless this search finds the same nonces as `hashlib`."""
+        prefix = bytes(range(PREFIX_BYTES))
+        for target in (2**255, 2**245):
+            expected, got = search(prefix, target, 0, nonces), self(prefix, target, 0, nonces)
+            if expected != got:
+                raise SearchSelfTestFailed(
+                    f"{self.name} failed its self-test: it found nonce {got}, not {expected}"
+                )
+
+
+@lru_cache(maxsize=4)
+def words_of(prefix: bytes) -> tuple[int, ...]:
+    """Return the SHA-256 midstate after a header's first 128 bytes (8 words), then the 6 words before the nonce."""
+    return *state_after(prefix[:TAIL]), *struct.unpack(f">{(PREFIX_BYTES - TAIL) // 4}I", prefix[TAIL:])

@@ -1,0 +1,50 @@
+"""Staggers the times at which producers start mining, in a pseudo-random order derived from the tip's hash.
+
+Without this, all producers of an idle network would start at the same instant, and most easy blocks would go
+stale. The order is a convention, not a consensus rule: a block mined out of turn is still valid, and absent
+producers delay the others by at most :data:`PLACES_MAX` time slots.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from itertools import islice, takewhile
+from typing import Final
+
+from ...consensus.base.hashing import sha256
+from ...consensus.chain import HeaderNode
+
+RECENT_BLOCKS: Final = 60
+"""Number of recent blocks that are examined to find the active producers. One that mined none counts as absent."""
+PLACES_MAX: Final = 3
+"""Maximum number of time slots that a producer waits for its turn to mine. Producers further back start together."""
+SLOT_MS_MAX: Final = 2_000
+"""Longest time slot between two producers' starts: enough for an easy block to be found and to propagate."""
+SLOTS_OF_SPACING: Final = 5
+
+
+def recent_producer_keys(tip: HeaderNode, first: Collection[bytes]) -> frozenset[bytes]:
+    """Return the keys that mined recent blocks. On a young chain, also include `first`, the genesis producers."""
+    recent = takewhile(lambda node: node.height > 0, islice(tip.ancestors(), RECENT_BLOCKS))
+    return frozenset(node.producer for node in recent).union(first if tip.height < RECENT_BLOCKS else ())
+
+
+def mines_alone(tip: HeaderNode, key: bytes, first: Collection[bytes]) -> bool:
+    """Return whether `key` is the only producer that mined recently, counting blocks on side branches too.
+
+    `first` are the producers named in the genesis, which count as active while the chain is young.
+    """
+    if recent_producer_keys(tip, first) != {key}:
+        return False
+    recent = islice(tip.ancestors(), RECENT_BLOCKS)
+    return all(child.producer == key for node in recent for child in node.children())
+
+
+def turn_ms(tip_hash: bytes, key: bytes, others: Iterable[bytes], *, spacing_ms: int) -> int:
+    """Return how long producer `key` waits before mining on top of `tip_hash`, so that producers start in turn.
+
+    `others` are the keys of the active producers, and `spacing_ms` is the target time between blocks.
+    """
+    mine = sha256(tip_hash + key)
+    place = sum(sha256(tip_hash + other) < mine for other in others if other != key)
+    return min(place, PLACES_MAX) * min(SLOT_MS_MAX, spacing_ms // SLOTS_OF_SPACING)

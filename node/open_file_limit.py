@@ -1,0 +1,32 @@
+"""Raises the process's limit of open files, and derives from it how many connections the HTTP API may hold."""
+
+from __future__ import annotations
+
+import resource
+from typing import Final
+
+WANTED: Final = 65_536
+"""The limit of open files that a node requests, or the system's hard limit if that is lower."""
+
+RESERVED_DESCRIPTORS: Final = 192
+"""File descriptors reserved for the store, logs, miners, peers and health checks, and so not given to the API."""
+
+API_CONNECTIONS_MAX: Final = 4_096
+
+
+def raise_limit() -> int:
+    """Raise the soft limit of open files towards the hard limit, and return the resulting limit."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    wanted = WANTED if hard == resource.RLIM_INFINITY else min(WANTED, hard)
+    if soft == resource.RLIM_INFINITY or soft >= wanted:
+        return WANTED if soft == resource.RLIM_INFINITY else soft
+    resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+    return wanted
+
+
+def api_connections_max() -> int:
+    """Return the HTTP API's connection limit: the open-file limit less `RESERVED_DESCRIPTORS`, clamped to 16 to 4,096."""
+    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if soft == resource.RLIM_INFINITY:
+        return API_CONNECTIONS_MAX
+    return max(min(API_CONNECTIONS_MAX, soft - RESERVED_DESCRIPTORS), 16)

@@ -1,0 +1,139 @@
+"""Exchanges peer addresses and clock readings with connected peers.
+
+The node asks each outbound peer for addresses, answers each inbound peer once, advertises its own address,
+and forwards newly learned ones to a few peers. The address book decides which addresses to keep.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final
+
+from ..sync.actions import Action, PeerId, Send
+from ..wire.address_groups import may_advertise
+from ..wire.messages import BY_TYPE, Address, Addresses, Clock, GetAddresses, ShareAddresses
+from .link import PeerLink
+from .rules.address_book import AddressBook
+from .rules.address_entry import Endpoint
+from .rules.address_relay import relay_targets
+from .rules.clock_offsets import ClockOffsets
+
+CLOCK_WARNING_INTERVAL_MS: Final = 600_000
+"""Minimum interval between log warnings that this node's clock is wrong."""
+
+_CLOCK_VERSION: Final = BY_TYPE[Clock].since
+_SHARING_VERSION: Final = BY_TYPE[ShareAddresses].since
+
+_log = logging.getLogger(__name__)
+
+
+class AddressGossip:
+    """Exchanges addresses and clock readings with peers. Each `on_*` method returns the messages to send."""
+
+    def __init__(
+        self,
+        *,
+        book: AddressBook,
+        clocks: ClockOffsets,
+        links: Mapping[PeerId, PeerLink],
+        clock_ms: Callable[[], int],
+        own_address: Endpoint | None,
+    ) -> None:
+        """`own_address` is the numeric address at which peers can reach this node, if one is configured."""
+        self._book = book
+        self._clocks = clocks
+        self._links = links
+        self._clock_ms = clock_ms
+        self._own_address = own_address
+        self._warned_ms: int | None = None
+
+    def on_connected(self, link: PeerLink) -> Sequence[Action]:
+        """Send a new peer the time and this node's address.
+
+        An outbound peer is asked for addresses. For an inbound peer, its listening address is recorded.
+        """
+        actions: list[Action] = []
+        if link.connection.peer.version >= _CLOCK_VERSION:
+            actions.append(Send(link.id, Clock(time_ms=self._clock_ms())))
+        if link.blocks_only:
+            return actions
+        if self._shares(link):
+            actions += self._advertise(link)
+        if link.dialed is not None:
+            link.allowance.on_asked()
+            return [*actions, Send(link.id, GetAddresses())]
+        return [*actions, *self._note_listener(link)]
+
+    def _advertise(self, link: PeerLink) -> Sequence[Action]:
+        if self._own_address is None:
+            return []
+        host, port = self._own_address
+        if not may_advertise(link.connection.remote[0], host):
+            return []  # this address is not routable from the peer
+        address = Address(host=host, port=port, last_seen_ms=self._clock_ms())
+        return [Send(link.id, ShareAddresses(addresses=(address,)))]
+
+    def _note_listener(self, link: PeerLink) -> Sequence[Action]:
+        """Add an inbound peer's claimed listening address to the address book, and forward it if it is new."""
+        port = link.connection.peer.listen_port
+        if not port:
+            return []
+        host, now_ms = link.connection.remote[0], self._clock_ms()
+        address = Address(host=host, port=port, last_seen_ms=now_ms)
+        added = self._book.add_heard([address], source_host=host, now_ms=now_ms)
+        return self._forward(added, link)
+
+    def on_get_addresses(self, link: PeerLink, _message: GetAddresses) -> Sequence[Action]:
+        """Answer only an inbound peer's first `GetAddresses`, so that the address book cannot be harvested."""
+        if link.dialed is not None or link.has_addresses or link.blocks_only:
+            return [Send(link.id, Addresses(addresses=()))]
+        link.has_addresses = True
+        answer = self._book.answer(link.connection.remote[0], self._clock_ms())
+        return [Send(link.id, Addresses(addresses=answer))]
+
+    def on_addresses(self, link: PeerLink, message: Addresses) -> Sequence[Action]:
+        """Add the addresses that a peer sent in reply to `GetAddresses` to the address book."""
+        if not link.blocks_only:
+            self._add_addresses(link, message.addresses)
+        return []
+
+    def on_share_addresses(self, link: PeerLink, message: ShareAddresses) -> Sequence[Action]:
+        """Add unsolicited addresses to the address book, and forward the new ones."""
+        return [] if link.blocks_only else self._forward(self._add_addresses(link, message.addresses), link)
+
+    def on_clock(self, link: PeerLink, message: Clock) -> Sequence[Action]:
+        """Compare an outbound peer's clock with this node's, and log a warning if the local clock seems wrong."""
+        if link.dialed is None:
+            return []
+        now_ms = self._clock_ms()
+        self._clocks.add(link.node_key, message.time_ms, now_ms)
+        warning = self._clocks.warning()
+        if warning is not None and (
+            self._warned_ms is None or now_ms - self._warned_ms >= CLOCK_WARNING_INTERVAL_MS
+        ):
+            self._warned_ms = now_ms
+            _log.warning("%s", warning)
+        return []
+
+    def _add_addresses(self, link: PeerLink, addresses: Sequence[Address]) -> Sequence[Address]:
+        counted = link.allowance.take(addresses, time.monotonic())
+        return self._book.add_heard(counted, source_host=link.connection.remote[0], now_ms=self._clock_ms())
+
+    def _forward(self, addresses: Sequence[Address], source: PeerLink) -> Sequence[Action]:
+        peers = {
+            link.id: link.connection.remote[0]
+            for link in self._links.values()
+            if link.id != source.id and self._shares(link)
+        }
+        return [
+            Send(peer, ShareAddresses(addresses=(address,)))
+            for address in addresses
+            for peer in relay_targets(address, list(peers), self._book.secret, self._clock_ms())
+            if may_advertise(peers[peer], address.host)
+        ]
+
+    @staticmethod
+    def _shares(link: PeerLink) -> bool:
+        return not link.blocks_only and link.connection.peer.version >= _SHARING_VERSION

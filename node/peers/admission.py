@@ -1,0 +1,168 @@
+"""Admission control for peers: applies allow and deny lists, bans, and the limit on inbound connections.
+
+Decisions depend on a peer's address and node key. The policies are in `rules.bans` and `rules.eviction`, and
+`hub` handles the traffic of admitted peers.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import OrderedDict
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final
+
+from ..settings.value_types import PeerPattern
+from ..wire.address_groups import canonical_host, network_group
+from ..wire.connection import PeerConnection
+from ..wire.errors import DisconnectReason, HandshakeError
+from ..wire.limits import PROTOCOL_BAN_SECONDS
+from .link import PeerLink
+from .rules.address_book import AddressBook
+from .rules.address_entry import Endpoint
+from .rules.bans import BanList
+from .rules.counts import PeerCounts
+from .rules.eviction import InboundPeer, choose_to_evict
+
+KEYS_MAX: Final = 1_024
+"""Maximum number of addresses for which the node key seen there is remembered."""
+
+_log = logging.getLogger(__name__)
+
+Refusal = tuple[DisconnectReason, str]
+"""The reason code and the explanation sent to a peer whose connection is rejected."""
+
+
+class PeerAdmission:
+    """Decides which peers may connect, which are evicted, and which are banned."""
+
+    def __init__(
+        self,
+        *,
+        book: AddressBook,
+        bans: BanList,
+        clock_ms: Callable[[], int],
+        max_inbound: int,
+        allow: Sequence[PeerPattern] = (),
+        deny: Sequence[PeerPattern] = (),
+    ) -> None:
+        """Set up admission control for at most `max_inbound` inbound peers.
+
+        If `allow` is not empty, only the peers that it matches are admitted, and they are never evicted. A
+        peer that matches `deny` is rejected even if `allow` matches it too.
+        """
+        self.book = book
+        self.bans = bans
+        self.max_inbound = max_inbound
+        self.counts = PeerCounts()
+        self._clock_ms = clock_ms
+        self._allow = tuple(allow)
+        self._deny = tuple(deny)
+        self._keys: OrderedDict[Endpoint, bytes] = OrderedDict()
+        self.on_ban: Callable[[], None] = lambda: None
+        """Callback that is called when a peer is banned for misbehaviour."""
+
+    # Node keys of addresses.
+
+    def note_key(self, endpoint: Endpoint, node_key: bytes) -> None:
+        """Remember the key of the node that answered at an address."""
+        self._keys[endpoint] = node_key
+        self._keys.move_to_end(endpoint)
+        while len(self._keys) > KEYS_MAX:
+            self._keys.popitem(last=False)
+
+    def endpoints_of(self, node_keys: Iterable[bytes]) -> set[Endpoint]:
+        """Return the addresses at which these nodes answered."""
+        wanted = set(node_keys)
+        return {endpoint for endpoint, key in self._keys.items() if key in wanted}
+
+    # Allow list, deny list and bans.
+
+    def admits_host(self, host: str) -> bool:
+        """Return whether the allow list, deny list and bans admit a host whose node key is not known yet."""
+        if canonical_host(host) is None:
+            return True  # a DNS name; its address is checked after connecting
+        if any(item.matches(host) for item in self._deny):
+            return False
+        only_networks = self._allow and all(item.network is not None for item in self._allow)
+        if only_networks and not any(item.matches(host) for item in self._allow):
+            return False
+        return self.bans.find(host, None, self._clock_ms()) is None
+
+    def may_dial(self, endpoint: Endpoint) -> bool:
+        """Return whether an address may be dialed, given its host and the node key last seen there."""
+        host, key = endpoint[0], self._keys.get(endpoint)
+        if not self.admits_host(host):
+            return False
+        ban = None if key is None else self.bans.find("", key, self._clock_ms())
+        return ban is None or (not ban.by_operator and self.book.is_manual(endpoint))
+
+    def refusal(self, connection: PeerConnection, dialed: Endpoint | None) -> Refusal | None:
+        """Return why the allow list, deny list or a ban rejects an authenticated peer, or None if it is admitted."""
+        host, key = connection.remote[0], connection.peer.node_key
+        if not self._is_admitted(host, key):
+            return DisconnectReason.BANNED, "this node's allow or deny list excludes this peer"
+        ban = self.bans.find(host, key, self._clock_ms())
+        if ban is not None and (ban.by_operator or not self.is_named(dialed, key)):
+            return DisconnectReason.BANNED, ban.reason
+        return None
+
+    def _is_admitted(self, host: str, node_key: bytes) -> bool:
+        if any(item.matches(host, node_key) for item in self._deny):
+            return False
+        return not self._allow or self._is_allowed(host, node_key)
+
+    def _is_allowed(self, host: str, node_key: bytes) -> bool:
+        return any(item.matches(host, node_key) for item in self._allow)
+
+    def is_named(self, dialed: Endpoint | None, node_key: bytes) -> bool:
+        """Return whether the operator added this peer manually, judging by the dialed address or its node key."""
+        if dialed is not None and self.book.is_manual(dialed):
+            return True
+        return any(key == node_key and self.book.is_manual(endpoint) for endpoint, key in self._keys.items())
+
+    # Eviction.
+
+    def is_protected(self, host: str, node_key: bytes, dialed: Endpoint | None = None) -> bool:
+        """Return whether a peer is exempt from eviction because it is a manual peer or on the allow list."""
+        return self.is_named(dialed, node_key) or self._is_allowed(host, node_key)
+
+    def choose_victim(self, links: Iterable[PeerLink]) -> PeerLink | None:
+        """Return the inbound connection to evict for a new peer, or None if all are protected."""
+        now_ms = self._clock_ms()
+        candidates = {link.id: link for link in links if link.dialed is None and not link.is_ended}
+        peers = [
+            InboundPeer(
+                id=link.id,
+                group=network_group(link.connection.remote[0]),
+                since=link.since,
+                ping_seconds=link.connection.session.best_round_trip_seconds,
+                last_block=link.last_block,
+                last_statement=link.last_statement,
+                is_discouraged=self.bans.is_discouraged(link.connection.remote[0], now_ms),
+                is_protected=self.is_protected(link.connection.remote[0], link.node_key),
+            )
+            for link in candidates.values()
+        ]
+        victim = choose_to_evict(peers, self.book.secret)
+        return None if victim is None else candidates[victim]
+
+    # Misbehaviour.
+
+    def on_refused(self, remote: tuple[str, int], error: HandshakeError) -> None:
+        """Mark an address as first to be evicted, because it broke the protocol during the handshake.
+
+        Its node key is not known at that point, and so cannot be banned.
+        """
+        if error.misbehaviour:
+            self.bans.discourage(remote[0], self._clock_ms() + PROTOCOL_BAN_SECONDS * 1_000)
+
+    def on_offence(self, link: PeerLink, reason: str, detail: str) -> None:
+        """Log and score a peer's misbehaviour, and ban it if the score is high enough. Manual peers are never banned."""
+        host = link.connection.remote[0]
+        _log.warning("peer %s:%d misbehaved: %s: %s", *link.connection.remote, reason, detail)
+        self.counts.offences[reason] += 1
+        if self.is_named(link.dialed, link.node_key):
+            return
+        if self.bans.on_offence(link.node_key, host, reason, detail, self._clock_ms()) is not None:
+            self.counts.bans[reason] += 1
+            self.on_ban()

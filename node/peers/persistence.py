@@ -1,0 +1,154 @@
+"""Saves and loads the address book, the bans and the anchor peers, in `Table.PEERS` and `Table.BANS`.
+
+Unreadable rows are skipped, because the node can run without any of this data.
+
+Anchors are the block-relay peers to reconnect to after a restart. They are written only at a clean shutdown
+and deleted at the next start, so that a node which an anchor crashed does not return to it.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from ...consensus.base.encoding import U16, as_array, as_list, as_text, as_uint, pack, unpack
+from ...consensus.base.errors import DecodeError
+from ..settings.value_types import PeerPattern
+from ..store.errors import StoreError
+from ..store.interface import Store, Writer
+from ..store.schema import Table
+from ..wire.limits import MAX_ANCHORS, MAX_HOST_BYTES
+from .rules.address_book import AddressBook
+from .rules.address_entry import AddressEntry, Endpoint, RandomSource
+from .rules.bans import Ban, BanList
+
+SECRET_BYTES: Final = 32
+SECRET_KEY: Final = b"secret"
+"""Key in `Table.PEERS` of the address book's hashing secret. It cannot clash with address keys, which contain `|`."""
+ANCHORS_KEY: Final = b"anchors"
+
+_MAX_ROW_BYTES: Final = 4_096
+
+_log = logging.getLogger(__name__)
+
+Rows = Mapping[Table, Mapping[bytes, bytes]]
+"""Encoded rows to store, by table and key."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StoredPeers:
+    """The address book, the bans and the peers to reconnect to ("anchors"), as loaded from the store at startup."""
+
+    book: AddressBook
+    bans: BanList
+    anchors: tuple[Endpoint, ...]
+    trouble: StoreError | None = None
+    """The store error that prevented deleting the saved list of peers to reconnect to after loading it, if any."""
+
+
+def load_stored_peers(store: Store, *, random: RandomSource, new_secret: Callable[[], bytes]) -> StoredPeers:
+    """Load the saved address book, bans and peers to reconnect to, and delete that last list from the store."""
+    with store.read() as reader:
+        rows = dict(reader.scan(Table.PEERS))
+        ban_rows = dict(reader.scan(Table.BANS))
+    anchors = _anchors(rows.pop(ANCHORS_KEY, None))
+    trouble = None
+    if anchors:
+        try:
+            store.transact(lambda writer: writer.delete(Table.PEERS, ANCHORS_KEY))
+        except StoreError as error:
+            _log.warning("could not delete the anchor peers from the store: %s", error)
+            trouble = error
+    secret = rows.pop(SECRET_KEY, b"")
+    book = AddressBook(secret=secret if len(secret) == SECRET_BYTES else new_secret(), random=random)
+    book.restore(_entries(rows.values()))
+    bans = BanList()
+    for key, value in ban_rows.items():
+        try:
+            bans.restore(PeerPattern.parse(key.decode()), Ban.decode(value))
+        except (DecodeError, ValueError):
+            continue
+    return StoredPeers(book=book, bans=bans, anchors=anchors, trouble=trouble)
+
+
+def _entries(values: Iterable[bytes]) -> list[AddressEntry]:
+    """Decode stored peer addresses, skipping malformed ones.
+
+    Addresses that have been connected to come first, so that they win any collision in the address book.
+    """
+    entries = []
+    for value in values:
+        try:
+            entries.append(AddressEntry.decode(value))
+        except DecodeError:
+            continue
+    return sorted(entries, key=lambda entry: (not entry.tried, entry.endpoint))
+
+
+def _anchors(row: bytes | None) -> tuple[Endpoint, ...]:
+    if row is None:
+        return ()
+    try:
+        items = as_list(unpack(row, max_bytes=_MAX_ROW_BYTES), "anchors", max_items=MAX_ANCHORS)
+        pairs = [as_array(item, "anchor", 2) for item in items]
+        return tuple(
+            (as_text(host, "host", max_bytes=MAX_HOST_BYTES), as_uint(port, "port", U16))
+            for host, port in pairs
+        )
+    except DecodeError:
+        return ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PeerSnapshot:
+    """An immutable snapshot of the address book and bans, which another thread can safely write to the store."""
+
+    secret: bytes
+    entries: tuple[AddressEntry, ...]
+    bans: Mapping[PeerPattern, Ban]
+    anchors: tuple[Endpoint, ...] = ()
+    """The block-relay peers to reconnect to at the next start. Set only at a clean shutdown."""
+
+    def rows(self) -> Rows:
+        """Encode the snapshot as rows of `Table.PEERS` and `Table.BANS`."""
+        peers = {_key(entry): entry.encode() for entry in self.entries}
+        peers[SECRET_KEY] = self.secret
+        if self.anchors:
+            peers[ANCHORS_KEY] = pack([list(item) for item in self.anchors])
+        return {
+            Table.PEERS: peers,
+            Table.BANS: {str(pattern).encode(): ban.encode() for pattern, ban in self.bans.items()},
+        }
+
+
+def take_peer_snapshot(
+    book: AddressBook, bans: BanList, now_ms: int, anchors: tuple[Endpoint, ...] = ()
+) -> PeerSnapshot:
+    """Drop expired bans and worthless addresses, then return a snapshot of the address book and bans."""
+    book.drop_terrible(now_ms)
+    return PeerSnapshot(
+        secret=book.secret, entries=book.to_store(), bans=bans.active(now_ms), anchors=anchors
+    )
+
+
+def save_peer_snapshot(store: Store, picture: PeerSnapshot) -> None:
+    """Replace the stored address book and bans with a snapshot, unless they are unchanged. Thread-safe."""
+    wanted = picture.rows()
+    with store.read() as reader:
+        if all(dict(reader.scan(table)) == rows for table, rows in wanted.items()):
+            return
+
+    def change(writer: Writer) -> None:
+        for table, rows in wanted.items():
+            for key, _ in list(writer.scan(table)):
+                if key not in rows:
+                    writer.delete(table, key)
+            writer.put_many(table, sorted(rows.items()))
+
+    store.transact(change)
+
+
+def _key(entry: AddressEntry) -> bytes:
+    return f"{entry.host}|{entry.port}".encode()

@@ -1,0 +1,61 @@
+"""Rate-limits the addresses that each peer sends, and chooses the peers to which a new address is forwarded.
+
+A peer's allowance refills slowly, and grows by one full reply when this node asks it for addresses. Addresses
+beyond the allowance are ignored, which stops flooding without affecting honest peers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+
+from ....consensus.base.encoding import pack
+from ....consensus.base.hashing import tagged_hash
+from ...sync.actions import PeerId
+from ...wire.limits import ADDRESS_RELAY_PEERS, ADDRESSES_PER_SECOND, MAX_ADDRESSES
+from ...wire.messages import Address
+
+RELAY_TURN_MS = 86_400_000
+"""Period during which an address is forwarded to the same peers, so that repeating it spreads it no further."""
+
+RELAY_FRESH_MS = 600_000
+"""An address last seen longer ago than this is not forwarded to other peers."""
+
+
+class AddressAllowance:
+    """A token bucket that limits how many addresses are accepted from one peer. `now` is in monotonic seconds."""
+
+    def __init__(self, now: float) -> None:
+        """Start with one token, so that the peer can advertise its own address."""
+        self._tokens = 1.0
+        self._filled_at = now
+
+    def on_asked(self) -> None:
+        """Allow one full reply of addresses, because this node has sent the peer `GetAddresses`."""
+        self._tokens += MAX_ADDRESSES
+
+    def take(self, addresses: Sequence[Address], now: float) -> Sequence[Address]:
+        """Return as many of a peer's addresses as its rate limit allows now, and charge them to that limit.
+
+        Unused allowance accumulates up to the size of one full `GetAddresses` reply.
+        """
+        gained = max(0.0, now - self._filled_at) * ADDRESSES_PER_SECOND
+        self._tokens = max(self._tokens, min(self._tokens + gained, float(MAX_ADDRESSES)))
+        self._filled_at = max(now, self._filled_at)
+        counted = addresses[: int(self._tokens)]
+        self._tokens -= len(counted)
+        return counted
+
+
+def relay_targets(
+    address: Address, peers: Collection[PeerId], secret: bytes, now_ms: int
+) -> tuple[PeerId, ...]:
+    """Return the few peers to forward a new address to. The choice for an address is stable for a day."""
+    if now_ms - address.last_seen_ms > RELAY_FRESH_MS:
+        return ()
+    turn = now_ms // RELAY_TURN_MS
+
+    def rank(peer: PeerId) -> bytes:
+        parts = pack([address.host, address.port, turn, peer])
+        return tagged_hash("facechain/address-relay", secret, parts)
+
+    return tuple(sorted(peers, key=rank)[:ADDRESS_RELAY_PEERS])

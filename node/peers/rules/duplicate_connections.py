@@ -1,0 +1,56 @@
+"""Chooses between two connections to the same node, and detects when another node is using this node's key."""
+
+from __future__ import annotations
+
+from collections import deque
+
+CROSSING_SECONDS = 5.0
+"""Two connections that nodes open to each other within this time count as simultaneous.
+
+With a longer gap, the two ends may disagree about which is newer, close both, and reconnect.
+"""
+
+REPLACED_MANY = 3
+REPLACED_SECONDS = 120.0
+"""Time window for suspecting that another node uses this node's key.
+
+The suspicion arises if one peer closes `REPLACED_MANY` of this node's connections as duplicates within it.
+"""
+REPLACED_KEPT = 64
+CLONE_WARNING_SECONDS = 600.0
+"""Minimum interval between log warnings about a cloned node key."""
+
+
+def newer_stays(*, older_seconds: float, same_way: bool, opener: bytes, other: bytes) -> bool:
+    """Return whether a new connection replaces one to the same node that has been open for `older_seconds`.
+
+    It normally does, because the node that opened it may have lost the older one. If both nodes dialed each
+    other at about the same time, the connection opened by the smaller key is kept.
+
+    `same_way` means that one node opened both. `opener` is the key of the node that opened the new
+    connection, and `other` is the key at its other end.
+    """
+    return older_seconds > CROSSING_SECONDS or same_way or opener < other
+
+
+class CloneWatch:
+    """Detects that another node uses this node's key, which makes peers keep swapping one for the other."""
+
+    def __init__(self) -> None:
+        self._replaced: deque[tuple[bytes, float]] = deque(maxlen=REPLACED_KEPT)
+        self._warned_at: float | None = None
+
+    def on_replaced(self, peer: bytes, now: float) -> str | None:
+        """Record that a peer closed this node's connection as a duplicate. Return a warning to log, if one is due."""
+        self._replaced.append((peer, now))
+        times = sum(key == peer and now - at <= REPLACED_SECONDS for key, at in self._replaced)
+        if times < REPLACED_MANY or (
+            self._warned_at is not None and now - self._warned_at < CLONE_WARNING_SECONDS
+        ):
+            return None
+        self._warned_at = now
+        return (
+            f"peer {peer.hex()[:16]} closed {times} of this node's connections as duplicates: another node seems to have "
+            "this node's key, as after a copy of its data directory; stop one of them, remove its node-key.pem, and "
+            "start it again"
+        )

@@ -1,0 +1,144 @@
+"""Caches decoded batches, because audits often ask for many images of the same batch.
+
+An entry contains what all records of a batch share at one tip. Request handlers add the parts that they
+compute.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+from threading import Lock
+from typing import Any, Final
+
+from ...consensus.base.merkle import Tree
+from ...consensus.payloads import ImageBatch
+from ...consensus.records import Records
+from ...consensus.statement import BatchHeader, Statement
+from ..index.chain_index import ChainReader, Place
+from .related_statements import RelatedStatements
+
+KEPT_BYTES: Final = 24 * 2**20
+"""Memory limit of the batch cache. A batch larger than this is decoded again for every request."""
+
+_OWN_BYTES: Final = 4_096
+"""Estimated memory of a cached batch, apart from its records, Merkle tree and proof files."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SharedProofParts:
+    """The encoded parts of a proof file before and after the record, which all records of a batch share."""
+
+    before: bytes
+    after: bytes
+    counted_at: bytes | None
+    """Hash of the block whose state proves whether an image was withdrawn or attested. None in protocol version 1."""
+
+    @property
+    def byte_count(self) -> int:
+        """Approximate memory use."""
+        return len(self.before) + len(self.after)
+
+
+@dataclass(slots=True, kw_only=True)
+class CachedBatch:
+    """A decoded batch of the active chain, with cached results that are valid at one tip."""
+
+    tip: bytes
+    """Hash of the tip at which this entry is valid."""
+    block_hash: bytes
+    statement: Statement
+    """The batch statement, without its payload."""
+    batch: BatchHeader
+    records: Records
+    named: frozenset[int]
+    """Indexes of records with their own withdrawal, erasure or attestation. All others share the cached results."""
+    claim: dict[str, Any] | None = None
+    """The cached API description of a record that is not in `named`."""
+    told: tuple[str, str] | None = None
+    """The JSON text of `claim`, split into the parts before and after the record's own fields."""
+    around: dict[bool, SharedProofParts] = field(default_factory=dict)
+    """The shared parts of proof files for records not in `named`, keyed by whether a checkpoint chain was requested."""
+    _tree: Tree | None = None
+    _growing: Lock = field(default_factory=Lock, compare=False)
+
+    @property
+    def tree(self) -> Tree:
+        """The Merkle tree over the records. It is computed on first use, while other threads wait."""
+        with self._growing:
+            if self._tree is None:
+                self._tree = self.records.tree()
+            return self._tree
+
+    @property
+    def byte_count(self) -> int:
+        """Approximate memory use of the batch, including its Merkle tree."""
+        files = sum(item.byte_count for item in self.around.values())
+        return _OWN_BYTES + 2 * len(self.records.packed) + files
+
+    def at(self, tip: bytes, named: frozenset[int]) -> CachedBatch:
+        """Return a copy of this cached batch for another tip, without the results that depend on the tip.
+
+        `named` are the indexes of its records that have their own withdrawal, erasure or attestation at that
+        tip.
+        """
+        return replace(self, tip=tip, named=named, claim=None, told=None, around={})
+
+
+class BatchCache:
+    """A thread-safe LRU cache of decoded batches."""
+
+    def __init__(self, kept_bytes: int = KEPT_BYTES) -> None:
+        self._kept_bytes = kept_bytes
+        self._kept: dict[Place, CachedBatch] = {}
+        """The cached batches, least recently used first."""
+        self._lock = Lock()
+
+    def open(self, chain: ChainReader, place: Place) -> CachedBatch | None:
+        """Return the batch at a place of the active chain; None when there is none, or its records were pruned."""
+        tip, kept = chain.tip_hash(), self._cached(place)
+        if kept is not None and kept.tip == tip:
+            return kept
+        opened = _open(chain, place, tip, kept)
+        if opened is not None:
+            self.keep(place, opened)
+        return opened
+
+    def at_hand(self, chain: ChainReader, place: Place) -> CachedBatch | None:
+        """Return the batch at `place` only if it is already cached for the current tip, otherwise None."""
+        kept = self._cached(place)
+        return kept if kept is not None and kept.tip == chain.tip_hash() else None
+
+    def _cached(self, place: Place) -> CachedBatch | None:
+        with self._lock:
+            kept = self._kept.pop(place, None)
+            if kept is not None:
+                self._kept[place] = kept
+            return kept
+
+    def keep(self, place: Place, opened: CachedBatch) -> None:
+        """Cache a new or grown batch, evicting the least recently used ones to stay within the memory limit."""
+        with self._lock:
+            self._kept.pop(place, None)
+            self._kept[place] = opened
+            held = sum(item.byte_count for item in self._kept.values())
+            while held > self._kept_bytes:
+                held -= self._kept.pop(next(iter(self._kept))).byte_count
+
+
+def _open(chain: ChainReader, place: Place, tip: bytes, known: CachedBatch | None) -> CachedBatch | None:
+    block_hash = chain.block_hash(place.height)
+    if block_hash is None:
+        return None
+    if known is not None and known.block_hash == block_hash:
+        return known.at(tip, RelatedStatements(chain).records(known.statement.id))
+    statement = chain.statement_at(place)
+    if statement is None or statement.header.batch is None:
+        return None
+    return CachedBatch(
+        tip=tip,
+        block_hash=block_hash,
+        statement=Statement(statement.header_bytes, statement.signature, b""),
+        batch=statement.header.batch,
+        records=ImageBatch.decode(statement.payload).records,
+        named=RelatedStatements(chain).records(statement.id),
+    )

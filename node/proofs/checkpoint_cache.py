@@ -1,0 +1,50 @@
+"""Caches old links of the checkpoint chain in a file.
+
+Rebuilding them is slow, and impossible once the data is pruned. The file is verified like untrusted input
+when it is read, so damage only costs a rebuild.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+
+from ...consensus.audit.checkpoint_chain import (
+    MAX_KEYS,
+    MAX_LINK_BYTES,
+    MAX_LINKS,
+    AdministratorSet,
+    CheckpointLink,
+)
+from ...consensus.base.encoding import as_array, as_bytes, as_list, pack, unpack
+from ...consensus.base.errors import ConsensusError
+from ...consensus.base.hashing import HASH_BYTES
+from ...consensus.params import Genesis
+from ...media.files.atomic_write import Durability, write_file
+
+LinkCache = dict[tuple[bytes, AdministratorSet], CheckpointLink]
+"""Checkpoint links by block hash and by the set of administrators whose votes count."""
+
+_MAX_BYTES = MAX_LINKS * (MAX_LINK_BYTES + MAX_KEYS * HASH_BYTES + 16)
+
+
+def read_links(path: Path, genesis: Genesis) -> LinkCache:
+    """Load the cached checkpoint links, stopping at the first invalid one. A missing file gives none."""
+    found: LinkCache = {}
+    try:
+        for item in as_list(unpack(path.read_bytes(), max_bytes=_MAX_BYTES), "links", max_items=MAX_LINKS):
+            keys, encoded = as_array(item, "kept link", 2)
+            known = AdministratorSet.decode(as_bytes(keys, "administrators"))
+            link = CheckpointLink.decode(as_bytes(encoded, "link"))
+            link.check(genesis, known.keys, known.quorum)
+            found[link.sealed.hash, known] = link
+    except (OSError, ConsensusError):
+        return found
+    return found
+
+
+def write_links(path: Path, links: LinkCache) -> None:
+    """Replace the cache file with `links`. Write errors, such as a full disk, are ignored."""
+    items = [[known.encode(), link.encode()] for (_, known), link in links.items()]
+    with suppress(OSError):
+        write_file(path, pack(items), durability=Durability.NONE)

@@ -1,0 +1,335 @@
+"""Builds the checkpoint chain that leads from the genesis to the newest checkpoint.
+
+Each *link* is a checkpoint with the administrators' votes for it and a proof of who the administrators are
+after it. An auditor who has only the genesis file can thus follow changes of administrators. This module
+picks as few links as possible, collects their votes and caches them. Clients verify them with
+`consensus.audit.checkpoint_chain`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from collections.abc import Set as AbstractSet
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from threading import Lock
+from types import MappingProxyType
+from typing import Final
+
+from ...consensus.audit.checkpoint_chain import (
+    MAX_KEYS,
+    MAX_LINKS,
+    MAX_VOTES,
+    AdministratorSet,
+    CheckpointLink,
+)
+from ...consensus.audit.state_proof import EntryProof
+from ...consensus.base.kv import Bucket, StateReader
+from ...consensus.block import SealedHeader
+from ...consensus.kinds import Role
+from ...consensus.params import Genesis
+from ...consensus.state import (
+    ADMINISTRATORS_KEY,
+    RoleEntry,
+    prove_entry,
+    sub_roots,
+)
+from ...consensus.statement import Statement
+from ..index.chain_index import ChainReader, RecordPlace
+from ..index.checkpoint_votes import Endorsed, changed_quorums, voted_blocks, votes_above
+from ..index.roles import role_entries
+from ..store.meta_keys import GENESIS_KEY
+from ..store.schema import Table
+from .checkpoint_cache import LinkCache, read_links, write_links
+from .errors import EvidenceUnavailable
+from .evidence import collect_evidence, collect_linked_evidence
+from .past_state import REVOCATION_BUCKETS, ROOT_KEY, OverlaidState, PastState, SavedPastState
+
+BLOCKS_BACK_MAX: Final = 250_000
+"""Furthest that the state is rewound for the newest checkpoint: a month of blocks, a few seconds of work."""
+
+OLD_BLOCKS_BACK_MAX: Final = 4_000_000
+"""Furthest that the state is rewound for older checkpoints: over a year of blocks, half a minute of work.
+
+Only their administrators are needed, not their whole state.
+"""
+
+PATIENCE_SECONDS: Final = 1.0
+"""How long a request waits while another builds the checkpoint chain, before it is answered without one."""
+
+CHANGES_MAX: Final = 200_000
+"""Maximum number of entries in which a rewound state may differ from the tip's.
+
+That many take about 60 MB of memory.
+"""
+
+
+Linked = tuple[PastState, tuple[CheckpointLink, ...]]
+"""The state after the newest checkpoint, and the checkpoint chain that leads to it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PlannedLink:
+    """A planned link of the checkpoint chain: a block, and the administrators whose votes count for it."""
+
+    height: int
+    block_hash: bytes
+    known: AdministratorSet
+    quorum: int
+    skipped: frozenset[AdministratorSet] = frozenset()
+    """The administrator sets after checkpoints skipped since the previous link. An auditor may trust any of them."""
+
+    def is_signed(self, genesis: Genesis, voters: AbstractSet[bytes]) -> bool:
+        """Return whether `voters` suffice to confirm this checkpoint.
+
+        They must include a quorum of the administrators known before it (`known`), and of each set of
+        administrators in `skipped`.
+        """
+        counting = voters & self.known.keys
+        return all(
+            len(counting & board.keys) >= board.needed(genesis) for board in (self.known, *self.skipped)
+        )
+
+    @property
+    def key(self) -> tuple[bytes, AdministratorSet]:
+        """The key under which this checkpoint's proof is cached: its block hash and the administrators who count."""
+        return self.block_hash, self.known
+
+
+CheckpointPaths = dict[tuple[AdministratorSet, frozenset[AdministratorSet]], tuple[PlannedLink, ...]]
+"""The shortest checkpoint chains from the genesis found so far.
+
+Each is keyed by the set of administrators after its last checkpoint, and the sets of administrators of the
+later checkpoints that it skips.
+"""
+
+
+def plan_links(
+    genesis: Genesis,
+    endorsed: Iterable[Endorsed],
+    administrators: Mapping[bytes, RoleEntry],
+    quorums: Mapping[int, int] = MappingProxyType({}),
+    *,
+    for_every_auditor: bool = False,
+) -> tuple[PlannedLink, ...]:
+    """Return the shortest checkpoint chain from the genesis to the highest reachable checkpoint, lowest first.
+
+    `endorsed` must ascend by height. `quorums` maps the height of each change of the quorum to the new value.
+    The search keeps the shortest path to each set of administrators and its quorum. With `for_every_auditor`,
+    a step may skip a checkpoint only if a quorum of the administrators after that checkpoint signed it too
+    (`SeenLink.accept`).
+    """
+    ways: CheckpointPaths = {(AdministratorSet.of(genesis), frozenset()): ()}
+    highest: tuple[PlannedLink, ...] = ()
+    for height, block_hash, voters in endorsed:
+        keys = frozenset(key for key, entry in administrators.items() if entry.holds_at(height + 1))
+        changed = max((at for at in quorums if at <= height), default=None)
+        after = AdministratorSet(keys=keys, quorum=None if changed is None else quorums[changed])
+        counting = [
+            (known, skipped) for known, skipped in ways if len(voters & known.keys) >= known.needed(genesis)
+        ]
+        if height == 0 or not counting or len(keys) > MAX_KEYS:
+            continue
+        steps = (
+            PlannedLink(
+                height=height,
+                block_hash=block_hash,
+                known=known,
+                quorum=known.needed(genesis),
+                skipped=skipped,
+            )
+            for known, skipped in sorted(counting, key=lambda item: len(ways[item]))
+        )
+        step = next((item for item in steps if item.is_signed(genesis, voters)), None)
+        if step is not None:
+            highest = (*ways[step.known, step.skipped], step)
+        if for_every_auditor:
+            ways = _skipping(ways, after)
+        if step is not None:
+            _keep_shorter(ways, (after, frozenset()), highest)
+    return highest if len(highest) <= MAX_LINKS else ()
+
+
+def _skipping(ways: CheckpointPaths, board: AdministratorSet) -> CheckpointPaths:
+    """Return the candidate checkpoint chains `ways`, noting that each skips a checkpoint.
+
+    `board` is the set of administrators after the skipped checkpoint.
+    """
+    found: CheckpointPaths = {}
+    for (known, skipped), steps in ways.items():
+        _keep_shorter(
+            found, (known, skipped if board == known or board in skipped else skipped | {board}), steps
+        )
+    return found
+
+
+def _keep_shorter(
+    ways: CheckpointPaths,
+    end: tuple[AdministratorSet, frozenset[AdministratorSet]],
+    steps: tuple[PlannedLink, ...],
+) -> None:
+    if end not in ways or len(steps) < len(ways[end]):
+        ways[end] = steps
+
+
+class LinkProver:
+    """Builds proof files anchored at the newest checkpoint, and caches the checkpoint chain. Thread-safe."""
+
+    def __init__(self, kept: Path | None = None) -> None:
+        """`kept`, if given, is the file in which old links are cached across restarts."""
+        self._lock = Lock()
+        self._file = kept
+        self._planned: tuple[bytes | None, list[tuple[PlannedLink, ...]]] = (None, [])
+        """The root of the parameters tree when the plans were made, and the plans in order of preference."""
+        self._links: LinkCache | None = None
+        self._kept: tuple[SealedHeader, SavedPastState] | None = None
+        """An earlier tip, and the newest checkpoint's state as a difference from that tip's state."""
+
+    def prove(self, chain: ChainReader, place: RecordPlace) -> bytes:
+        """Return a record's proof file, anchored at the newest checkpoint if that covers it, else at the tip.
+
+        Raises:
+            EvidenceUnavailable: no record is there, or its block's body was pruned.
+        """
+        found, _ = self.newest(chain, place.height)
+        if found is None:
+            return collect_evidence(chain, place).encode()
+        return collect_linked_evidence(chain, place, *found).encode()
+
+    def newest(self, chain: ChainReader, height: int = 0) -> tuple[Linked | None, bool]:
+        """Return the newest checkpoint's state and chain, and whether this result may be cached for the tip.
+
+        The first value is None if no provable checkpoint covers `height`. The result is (None, False) if
+        another request held the lock for too long.
+        """
+        if not self._lock.acquire(timeout=PATIENCE_SECONDS):
+            return None, False
+        try:
+            return self._covering(chain, height), True
+        finally:
+            self._lock.release()
+
+    def state_at_hand(self, chain: ChainReader, block_hash: bytes) -> StateReader | None:
+        """Return the ledger state after `block_hash` if it is cached, otherwise None.
+
+        Only the newest checkpoint's state is cached, and only until the tip changes.
+        """
+        kept = self._kept
+        if kept is None or (kept[0].hash, kept[1].block.hash) != (chain.tip_hash(), block_hash):
+            return None
+        return OverlaidState(chain.reader, kept[1].changed)
+
+    def _covering(self, chain: ChainReader, height: int) -> Linked | None:
+        plans = self._plans(chain)
+        while plans[0] and plans[0][-1].height >= height:
+            try:
+                state = self._state(chain, plans[0][-1])
+                return state, self._collect(chain, plans[0], state)
+            except EvidenceUnavailable:
+                if len(plans) == 1:
+                    break
+                del plans[0]
+        return None
+
+    def _plans(self, chain: ChainReader) -> list[tuple[PlannedLink, ...]]:
+        """Return the candidate checkpoint chains in order of preference.
+
+        The chain that every auditor can follow comes first, if it reaches as high. The last is the shortest
+        one, for auditors who start from the genesis.
+        """
+        root = chain.reader.get(Table.PARAMETERS_TREE, ROOT_KEY)
+        if self._planned[0] != root or not self._planned[1]:
+            facts = (
+                _genesis(chain),
+                tuple(voted_blocks(chain)),
+                role_entries(chain, Role.ADMIN),
+                changed_quorums(chain),
+            )
+            full, fewest = plan_links(*facts, for_every_auditor=True), plan_links(*facts)
+            is_better = full and fewest and full != fewest and full[-1].height == fewest[-1].height
+            self._planned = root, [full, fewest] if is_better else [fewest]
+        return self._planned[1]
+
+    def _state(self, chain: ChainReader, step: PlannedLink) -> PastState:
+        """Return the ledger state after the checkpoint `step`, reusing the cached state if it is for that block."""
+        state = PastState(chain, REVOCATION_BUCKETS)
+        tip = state.block
+        if self._kept is not None:
+            base, mark = self._kept
+            if mark.block.hash == step.block_hash and chain.block_hash(base.height) == base.hash:
+                _rewind(state, base.height, BLOCKS_BACK_MAX)
+                state.jump(mark.on(state.changed))
+        _rewind(state, step.height, BLOCKS_BACK_MAX)
+        self._kept = tip, SavedPastState(block=state.block, changed=state.changed)
+        return state
+
+    def _collect(
+        self, chain: ChainReader, steps: tuple[PlannedLink, ...], last: PastState
+    ) -> tuple[CheckpointLink, ...]:
+        """Build the proof of each checkpoint in `steps` that is not cached. Save all but the newest to disk."""
+        links, state, is_new = self._links, last, False
+        if links is None:
+            links = {} if self._file is None else read_links(self._file, _genesis(chain))
+        for step in reversed(steps):
+            if step.key not in links:
+                is_old = step is not steps[-1]
+                state = PastState(chain) if is_old and state is last else state
+                _rewind(state, step.height, OLD_BLOCKS_BACK_MAX if is_old else BLOCKS_BACK_MAX)
+                links[step.key], is_new = _link(chain, step, state), is_new or is_old
+            elif step.skipped and not step.is_signed(
+                _genesis(chain), {vote.author for vote in links[step.key].votes}
+            ):
+                with suppress(
+                    EvidenceUnavailable
+                ):  # the old link still serves auditors who start from the genesis
+                    links[step.key] = replace(links[step.key], votes=_votes(chain, step))
+                    is_new = is_new or step is not steps[-1]
+        self._links = {step.key: links[step.key] for step in steps}
+        if self._file is not None and is_new:
+            write_links(self._file, {step.key: links[step.key] for step in steps[:-1]})
+        return tuple(self._links.values())
+
+
+def _genesis(chain: ChainReader) -> Genesis:
+    return Genesis.decode(chain.reader.get(Table.META, GENESIS_KEY) or b"")
+
+
+def _rewind(state: PastState, height: int, blocks_max: int) -> None:
+    """Rewind `state` to `height`.
+
+    Raises EvidenceUnavailable if that takes more than `blocks_max` blocks or `CHANGES_MAX` changed entries,
+    or if undo data is missing.
+    """
+    if state.height - height > blocks_max:
+        raise EvidenceUnavailable(f"the state after block {height}")
+    while state.height > height:
+        state.step_back()
+        if len(state.changed) > CHANGES_MAX:
+            raise EvidenceUnavailable(f"the state after block {height}")
+
+
+def _link(chain: ChainReader, step: PlannedLink, state: PastState) -> CheckpointLink:
+    return CheckpointLink(
+        sealed=state.block,
+        sub_roots=sub_roots(state),
+        administrators=EntryProof(
+            value=state.get(Bucket.ROLES, ADMINISTRATORS_KEY),
+            proof=prove_entry(state, Bucket.ROLES, ADMINISTRATORS_KEY),
+        ),
+        votes=_votes(chain, step),
+    )
+
+
+def _votes(chain: ChainReader, step: PlannedLink) -> tuple[Statement, ...]:
+    """Return enough administrators' votes to confirm the checkpoint `step`, sorted by author.
+
+    They are read from the blocks above it. Raises EvidenceUnavailable if there are too few.
+    """
+    found: dict[bytes, Statement] = {}
+    genesis = _genesis(chain)
+    for votes in votes_above(chain, step.height, step.block_hash):
+        found |= {vote.author: vote for vote in votes if vote.author in step.known.keys}
+        if step.is_signed(genesis, found.keys()):
+            return tuple(found[author] for author in sorted(found)[:MAX_VOTES])
+    raise EvidenceUnavailable(f"the votes for block {step.height}")

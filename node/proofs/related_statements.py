@@ -1,0 +1,137 @@
+"""Finds the statements that refer to a batch or model: withdrawals, erasures, attestations and measurements.
+
+If there are too many to report, each author gets a quota, which is filled with that author's oldest
+statements. Later statements thus cannot push out earlier ones, and an unfavourable measurement cannot be
+hidden by flooding.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from itertools import islice
+from typing import Final
+
+from ...consensus.audit.evidence_verification import WITHDRAWALS_SHOWN_MAX
+from ...consensus.audit.provenance import MEASUREMENTS
+from ...consensus.kinds import Kind
+from ...consensus.payloads import Attestation, Retract, Stage
+from ...consensus.statement import ABSENT, Statement
+from ..index.chain_index import ChainReader, Place, pick_statement
+
+ATTESTATIONS_REPORTED: Final = 8
+"""Maximum number of third-party attestations reported for one record, at most one per author."""
+
+MEASUREMENTS_EACH: Final = 3
+"""Maximum number of measurements of one model that are reported per author and stage type."""
+
+THIRD_PARTY_MEASUREMENTS_REPORTED: Final = 16
+"""Maximum number of measurements of one model that are reported from all third parties together."""
+
+BLOCKS_OPENED_MAX: Final = 1_024
+"""Maximum number of blocks that one search for attestations or measurements reads, oldest first."""
+
+PlacedStatement = tuple[Place, Statement]
+
+
+class RelatedStatements:
+    """Finds statements that refer to a given one, in one snapshot. The last block read is cached."""
+
+    def __init__(self, chain: ChainReader) -> None:
+        """The reader of `chain` must stay open."""
+        self._chain = chain
+        self._height = -1
+        self._statements: tuple[Statement | None, ...] = ()
+
+    def retractions(self, target: bytes, record: int | None = None) -> tuple[PlacedStatement, ...]:
+        """Return each author's oldest withdrawal of the statement with the id `target`.
+
+        With `record`, return the withdrawals of the image at that index in the batch `target` instead.
+        """
+        found: dict[bytes, PlacedStatement] = {}
+        for place, statement in self._naming(target, Kind.RETRACT, blocks_max=None):
+            payload = statement.decode_payload()
+            if isinstance(payload, Retract) and payload.record == record:
+                found.setdefault(statement.author, (place, statement))
+            if len(found) == WITHDRAWALS_SHOWN_MAX:
+                break
+        return tuple(found.values())
+
+    def withdrawals(self, batch: bytes) -> dict[int | None, tuple[Statement, ...]]:
+        """Return all withdrawals in a batch by record index. The key None means the whole batch."""
+        found: dict[int | None, dict[bytes, Statement]] = {}
+        for _, statement in self._naming(batch, Kind.RETRACT, blocks_max=None):
+            payload = statement.decode_payload()
+            if isinstance(payload, Retract):
+                of_record = found.setdefault(payload.record, {})
+                if len(of_record) < WITHDRAWALS_SHOWN_MAX:
+                    of_record.setdefault(statement.author, statement)
+        return {record: tuple(by_author.values()) for record, by_author in found.items()}
+
+    def erasures(self, batch: bytes, record: int) -> tuple[PlacedStatement, ...]:
+        """Return the requests to erase the file of a record, or all files of its batch."""
+        asked = self._chain.erasures_of(batch)
+        found = (self._chain.statement(asked[scope].statement) for scope in (record, None) if scope in asked)
+        return tuple(item for item in found if item is not None)
+
+    def attestations(self, batch: Statement, record: int, pixel_hash: bytes) -> tuple[PlacedStatement, ...]:
+        """Return the attestations of one record with this pixel hash. One by the batch's own author comes last."""
+        found: dict[bytes, PlacedStatement] = {}
+        own: dict[bytes, PlacedStatement] = {}
+        for place, statement in self._naming(batch.id, Kind.ATTESTATION, blocks_max=BLOCKS_OPENED_MAX):
+            payload = statement.decode_payload()
+            if not isinstance(payload, Attestation) or (payload.record, payload.pixel_hash) != (
+                record,
+                pixel_hash,
+            ):
+                continue
+            (own if statement.author == batch.author else found).setdefault(
+                statement.author, (place, statement)
+            )
+            if own and len(found) >= ATTESTATIONS_REPORTED:
+                break
+        return (*islice(found.values(), ATTESTATIONS_REPORTED), *own.values())
+
+    def records(self, batch: bytes) -> frozenset[int]:
+        """Return the indexes of a batch's records that have their own withdrawal, erasure or attestation."""
+        named = {record for record in self._chain.erasures_of(batch) if record is not None}
+        for kind, blocks_max in ((Kind.RETRACT, None), (Kind.ATTESTATION, BLOCKS_OPENED_MAX)):
+            for _, statement in self._naming(batch, kind, blocks_max=blocks_max):
+                payload = statement.decode_payload()
+                if isinstance(payload, Retract | Attestation) and payload.record is not None:
+                    named.add(payload.record)
+        return frozenset(named)
+
+    def measurements(
+        self, model: bytes, author: bytes
+    ) -> tuple[tuple[PlacedStatement, ...], tuple[PlacedStatement, ...]]:
+        """Return the measurements of a model in two groups: those by its `author`, and those by others."""
+        own: list[PlacedStatement] = []
+        others: list[PlacedStatement] = []
+        shares: Counter[tuple[bytes, int]] = Counter()
+        search = () if model == ABSENT else self._naming(model, Kind.STAGE, blocks_max=BLOCKS_OPENED_MAX)
+        for place, statement in search:
+            payload = statement.decode_payload()
+            if not isinstance(payload, Stage) or payload.stage_type not in MEASUREMENTS:
+                continue
+            share = (statement.author, int(payload.stage_type))
+            is_own = statement.author == author
+            if shares[share] >= MEASUREMENTS_EACH or not (
+                is_own or len(others) < THIRD_PARTY_MEASUREMENTS_REPORTED
+            ):
+                continue
+            shares[share] += 1
+            (own if is_own else others).append((place, statement))
+        return tuple(own), tuple(others)
+
+    def _naming(self, target: bytes, kind: Kind, *, blocks_max: int | None) -> Iterator[PlacedStatement]:
+        opened = 0
+        for place in self._chain.naming(target, kind):
+            if place.height != self._height:
+                if opened == blocks_max:
+                    return
+                opened += 1
+                self._height, self._statements = place.height, self._chain.statements_at(place.height)
+            statement = pick_statement(self._statements, place)
+            if statement is not None:
+                yield place, statement

@@ -1,0 +1,173 @@
+"""Determines whether registrations, batches and stages on this node's chain are withdrawn or disputed.
+
+The node has validated its blocks, so it reads the facts directly instead of verifying evidence.
+`consensus.audit.outcome` then draws the same conclusion as in an audit.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from typing import Final
+
+from ...consensus.audit.evidence import MAX_STATEMENTS
+from ...consensus.audit.outcome import LocalRegistration, Outcome, Result, author_label, outcome_of, result_of
+from ...consensus.audit.provenance import StageFact, disputed_since, retractions_of, stage_facts
+from ...consensus.audit.revocation import Reason, RevocationFacts, reasons_of, reasons_of_statement
+from ...consensus.kinds import PERMISSIONS, Kind, StageType
+from ...consensus.payloads import Stage
+from ...consensus.state import StateView
+from ...consensus.statement import ABSENT, Statement
+from ..index.chain_index import ChainReader, Place, RecordPlace
+from ..index.errors import RowDamaged
+from .key_names import names_of
+from .related_statements import RelatedStatements
+
+REGISTRATIONS_MAX: Final = 16
+"""Maximum number of registrations of one image that are evaluated, oldest first, as in an audit."""
+
+
+@dataclass(frozen=True, slots=True)
+class _BatchFacts:
+    """The revocation facts that all records of a batch share, and its withdrawals by record."""
+
+    id: bytes
+    facts: RevocationFacts
+    withdrawals: Mapping[int | None, tuple[Statement, ...]]
+
+
+class RevocationReader:
+    """Reads revocation status from one snapshot of the chain, caching what the records of a batch share."""
+
+    def __init__(self, chain: ChainReader, state: StateView) -> None:
+        """The reader of `chain` must stay open. `state` is the state at its tip."""
+        self._chain = chain
+        self._state = state
+        self._mentions = RelatedStatements(chain)
+        self._batches: dict[Place, _BatchFacts | None] = {}
+        self._stage_facts: dict[tuple[tuple[bytes, ...], bytes], tuple[StageFact, ...]] = {}
+
+    def of_pixels(self, pixel_hash: bytes) -> Outcome | None:
+        """Evaluate all registrations of a pixel hash. Return None if there are none or the oldest was pruned."""
+        places = self._chain.claims_of_pixels(pixel_hash, limit=REGISTRATIONS_MAX)
+        names = names_of(self._chain, self._state) if len(places) > 1 else {}
+        found = []
+        for place in places:
+            reasons, batch = self.of_record(place), self._batches[place.place]
+            if reasons is not None and batch is not None:
+                author = author_label(batch.facts.author, names.get(batch.facts.author))
+                found.append(LocalRegistration(reasons=reasons, author=author))
+            elif not found:
+                break
+        return outcome_of(found) if found else None
+
+    def in_list(self, place: RecordPlace, pixel_hash: bytes) -> Result:
+        """Return the result to show for a record in a batch listing.
+
+        This is the overall result for the image, unless this particular registration is revoked.
+        """
+        own = result_of(self.of_record(place) or ())
+        if own is not Result.VERIFIED or len(self._chain.claims_of_pixels(pixel_hash, limit=2)) == 1:
+            return own
+        outcome = self.of_pixels(pixel_hash)
+        return own if outcome is None else outcome.result
+
+    def of_record(self, place: RecordPlace) -> tuple[Reason, ...] | None:
+        """Return the reasons why a registration is revoked (empty if it is valid), or None if its batch was pruned."""
+        if place.place not in self._batches:
+            self._batches[place.place] = self._read_batch(place.place)
+        batch = self._batches[place.place]
+        if batch is None:
+            return None
+        mine = retractions_of(batch.withdrawals.get(place.record, ()), batch.id, place.record)
+        return reasons_of(replace(batch.facts, record_retractions=mine))
+
+    def of_statement(self, statement: bytes, *, at_hand: Statement | None = None) -> tuple[Reason, ...]:
+        """Return the reasons why a batch or stage is revoked. Other kinds of statement have none.
+
+        `at_hand` is the statement, if the caller has already read it. A batch's payload is not needed.
+        """
+        entry = self._state.stage(statement)
+        if entry is None:
+            return ()
+        found = at_hand or self._statement(statement)
+        stages: tuple[StageFact, ...] = ()
+        stage_type = None
+        if entry.kind is Kind.STAGE:
+            stage_type = StageType(entry.stage_type)
+            payload = None if found is None else found.decode_payload()
+            if isinstance(payload, Stage):
+                stages = self._stages(payload.inputs, statement)
+        elif found is not None:
+            stages = self._stages_of_batch(found)
+        return reasons_of_statement(self._facts(statement, stages), stage_type)
+
+    def _read_batch(self, place: Place) -> _BatchFacts | None:
+        statement = self._chain.statement_at(place)
+        if statement is None or statement.header.batch is None:
+            return None
+        facts = self._facts(statement.id, self._stages_of_batch(statement))
+        return _BatchFacts(statement.id, facts, self._mentions.withdrawals(statement.id))
+
+    def _facts(self, statement: bytes, stages: tuple[StageFact, ...]) -> RevocationFacts:
+        entry = self._state.stage(statement)
+        if entry is None:
+            raise RowDamaged(f"state of statement {statement.hex()}")
+        roles = (self._state.role(role, entry.author) for role in sorted(PERMISSIONS[entry.kind]))
+        return RevocationFacts(
+            author=entry.author,
+            batch_retractions=self._retractions(statement) if entry.retracted_height else (),
+            retracted_height=entry.retracted_height,
+            stages=stages,
+            disputed_since=disputed_since(roles, entry.height),
+        )
+
+    def _retractions(self, statement: bytes) -> tuple[tuple[bytes, str], ...]:
+        return retractions_of((item for _, item in self._mentions.retractions(statement)), statement)
+
+    def _stages_of_batch(self, statement: Statement) -> tuple[StageFact, ...]:
+        batch = statement.header.batch
+        return (
+            () if batch is None else self._stages((batch.model, batch.clustering, batch.filter), batch.model)
+        )
+
+    def _stages(self, named: tuple[bytes, ...], model: bytes) -> tuple[StageFact, ...]:
+        """Return revocation facts about the provenance stages (such as training) with the ids `named`.
+
+        The facts also cover those stages' direct and indirect inputs, and the measurements of `model`.
+        """
+        if (named, model) not in self._stage_facts:
+            found = self._inputs(named)
+            entry = self._state.stage(model)
+            if entry is not None:
+                own, others = self._mentions.measurements(model, entry.author)
+                found |= {item.id: item for _, item in (*own, *others)}
+            related = [*found.values(), *self._withdrawals_of(found)]
+            self._stage_facts[named, model] = stage_facts(related, named, model)
+        return self._stage_facts[named, model]
+
+    def _inputs(self, named: Iterable[bytes]) -> dict[bytes, Statement]:
+        found: dict[bytes, Statement] = {}
+        waiting = deque(item for item in named if item != ABSENT)
+        while waiting and len(found) < MAX_STATEMENTS:
+            wanted = waiting.popleft()
+            statement = None if wanted in found else self._statement(wanted)
+            payload = None if statement is None else statement.decode_payload()
+            if statement is not None and isinstance(payload, Stage):
+                found[wanted] = statement
+                waiting.extend(payload.inputs)
+        return found
+
+    def _withdrawals_of(self, stages: Iterable[bytes]) -> Iterable[Statement]:
+        for stage in stages:
+            entry = self._state.stage(stage)
+            if entry is not None and entry.retracted_height:
+                yield from (item for _, item in self._mentions.retractions(stage))
+
+    def _statement(self, statement: bytes) -> Statement | None:
+        """Return a statement that is known to be on the chain, or None if its payload was pruned."""
+        place = self._chain.place_of(statement)
+        if place is None:
+            raise RowDamaged(f"index entry of statement {statement.hex()}")
+        return self._chain.statement_at(place)

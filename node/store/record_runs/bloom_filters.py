@@ -1,0 +1,130 @@
+"""Keeps a Bloom filter for each run of the record index, so that look-ups skip most runs.
+
+About one in 150 absent hashes is a false positive, which costs one search of the run. Filters exist only in
+memory and are built lazily, at most one per look-up.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Sequence
+from dataclasses import dataclass
+from threading import Lock
+from typing import Final
+
+from ..interface import Reader
+from ..schema import Table, height_key
+from .directory import DirectoryRun
+from .row_layout import ROW_BYTES
+from .table import checked_live_runs, chunk_rows
+
+BITS_PER_ROW: Final = 12
+FILTER_BYTES_MAX: Final = 1 << 25
+"""Memory limit for all filters, enough for 11 million records in both tables. Runs without one are always searched."""
+
+WORDS: Final = 4
+"""Number of filter bits per hash. Hashes are already random, so their first 32-bit words serve as the positions."""
+_FIRST_WORDS: Final = struct.Struct(f"={WORDS}I")
+
+
+class RunFilter:
+    """The Bloom filter of one run in one table."""
+
+    __slots__ = ("bits", "run", "size")
+
+    def __init__(self, run: DirectoryRun) -> None:
+        """Create the filter without its bits. `read` builds them."""
+        self.run = run
+        self.size = BITS_PER_ROW * run.rows
+        self.bits = b""
+
+    def may_have(self, words: Sequence[int]) -> bool:
+        """Return whether this Bloom filter may contain a hash that starts with the 32-bit `words`. Call `read` first."""
+        for word in words:
+            place = word % self.size
+            if not self.bits[place >> 3] >> (place & 7) & 1:
+                return False
+        return True
+
+    def read(self, reader: Reader, table: Table) -> None:
+        """Build the filter from the run's stored rows."""
+        import numpy as np  # noqa: PLC0415
+
+        bits, missing = np.zeros(self.size, np.bool_), self.run.rows
+        for key, value in chunk_rows(reader, table, self.run):
+            if len(value) % ROW_BYTES or key[8:] != value[-ROW_BYTES:]:
+                break
+            rows = np.frombuffer(value, np.uint32).reshape(-1, ROW_BYTES // 4)
+            bits[rows[:, :WORDS] % self.size] = True
+            missing -= len(rows)
+        if missing:
+            bits[:] = True  # the run is damaged: make every look-up read it and raise
+        self.bits = np.packbits(bits, bitorder="little").tobytes()
+
+
+@dataclass(frozen=True, slots=True)
+class _TableFilters:
+    """The Bloom filters of one table of the record index, valid while the tip and the table's size are unchanged."""
+
+    tip_hash: bytes
+    chunks: int
+    filters: Sequence[RunFilter]
+    """One filter for each live run, oldest first."""
+
+
+class RunFilters:
+    """A thread-safe cache of the Bloom filters for a chain's record index."""
+
+    def __init__(self, *, bytes_max: int = FILTER_BYTES_MAX) -> None:
+        """`bytes_max` limits the filters' total memory, and 0 disables them."""
+        self._bytes_max = bytes_max
+        self._lock = Lock()
+        self._building = Lock()
+        self._kept: dict[tuple[Table, int, bytes], RunFilter] = {}
+        """Filters by table, first height and last block hash of the run. That hash identifies all the run's records."""
+        self._present: dict[Table, _TableFilters] = {}
+
+    def runs_with(
+        self, reader: Reader, table: Table, digest: bytes, *, tip_hash: bytes
+    ) -> list[DirectoryRun]:
+        """Return the sorted runs of `table` that may contain the image hash `digest`, oldest first.
+
+        Raises RunsDamaged if the table has the wrong number of stored chunks.
+        """
+        words = _FIRST_WORDS.unpack_from(digest)
+        possible, without_bits = list[DirectoryRun](), list[RunFilter]()
+        for known in self._filters_at(reader, table, tip_hash).filters:
+            if not known.bits:
+                without_bits.append(known)
+            elif not known.may_have(words):
+                continue
+            possible.append(known.run)
+        if without_bits:
+            self._read_one(without_bits, reader, table)
+        return possible
+
+    def _read_one(self, without_bits: Sequence[RunFilter], reader: Reader, table: Table) -> None:
+        """Build the first Bloom filter in `without_bits` that fits the memory limit, unless another thread is at it."""
+        if self._building.acquire(blocking=False):
+            try:
+                with self._lock:
+                    room = self._bytes_max - sum(len(kept.bits) for kept in self._kept.values())
+                fitting = (known for known in without_bits if known.size // 8 <= room)
+                if (known := next(fitting, None)) is not None:
+                    known.read(reader, table)
+            finally:
+                self._building.release()
+
+    def _filters_at(self, reader: Reader, table: Table, tip_hash: bytes) -> _TableFilters:
+        present = self._present.get(table)
+        if present and present.tip_hash == tip_hash and present.chunks == reader.count(table):
+            return present
+        runs = checked_live_runs(reader, table)
+        names = [(table, run.first, reader.get(Table.ACTIVE, height_key(run.last)) or b"") for run in runs]
+        with self._lock:
+            known = [self._kept.get(name) or RunFilter(run) for name, run in zip(names, runs, strict=True)]
+            others = {name: kept for name, kept in self._kept.items() if name[0] != table}
+            self._kept = {**others, **dict(zip(names, known, strict=True))}
+        found = _TableFilters(tip_hash, reader.count(table), known)
+        self._present[table] = found
+        return found

@@ -1,0 +1,93 @@
+"""Builds, sorts and chunks rows of the record index as numpy arrays.
+
+The row layout is defined in `row_layout`. Other modules import this one lazily, so that numpy is loaded only when
+needed.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ....consensus.records import RECORD_BYTES
+from ..schema import height_key
+from .row_layout import CHUNK_ROWS, HASH_BYTES, ROW_BYTES, PlacedRecords, count_rows
+
+CHUNKS_AT_ONCE: Final = 48
+"""Number of chunks that are copied into memory at a time while a run is written."""
+
+_PLACE: Final = struct.Struct(">QI")
+
+RowArray = NDArray[np.uint8]
+"""Rows of the record index, as a byte array of shape (rows, 48)."""
+
+
+def block_rows(height: int, batches: Sequence[PlacedRecords], column: int) -> RowArray:
+    """Return a block's index rows, sorted. `column` is the byte offset of the hash within a record."""
+    rows = np.empty((count_rows(batches), ROW_BYTES), np.uint8)
+    start = 0
+    for batch in batches:
+        records = np.frombuffer(batch.packed, np.uint8).reshape(-1, RECORD_BYTES)
+        part = rows[start : start + len(records)]
+        part[:, :HASH_BYTES] = records[:, column : column + HASH_BYTES]
+        part[:, HASH_BYTES:44] = np.frombuffer(_PLACE.pack(height, batch.statement), np.uint8)
+        part[:, 44:] = np.arange(len(records), dtype=">u4").view(np.uint8).reshape(-1, 4)
+        start += len(records)
+    return rows[order_of(rows)]
+
+
+def order_of(rows: RowArray) -> NDArray[np.intp]:
+    """Return the indexes that sort the rows bytewise.
+
+    The first eight bytes almost always decide, and only ties are compared in full.
+    """
+    keys = np.ascontiguousarray(rows[:, :8]).view(">u8").ravel().astype(np.uint64)
+    order = np.argsort(keys, kind="stable")
+    ranked = keys[order]
+    same = ranked[1:] == ranked[:-1]
+    if same.any():
+        tied = np.zeros(len(rows), np.bool_)
+        tied[1:] |= same
+        tied[:-1] |= same
+        places = np.flatnonzero(tied)
+        among = order[places]
+        order[places] = among[np.argsort(_as_strings(rows[among]), kind="stable")]
+    return order
+
+
+def is_ascending(rows: RowArray) -> bool:
+    """Return whether the rows are in strictly ascending order."""
+    texts = _as_strings(rows)
+    return bool((texts[1:] > texts[:-1]).all())
+
+
+def _as_strings(rows: RowArray) -> NDArray[np.bytes_]:
+    """View each row as a fixed-length byte string, which numpy compares bytewise."""
+    return np.ascontiguousarray(rows).view(f"S{ROW_BYTES}").ravel()
+
+
+def heights_of(rows: RowArray) -> NDArray[np.uint64]:
+    """Return the height in each row."""
+    return np.ascontiguousarray(rows[:, HASH_BYTES:40]).view(">u8").ravel().astype(np.uint64)
+
+
+def chunks(
+    first: int, rows: RowArray, order: NDArray[np.intp] | None = None
+) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the (key, value) pairs of a run's chunks in ascending order. `order`, if given, sorts `rows`.
+
+    The key is the run's first height followed by the chunk's last row. Seeking to a hash therefore finds the
+    first chunk that can contain it.
+    """
+    prefix = height_key(first)
+    step = CHUNKS_AT_ONCE * CHUNK_ROWS
+    for start in range(0, len(rows), step):
+        part = rows[start : start + step] if order is None else rows[order[start : start + step]]
+        text = part.tobytes()
+        for at in range(0, len(text), CHUNK_ROWS * ROW_BYTES):
+            value = text[at : at + CHUNK_ROWS * ROW_BYTES]
+            yield prefix + value[-ROW_BYTES:], value

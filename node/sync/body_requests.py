@@ -1,0 +1,210 @@
+"""Decides which block bodies to request from which peer, and when to try another peer.
+
+The bodies of each peer's best chain are downloaded in a sliding window. A chain is downloaded only if it has
+more work than the tip and at least the configured minimum, and only from peers that sent its headers. A chain
+whose bodies are withheld thus cannot block another. A body that its header shows to be empty is never
+requested. `body_sync` handles the replies.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from itertools import tee
+from typing import Final
+
+from ...consensus.block import EMPTY_BODY, Block, SealedHeader
+from ...consensus.chain import HeaderNode
+from ..wire.limits import MAX_INVENTORY
+from ..wire.messages import GetBody, GetLeaves, GetStatements
+from .actions import Action, BlockReady, PeerId, Send
+from .body_assembly import BodyAssembly
+from .body_budget import BodyBudget
+from .body_downloads import Download, Downloads, ReadyBlock
+from .missing_bodies import ChainPath, ChainPaths
+from .relay_counts import RelayCounts
+from .sync_state import BodyRequest, ChainPort, SyncLimits, SyncPeer
+from .window_stall import WindowStall
+
+EMPTY_BODY_ROOT: Final = EMPTY_BODY.root()
+
+
+class BodyRequester:
+    """Schedules requests for block bodies, within the download window and each peer's limits."""
+
+    def __init__(
+        self,
+        chain: ChainPort,
+        peers: Mapping[PeerId, SyncPeer],
+        limits: SyncLimits,
+        counts: RelayCounts | None = None,
+    ) -> None:
+        self._counts = counts or RelayCounts()
+        self._chain = chain
+        self._limits = limits
+        self._peers = peers
+        self.downloads = Downloads()
+        self.paths = ChainPaths(chain, limits)
+        owners, ready = self.downloads.owners, self.downloads.ready
+        self._window = WindowStall(peers, self.paths, owners, ready, limits)
+        self._budget = BodyBudget(self.downloads.assemblies, owners, limits.in_flight_bytes)
+
+    # Requests.
+
+    def schedule(self, now: float) -> list[Action]:
+        """Request the lowest missing block bodies, as far as the download window and per-peer limits allow."""
+        waiting = sum(ready.size_bytes for ready in self.downloads.ready.values())
+        limit = self._limits.in_flight_per_peer
+        free: dict[int, Iterator[HeaderNode]] = {}
+        candidates: list[tuple[int, int, PeerId, Iterator[HeaderNode]]] = []
+        for peer, state in self._peers.items():
+            if len(state.in_flight) < limit and (path := self.paths.path(state)) is not None:
+                # Peers on the same chain share an iterator, so requested bodies are skipped only once.
+                free[id(path)], own = tee(free.get(id(path)) or self._unrequested(path))
+                candidates.append((state.stalls, len(state.in_flight), peer, own))
+        actions: list[Action] = []
+        while candidates and waiting <= self._limits.ready_bytes:
+            stalls, pending, peer, nodes = candidates.pop(
+                candidates.index(min(candidates, key=lambda item: item[:3]))
+            )
+            node = next((item for item in nodes if self._may_ask(peer, item)), None)
+            sealed = None if node is None else self._chain.sealed_header(node.hash)
+            if sealed is None:
+                continue
+            if sealed.header.body_root == EMPTY_BODY_ROOT and sealed.hash not in self.downloads:
+                download = self.downloads[sealed.hash] = Download(assembly=None)
+                actions.append(self._emit_block(download, Block(sealed, EMPTY_BODY), peer, now))
+                candidates.append((stalls, pending, peer, nodes))
+                continue
+            download = self.downloads.begun(sealed)
+            if download.assembly is None or not self._budget.has_room(download.assembly):
+                break
+            self.downloads[sealed.hash] = download
+            actions.append(self._ask(peer, download, download.assembly, now))
+            if pending + 1 < limit:
+                candidates.append((stalls, pending + 1, peer, nodes))
+        return actions
+
+    def _emit_block(self, download: Download, block: Block, peer: PeerId, now: float) -> Action:
+        """Mark a download as complete, and return the action that passes its block to the chain."""
+        deadline = now + self._limits.body_timeout_max
+        download.ready = ReadyBlock(deadline=deadline, size_bytes=download.size_bytes, peer=peer)
+        download.assembly = download.owner = None
+        self._counts.blocks += 1
+        return BlockReady(block, peer)
+
+    def _unrequested(self, path: ChainPath) -> Iterator[HeaderNode]:
+        """Yield the next blocks of a peer's chain (`path`) whose bodies have not been requested yet.
+
+        Only the download window is examined: `window_blocks` blocks from the first missing body.
+        """
+        return (node for node in path.window(self._limits.window_blocks) if self._is_unrequested(node))
+
+    def _is_unrequested(self, node: HeaderNode) -> bool:
+        download = self.downloads.get(node.hash)
+        return download is None or (download.owner is None and download.ready is None)
+
+    def _may_ask(self, peer: PeerId, node: HeaderNode) -> bool:
+        state = self._peers[peer]
+        return self._is_unrequested(node) and node.hash not in state.in_flight and state.may_have(node)
+
+    def _ask(
+        self,
+        peer: PeerId,
+        download: Download,
+        assembly: BodyAssembly,
+        now: float,
+        *,
+        since: float | None = None,
+        whole: bool = False,
+    ) -> Action:
+        """Return the action that asks a peer for the missing statements of a block body.
+
+        If few are missing, they are requested individually by hash. Otherwise, or with `whole`, the request
+        is for consecutive statements from the first missing one.
+        """
+        block_hash, missing = assembly.sealed.hash, assembly.missing_leaves()
+        few = missing and (assembly.reused or len(missing) <= 1) and len(missing) <= MAX_INVENTORY
+        by_leaf = bool(few) and not whole
+        start = None if by_leaf else assembly.next_start()
+        ask = BodyRequest(
+            deadline=now + self._peers[peer].timeout,
+            since=now if since is None else since,
+            start=start,
+            asked=now,
+            leaves=frozenset(missing if by_leaf else ()),
+            download=download,
+        )
+        self._note_asked(peer, block_hash, ask, download)
+        if start is None:
+            return Send(peer, GetStatements(leaves=missing))
+        return Send(peer, GetBody(block_hash=block_hash, start=start, with_leaves=assembly.leaves is None))
+
+    def _ask_leaves(self, peer: PeerId, sealed: SealedHeader, now: float) -> Action:
+        """Request only the list of leaf hashes of a new block's body."""
+        download = self.downloads[sealed.hash] = self.downloads.begun(sealed)
+        deadline = now + self._peers[peer].timeout
+        ask = BodyRequest(
+            deadline=deadline, since=now, start=None, is_leaves=True, asked=now, download=download
+        )
+        self._note_asked(peer, sealed.hash, ask, download)
+        return Send(peer, GetLeaves(block_hash=sealed.hash))
+
+    def _note_asked(self, peer: PeerId, block_hash: bytes, ask: BodyRequest, download: Download) -> None:
+        state = self._peers[peer]
+        if block_hash in state.in_flight:
+            state.give_up(block_hash, self._limits)
+        state.in_flight[block_hash] = ask
+        download.owner = peer
+
+    # Timeouts.
+
+    def on_disconnected(self, peer: PeerId, state: SyncPeer) -> None:
+        """Release a disconnected peer's pending body requests, so that they can go to other peers."""
+        for block_hash in state.in_flight:
+            self._release(peer, block_hash)
+
+    def is_late(self, peer: PeerId, state: SyncPeer, now: float) -> bool:
+        """Cancel a peer's timed-out body requests, and return whether there were any."""
+        late = [item for item, ask in state.in_flight.items() if ask.is_silent(now, state.clock)]
+        if state.in_flight and not late:
+            late = self._overdue_body(peer, state, now)
+        for block_hash in late:
+            self._release(peer, block_hash)
+            state.give_up(block_hash, self._limits)
+        return bool(late)
+
+    def _overdue_body(self, peer: PeerId, state: SyncPeer, now: float) -> list[bytes]:
+        """Return a list with the block hash of a peer's oldest body request if it timed out, or else an empty list.
+
+        A large body that is slow but has not timed out is also made available for requests to other peers.
+        """
+        block_hash, ask = next(iter(state.in_flight.items()))
+        size_bytes = 0 if ask.download is None else ask.download.size_bytes
+        if ask.is_late(now, self._limits, state.clock, size_bytes):
+            return [block_hash]
+        if ask.own_seconds(now, state.clock) >= self._limits.body_timeout_max:
+            self._release(peer, block_hash)
+        return []
+
+    def on_window(self, now: float) -> PeerId | None:
+        """Return the peer whose slow reply holds up the block download, or None if there is none.
+
+        Its pending bodies can then be requested from other peers.
+        """
+        stall = self._window.find(now)
+        if stall is None:
+            return None
+        for block_hash in self._peers[stall[0]].in_flight:
+            self._release(stall[0], block_hash)
+        return stall[0]
+
+    def _release(self, peer: PeerId, block_hash: bytes) -> None:
+        """Allow a body assigned to `peer` to be requested elsewhere. A late reply is still accepted."""
+        download = self.downloads.get(block_hash)
+        if download is not None and download.owner == peer:
+            download.owner = None
+
+    def _answered(self, peer: PeerId, block_hash: bytes) -> None:
+        """Remove a peer's pending request for a block body."""
+        self._release(peer, block_hash)
+        del self._peers[peer].in_flight[block_hash]

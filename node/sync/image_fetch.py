@@ -1,0 +1,423 @@
+"""Fetches image files from peers, as a state machine without I/O.
+
+The caller lists the files that it wants. This module asks peers which of them they have, requests them, and
+accepts a file only if its SHA-256 is one that was requested. The caller stores the results.
+
+Each peer has at most one pending request, and only a few peers have one at a time, so that blocks and
+statements never queue behind many images.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import islice
+
+from ...consensus.base.errors import DecodeError
+from ...consensus.base.hashing import sha256
+from ..wire.length_prefixed_files import split_objects
+from ..wire.limits import (
+    FILE_PEERS_ASKED,
+    MAX_FILE_BYTES,
+    MAX_FILE_CHUNK_BYTES,
+    MAX_FILE_REQUESTS,
+    MAX_FILES_ASKED,
+)
+from ..wire.messages import Files, GetFiles, GetHeldFiles, HeldFiles
+from .actions import Action, PeerId, Punish, Send
+from .reply_timing import ReplyClock
+
+BAD_FILE = "bad-file"
+"""The reason for punishing a peer whose reply does not contain the requested files."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FetchLimits:
+    """Limits and timeouts for fetching image files. Times are in seconds."""
+
+    peers_asked: int = FILE_PEERS_ASKED
+    requests: int = MAX_FILE_REQUESTS
+    """Maximum number of peers with a pending file request at one time."""
+    first_request: int = 64
+    """Number of files in the first request to a peer. Later requests ask for twice as many as it last sent."""
+    held_timeout: float = 10.0
+    """Timeout for a peer's reply to `GetHeldFiles`."""
+    files_timeout: float = 30.0
+    """Timeout for a peer's reply to `GetFiles`, not counting time queued behind earlier requests."""
+
+
+DEFAULT_LIMITS = FetchLimits()
+
+Place = tuple[bytes, int]
+"""Identifies a list of wanted files by block hash and the index of its first image in that block."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WantedFiles:
+    """The image files that this node lacks from one range of a block's images, indexed as in `GetHeldFiles`."""
+
+    block_hash: bytes
+    start: int
+    height: int
+    time_s: int
+    """The block's Unix time. Files of older blocks are evicted first."""
+    missing: Mapping[int, bytes]
+    """The distinct hashes of the missing image files, keyed by the image's index in the block minus `start`."""
+    private: frozenset[bytes] = frozenset()
+    """Hashes of the missing files that belong to private batches and are therefore encrypted."""
+    is_single: bool = False
+    """Whether this is one file that a client is waiting for. Peers are then asked without `GetHeldFiles` first."""
+
+    @property
+    def place(self) -> Place:
+        """The key of this search: block hash and start index, or the file hash for a single file."""
+        return (self.missing[0], -1) if self.is_single else (self.block_hash, self.start)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FetchResult:
+    """The result of a finished search for a block's files or a single file: how many arrived and how many are left."""
+
+    wanted: WantedFiles
+    """The files that the finished search was for.
+
+    A block's files may be split over several `WantedFiles`; this is then the one that finished last.
+    """
+    got: int
+    left: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FileDelivery:
+    """Files received from a peer whose hashes have been verified."""
+
+    wanted: WantedFiles
+    """The list of wanted files that this delivery belongs to."""
+    files: Mapping[bytes, bytes]
+    """File contents by SHA-256 hash."""
+
+
+@dataclass(slots=True, kw_only=True)
+class _Search:
+    """The state of the search for one list of wanted files."""
+
+    wanted: WantedFiles
+    missing: dict[int, bytes]
+    asked: set[int] = field(default_factory=set)
+    """Indexes of the images with a pending request."""
+    held: dict[PeerId, set[int]] = field(default_factory=dict)
+    """Indexes of the wanted images that each peer claims to have."""
+    questions: dict[PeerId, float] = field(default_factory=dict)
+    """Send time of each unanswered `GetHeldFiles`, by peer."""
+
+    def of(self, peer: PeerId, most: int) -> dict[bytes, int]:
+        """Return up to `most` missing, unrequested files that a peer has, as a map from hash to image index."""
+        free = ((name, item) for item, name in self.missing.items() if self.is_free(peer, item))
+        return dict(islice(free, most))
+
+    def is_free(self, peer: PeerId, item: int) -> bool:
+        """Return whether image `item` is missing, not yet requested, and available from `peer`."""
+        return item in self.missing and item in self.held.get(peer, ()) and item not in self.asked
+
+
+@dataclass(slots=True, kw_only=True)
+class _ImageRequest:
+    place: Place
+    files: dict[bytes, int]
+    """Maps each requested file's hash to its image index, in request order."""
+    asked: float
+    is_late: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class _PartialFile:
+    """The part received so far of a file that is too large for one reply."""
+
+    place: Place
+    item: int
+    name: bytes
+    data: bytes
+
+
+@dataclass(slots=True, kw_only=True)
+class _FetchPeer:
+    clock: ReplyClock
+    next_request: int
+    request: _ImageRequest | None = None
+    is_storing: bool = False
+    """Whether the files that this peer last sent are still being stored.
+
+    The peer gets no new request until `FileFetch.on_kept` is called.
+    """
+    part: _PartialFile | None = None
+    seconds: float = 0.0
+    """Seconds that the peer took to answer its last file request."""
+
+    @property
+    def is_late(self) -> bool:
+        """Whether the peer's pending file request has timed out."""
+        return self.request is not None and self.request.is_late
+
+
+class FileFetch:
+    """Decides which peer to ask for which file. Driven by `on_*` calls with a monotonic clock in seconds."""
+
+    def __init__(
+        self, clocks: Mapping[PeerId, ReplyClock] | None = None, limits: FetchLimits = DEFAULT_LIMITS
+    ) -> None:
+        """`clocks` tracks each peer's latest reply, for timeouts. Block sync and statement relay share it."""
+        self._clocks = {} if clocks is None else clocks
+        self._limits = limits
+        self._peers: dict[PeerId, _FetchPeer] = {}
+        self._searches: dict[Place, _Search] = {}
+        self._turn = 0
+        self._ended: dict[int, tuple[int, int]] = {}
+        """Numbers of files (received, missing) so far, by height, for blocks whose image search is partly finished."""
+        self.finished: list[FetchResult] = []
+        """Results of finished searches. The caller removes them from this list."""
+
+    @property
+    def searches(self) -> int:
+        """Number of lists of wanted files being searched for."""
+        return len(self._searches)
+
+    @property
+    def has_peers(self) -> bool:
+        """Whether any connected peer can be asked for files."""
+        return bool(self._peers)
+
+    def on_connected(self, peer: PeerId) -> None:
+        """Add a peer that can be asked for files."""
+        clock = self._clocks.get(peer) or ReplyClock()
+        self._peers[peer] = _FetchPeer(clock=clock, next_request=self._limits.first_request)
+
+    def on_disconnected(self, peer: PeerId, now: float) -> list[Action]:
+        """Remove a peer, and send its pending file requests to other peers."""
+        state = self._peers.pop(peer, None)
+        if state is None:
+            return []
+        if state.request is not None:
+            self._release(state.request)
+        for search in self._searches.values():
+            search.held.pop(peer, None)
+            search.questions.pop(peer, None)
+        return self._ask(now)
+
+    def want(self, wanted: WantedFiles, now: float) -> list[Action]:
+        """Start searching for missing files. The result is eventually appended to `finished`."""
+        search = _Search(wanted=wanted, missing=dict(wanted.missing))
+        self._searches[wanted.place] = search
+        if wanted.is_single:
+            search.held = {peer: {0} for peer, state in self._peers.items() if not state.is_late}
+            return self._ask(now)
+        search.questions = dict.fromkeys(self._next_peers(), now)
+        question = GetHeldFiles(block_hash=wanted.block_hash, start=wanted.start)
+        return [*(Send(peer, question) for peer in search.questions), *self._ask(now)]
+
+    def _next_peers(self) -> Iterable[PeerId]:
+        """Return the next peers to ask which files they have, rotating through all responsive peers."""
+        peers = [peer for peer, state in self._peers.items() if not state.is_late]
+        first = self._turn % max(len(peers), 1)
+        self._turn = first + self._limits.peers_asked
+        return islice((*peers[first:], *peers[:first]), self._limits.peers_asked)
+
+    def drop(self, heights: range) -> None:
+        """Cancel the searches for the blocks at these heights. Searches for single files continue."""
+        for place, search in list(self._searches.items()):
+            if search.wanted.height in heights and not search.wanted.is_single:
+                del self._searches[place]
+        self._ended = {height: sums for height, sums in self._ended.items() if height not in heights}
+
+    def on_held_files(self, peer: PeerId, message: HeldFiles, now: float) -> list[Action]:
+        """Record which wanted files a peer claims to have, and request some."""
+        search = self._searches.get((message.block_hash, message.start))
+        asked = None if search is None else search.questions.pop(peer, None)
+        if search is None or asked is None:
+            return []  # a late reply
+        self._peers[peer].clock.on_answer(asked, now)
+        search.held[peer] = {item for item in search.missing if _is_set(message.held, item)}
+        return self._ask(now)
+
+    def on_files(self, peer: PeerId, message: Files, now: float) -> tuple[list[Action], FileDelivery | None]:
+        """Verify the files that a peer sent, and return the actions to take and the files to store, if any.
+
+        The peer gets no new request until the caller has stored them and called `on_kept`.
+        """
+        state = self._peers[peer]
+        request, state.request = state.request, None
+        if request is None:
+            return [], None
+        state.is_storing = True
+        state.seconds = now - request.asked
+        state.clock.on_answer(request.asked, now)
+        if not request.is_late:
+            self._release(request)
+        try:
+            got = self._read(state, request, message)
+        except DecodeError as error:
+            return [Punish(peer, BAD_FILE, error.message)], None
+        search = self._searches.get(request.place)
+        if search is None:
+            return [], None
+        self._update_holdings(peer, state, request, message, search)
+        got = {name: data for name, data in got.items() if request.files[name] in search.missing}
+        for name in got:
+            del search.missing[request.files[name]]
+        return [], FileDelivery(wanted=search.wanted, files=got) if got else None
+
+    def _read(self, state: _FetchPeer, request: _ImageRequest, message: Files) -> dict[bytes, bytes]:
+        """Return a reply's complete files by hash. Raise `DecodeError` if they are not the requested files."""
+        before, state.part = state.part, None
+        unrequested = [name for name in message.files if name not in request.files]
+        if unrequested:
+            raise DecodeError("Files.files", expected="files that were asked for", got=unrequested[0].hex())
+        if message.size:
+            return self._read_part(state, request, message, before)
+        files = split_objects(message.data, max_objects=len(message.files), max_bytes=MAX_FILE_BYTES)
+        if len(files) != len(message.files):
+            raise DecodeError("Files.data", expected=f"{len(message.files)} files", got=len(files))
+        return dict(_checked(name, data) for name, data in zip(message.files, files, strict=True))
+
+    def _read_part(
+        self, state: _FetchPeer, request: _ImageRequest, message: Files, before: _PartialFile | None
+    ) -> dict[bytes, bytes]:
+        if len(message.files) != 1 or message.size > MAX_FILE_BYTES:
+            got = f"{message.size} bytes, of {len(message.files)} files"
+            raise DecodeError("Files", expected=f"one file of at most {MAX_FILE_BYTES} bytes", got=got)
+        (name,) = message.files
+        begun = before.data if before is not None and before.name == name else b""
+        fitting = min(message.size - len(begun), MAX_FILE_CHUNK_BYTES)
+        if len(message.data) != fitting:
+            raise DecodeError("Files.data", expected=f"the next {fitting} bytes", got=len(message.data))
+        data = begun + message.data
+        if len(data) < message.size:
+            state.part = _PartialFile(request.place, request.files[name], name, data)
+            return {}
+        return dict((_checked(name, data),))
+
+    def _update_holdings(
+        self, peer: PeerId, state: _FetchPeer, request: _ImageRequest, message: Files, search: _Search
+    ) -> None:
+        """Record that the peer lacks the files that its reply skipped, and set the size of its next request."""
+        order = list(request.files)
+        last = order.index(message.files[-1]) if message.files else len(order)
+        lacks = {request.files[name] for name in order[:last] if name not in message.files}
+        search.held.get(peer, set()).difference_update(lacks)
+        state.next_request = min(max(2 * len(message.files), 1), MAX_FILES_ASKED)
+
+    def on_kept(self, peer: PeerId, now: float) -> list[Action]:
+        """Resume requests to a peer, now that the files it sent have been stored."""
+        state = self._peers.get(peer)
+        if state is not None:
+            state.is_storing = False
+        return self._ask(now)
+
+    def on_tick(self, now: float) -> list[Action]:
+        """Expire timed-out requests, and ask other peers instead."""
+        for search in self._searches.values():
+            for peer, asked in list(search.questions.items()):
+                if now - asked - self._peers[peer].clock.waited(asked) >= self._limits.held_timeout:
+                    del search.questions[peer]
+        for peer, state in self._peers.items():
+            request = state.request
+            if request is None or request.is_late:
+                continue
+            if now - request.asked - state.clock.waited(request.asked) >= self._limits.files_timeout:
+                request.is_late = True
+                self._release(request)
+                for search in self._searches.values():
+                    search.held.pop(peer, None)
+        return self._ask(now)
+
+    def _release(self, request: _ImageRequest) -> None:
+        """Allow the files of a request to be requested from other peers."""
+        search = self._searches.get(request.place)
+        if search is not None:
+            search.asked.difference_update(request.files.values())
+
+    def _ask(self, now: float) -> list[Action]:
+        """Request unassigned files from idle peers: single files first, then those of the newest blocks.
+
+        Fast peers are asked first, so that slow ones do not occupy every request slot.
+        """
+        actions: list[Action] = []
+        order = sorted(
+            self._searches.values(),
+            key=lambda item: (item.wanted.is_single, item.wanted.height),
+            reverse=True,
+        )
+        for search in order:
+            for peer in sorted(search.held, key=lambda peer: self._peers[peer].seconds):
+                state = self._peers[peer]
+                if self._busy_peers() >= self._limits.requests:
+                    break
+                if state.request is None and not state.is_storing:
+                    actions += self._ask_peer(peer, state, search, now)
+        self._finish()
+        return actions
+
+    def _busy_peers(self) -> int:
+        """Count the peers with a pending request that has not timed out, or with a reply still being stored."""
+        return sum(
+            state.is_storing or (state.request is not None and not state.is_late)
+            for state in self._peers.values()
+        )
+
+    def _ask_peer(self, peer: PeerId, state: _FetchPeer, search: _Search, now: float) -> Sequence[Action]:
+        files, start, part = search.of(peer, state.next_request), 0, state.part
+        if not files:
+            return ()
+        if part is not None and part.place == search.wanted.place and search.is_free(peer, part.item):
+            files, start = {part.name: part.item}, len(part.data)
+        else:
+            state.part = None
+        search.asked.update(files.values())
+        state.request = _ImageRequest(place=search.wanted.place, files=files, asked=now)
+        return (Send(peer, GetFiles(files=tuple(files), start=start)),)
+
+    def _finish(self) -> None:
+        """End the searches that are complete or whose remaining files no peer has."""
+        for place, search in list(self._searches.items()):
+            free = search.missing.keys() - search.asked
+            is_open = search.questions or search.asked or any(free & held for held in search.held.values())
+            if search.missing and is_open:
+                continue
+            del self._searches[place]
+            self._record_result(search)
+
+    def _record_result(self, search: _Search) -> None:
+        """Add the result of a finished file search to `finished`.
+
+        If a block's files are split over several searches, their counts are added up and reported after the
+        last one, so that the block is retried as a whole.
+        """
+        wanted, left = search.wanted, len(search.missing)
+        got = len(wanted.missing) - left
+        if not wanted.is_single:
+            before = self._ended.pop(wanted.height, (0, 0))
+            got, left = got + before[0], left + before[1]
+            others = (item.wanted for item in self._searches.values())
+            if any(item.height == wanted.height and not item.is_single for item in others):
+                self._ended[wanted.height] = got, left
+                return
+        self.finished.append(FetchResult(wanted=wanted, got=got, left=left))
+
+
+def _checked(name: bytes, data: bytes) -> tuple[bytes, bytes]:
+    got = sha256(data)
+    if got != name:
+        raise DecodeError("Files.data", expected=f"a file with hash {name.hex()}", got=got.hex())
+    return name, data
+
+
+def _is_set(held: bytes, item: int) -> bool:
+    return item < 8 * len(held) and bool(held[item >> 3] & 0x80 >> (item & 7))
+
+
+def set_bits(items: Iterable[int]) -> bytes:
+    """Encode image indexes as the bitmap of `HeldFiles.held`, most significant bit first."""
+    held = bytearray()
+    for item in items:
+        held.extend(bytes(max(0, (item >> 3) + 1 - len(held))))
+        held[item >> 3] |= 0x80 >> (item & 7)
+    return bytes(held)

@@ -1,0 +1,154 @@
+"""Schedules, by block height, the searches for image files that this node lacks.
+
+The newest blocks come first, and files that no peer had are retried with exponential backoff. `image_fetch`
+does the fetching.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from heapq import nlargest
+from typing import Final
+
+UPLOAD_SECONDS: Final = 10.0
+"""Age that a block must reach before its images are fetched, so as not to slow the producer's upload."""
+FIRST_PAUSE_SECONDS: Final = 0.5
+SECONDS_PER_FILE: Final = 1e-3
+"""Seconds allowed for a block's producer to upload one image.
+
+This is also the minimum retry delay per missing file, because each search checks the disk for every such
+file, on this node and on its peers.
+"""
+PAUSE_SECONDS_MAX: Final = 600.0
+TRIES_MAX: Final = 20
+"""Maximum number of consecutive searches for a block's images that find nothing.
+
+Together they span about two hours, which is enough for any upload.
+"""
+MERGE_WINDOW_SECONDS: Final = 1.0
+"""New blocks whose searches are due within this time of each other are searched together."""
+RETRIED_FOR_NEW_PEER: Final = 16
+"""Number of recent blocks whose missing images are searched for again as soon as a new peer connects."""
+PENDING_RETRIES_MAX: Final = 1_024
+"""Maximum number of blocks waiting for another image search. Beyond this, the oldest blocks are forgotten."""
+
+
+@dataclass(slots=True)
+class _Retry:
+    due: float
+    tries: int
+    left: int
+    """Number of the block's image files that are still missing."""
+
+
+class ImageFetchSchedule:
+    """Schedules the blocks whose images are fetched next. Times are monotonic seconds."""
+
+    def __init__(self) -> None:
+        self._new_blocks: list[tuple[float, int, int]] = []
+        """New blocks awaiting their first search, as (due time, lowest height, highest height), all ascending."""
+        self._ranges: list[tuple[int, int]] = []
+        """Height ranges (lowest, highest) that are ready for their first search, with the newest range last."""
+        self._retries: dict[int, _Retry] = {}
+        self._tries: dict[int, int] = {}
+        """Number of fruitless searches so far for each block being searched now, by height."""
+
+    def on_news(self, lowest: int, highest: int, *, age: float, now: float) -> None:
+        """Schedule the first image search for the new blocks at heights `lowest` to `highest`.
+
+        The search is due when the highest block, now `age` seconds old, reaches the age `UPLOAD_SECONDS`.
+        Lower blocks that are still waiting become due by then too.
+        """
+        due = now + min(max(UPLOAD_SECONDS - age, 0.0), UPLOAD_SECONDS)
+        self._new_blocks = [
+            (min(due, before), low, min(high, lowest - 1))
+            for before, low, high in self._new_blocks
+            if low < lowest
+        ]
+        if self._new_blocks and due < self._new_blocks[-1][0] + MERGE_WINDOW_SECONDS:
+            due, lowest, _ = self._new_blocks.pop()
+        self._new_blocks.append((due, lowest, highest))
+
+    def take_news(self, now: float) -> bool:
+        """Queue the new blocks whose images are now due to be fetched, and return whether there were any."""
+        ready = [item for item in self._new_blocks if item[0] <= now]
+        del self._new_blocks[: len(ready)]
+        for _, lowest, highest in ready:
+            self.on_blocks(lowest, highest)
+        return bool(ready)
+
+    def on_blocks(self, lowest: int, highest: int) -> None:
+        """Queue a range of heights for an image search, replacing all entries from `lowest` upwards."""
+        for height in [height for height in self._retries if height >= lowest]:
+            del self._retries[height]
+        below = [(low, min(high, lowest - 1)) for low, high in self._ranges if low < lowest]
+        if below and below[-1][1] == lowest - 1:
+            lowest = below.pop()[0]
+        self._ranges = [*below, (lowest, highest)]
+
+    def on_searched(self, height: int, *, got: int, left: int, now: float) -> None:
+        """Record that a search for a block's images fetched `got` files and that `left` are still missing.
+
+        If any are missing, a retry is scheduled. Its delay doubles with each search that fetches nothing.
+        """
+        tries = 0 if got else self._tries.get(height, 0) + 1
+        self._tries.pop(height, None)
+        if not left or tries > TRIES_MAX:
+            return
+        pause = max(FIRST_PAUSE_SECONDS * 2**tries, SECONDS_PER_FILE * left)
+        self._schedule_retry(height, pause, tries=tries, left=left, now=now)
+
+    def leaves_time(self, height: int, *, missing: int, age: float, now: float) -> bool:
+        """Postpone a block's search if its images may still be uploading, and return whether it was postponed.
+
+        Blocks are uploaded one after another, so the time allowed covers the missing files of all waiting
+        blocks.
+        """
+        coming = missing + sum(rest.left for rest in self._retries.values() if not rest.tries)
+        pause = min(SECONDS_PER_FILE * coming, PAUSE_SECONDS_MAX) - age
+        if age < 0 or pause <= 0:
+            return False
+        self._tries.pop(height, None)
+        self._schedule_retry(height, pause, tries=0, left=missing, now=now)
+        return True
+
+    def _schedule_retry(self, height: int, pause: float, *, tries: int, left: int, now: float) -> None:
+        due = now + min(pause, PAUSE_SECONDS_MAX)
+        known = self._retries.get(height)
+        if known is None or known.due > due:
+            self._retries[height] = _Retry(due, tries, left)
+        while len(self._retries) > PENDING_RETRIES_MAX:
+            del self._retries[min(self._retries)]
+
+    def on_peer(self, now: float) -> None:
+        """Make the retries of the newest blocks due now, because a new peer may have their missing files."""
+        for height in nlargest(RETRIED_FOR_NEW_PEER, self._retries):
+            self._retries[height].due = now
+
+    def forget(self, below: int) -> None:
+        """Cancel the searches for all blocks below a height, because there is no disk space for their images."""
+        self._ranges = [(max(low, below), high) for low, high in self._ranges if high >= below]
+        self._retries = {height: rest for height, rest in self._retries.items() if height >= below}
+
+    def next_due(self, now: float) -> int | None:
+        """Remove and return the height of the newest block whose image search is due for a retry, or None."""
+        height = max((height for height, rest in self._retries.items() if rest.due <= now), default=None)
+        if height is not None:
+            self._tries[height] = self._retries.pop(height).tries
+        return height
+
+    def next_range(self) -> tuple[int, int] | None:
+        """Remove and return the newest range of heights that has not been searched yet, as (lowest, highest)."""
+        return self._ranges.pop() if self._ranges else None
+
+    def put_back(self, lowest: int, highest: int) -> None:
+        """Queue again the block heights `lowest` to `highest`, whose images have not been searched for yet."""
+        if lowest <= highest:
+            self._ranges = sorted([*self._ranges, (lowest, highest)])
+
+    def seconds_until_next(self, now: float) -> float | None:
+        """Return the seconds until the next search for missing images is due, or None if none is scheduled."""
+        if self._ranges:
+            return 0.0
+        times = [*(rest.due for rest in self._retries.values()), *(due for due, _, _ in self._new_blocks)]
+        return min((max(due - now, 0.0) for due in times), default=None)

@@ -1,0 +1,234 @@
+"""Downloads a low-work header chain twice, so that a peer cannot fill memory with cheap headers.
+
+The design is that of Bitcoin Core's `headerssync`. The first pass validates each header and adds up the work,
+but keeps only a short window of ancestors and a secret, salted 1-bit commitment for every `period` headers.
+Once the chain has enough work, it is requested again. The second pass compares the commitments, and releases
+a header for storage only after enough later ones have matched.
+
+A chain that never reaches the required work thus costs one bit per `period` headers. With the default limits,
+a peer that swaps chains between the passes escapes detection once in 2^24 tries.
+
+Signatures are slow to verify, so they are checked only when the released headers are stored. This module does
+no I/O and does not change the block tree.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Container, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from ...consensus.base.errors import RuleViolation
+from ...consensus.base.hashing import sha256
+from ...consensus.block import SealedHeader
+from ...consensus.header_node import HeaderNode, child_node, context_headers, header_context
+from ...consensus.params import Params, Retarget
+from ...consensus.proof_of_work import bits_to_target, block_work, meets_target
+from ...consensus.retarget import fixed_bits
+from ...consensus.upgrade import SUPPORTED_VERSIONS
+from ...consensus.validation import check_header, check_time
+from ..wire.limits import MAX_PRESYNC_BITS, MAX_PRESYNC_HEADERS
+
+SALT_BYTES: Final = 32
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PresyncLimits:
+    """Memory limits for presyncing one peer's header chain."""
+
+    period: int = 128
+    """Number of headers for each 1-bit hash (commitment) that is kept to detect a peer swapping its chain."""
+    held_back: int = MAX_PRESYNC_HEADERS
+    """Number of headers buffered during a chain's second download before any is stored.
+
+    At the default `period`, they cover 24 of the 1-bit hashes that detect a swapped chain.
+    """
+    bits: int = MAX_PRESYNC_BITS
+    """Maximum number of 1-bit header hashes kept for one chain: 128 KiB, which covers 134 million headers."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HeaderRules:
+    """The consensus parameters, secret salt and limits that presync uses to check headers."""
+
+    params: Params
+    salt: bytes = field(repr=False)
+    """32 random bytes, kept secret so that peers cannot predict the commitments."""
+    versions: Container[int] = SUPPORTED_VERSIONS
+    limits: PresyncLimits = PresyncLimits()
+
+
+class ChainEnded(Exception):
+    """The peer's chain ended, or exceeded the presync limit, before reaching enough work. This is not misbehaviour."""
+
+
+class ChainChanged(Exception):
+    """The peer switched to a different header chain during presync."""
+
+
+def check_own_work(sealed: SealedHeader, params: Params) -> int:
+    """Check a header's proof of work against its own target and the network's limit, and return its work.
+
+    This is cheaper than verifying the signature, so it is done first.
+
+    Raises:
+        RuleViolation: bad-diffbits, high-hash.
+        DecodeError: the header's `bits` do not encode a valid target.
+    """
+    bits = sealed.header.bits
+    limit = bits_to_target(params.pow_limit_bits)
+    if params.retarget is Retarget.FIXED:  # a fixed target applies even if it is above the limit
+        limit = max(limit, bits_to_target(fixed_bits(params.fixed_digits)))
+    bits_to_target(bits, pow_limit=limit)
+    if not meets_target(sealed.hash, bits):
+        raise RuleViolation("high-hash", expected=f"below the target of {bits:#010x}", got=sealed.hash.hex())
+    return block_work(bits)
+
+
+class HeaderCommitments:
+    """Salted 1-bit commitments to every `period`-th header, with which presync detects a swapped chain."""
+
+    def __init__(self, salt: bytes, period: int) -> None:
+        """Keep a 1-bit hash of every `period`-th header. The secret `salt` hides from peers which heights those are."""
+        self._salt = salt
+        self._period = period
+        self._offset = int.from_bytes(sha256(salt)[:8], "big") % period
+        self._bits = bytearray()
+        self._count = 0
+        self._compared = 0
+
+    def __len__(self) -> int:
+        return self._count
+
+    def is_due(self, height: int) -> bool:
+        """Return whether the header at this height is one of those sampled with a 1-bit hash."""
+        return height % self._period == self._offset
+
+    def _bit(self, block_hash: bytes) -> int:
+        return sha256(self._salt + block_hash)[0] & 1
+
+    def keep(self, block_hash: bytes) -> None:
+        """Store a salted 1-bit hash of a block hash, to compare when the header chain is downloaded again."""
+        if self._count % 8 == 0:
+            self._bits.append(0)
+        self._bits[-1] |= self._bit(block_hash) << self._count % 8
+        self._count += 1
+
+    def agrees(self, block_hash: bytes) -> bool:
+        """Return whether a header downloaded again matches the next 1-bit hash from the first download.
+
+        Each call consumes one stored bit.
+        """
+        if self._compared == self._count:
+            return False
+        kept = self._bits[self._compared // 8] >> self._compared % 8 & 1
+        self._compared += 1
+        return kept == self._bit(block_hash)
+
+
+class Presync:
+    """The two-pass download of one peer's header chain that does not yet have enough work to be stored.
+
+    Pass each of the peer's `Headers` messages to :meth:`take`, in order, until :attr:`is_done`.
+    """
+
+    def __init__(self, start: HeaderNode, enough_work: int, rules: HeaderRules) -> None:
+        """`start` is the stored header that the chain builds on; `enough_work` is the chainwork it must reach."""
+        self.start = start
+        self._enough_work = enough_work
+        self._rules = rules
+        self._commitments = HeaderCommitments(rules.salt + start.hash, rules.limits.period)
+        self._ancestors: deque[HeaderNode] = deque()
+        """The recent ancestors needed to validate the next header, during the chain's first download."""
+        self._buffered: deque[SealedHeader] = deque()
+        """Headers of the chain's second download, held back until enough later ones have matched the first download."""
+        self._last_hash, self._work = start.hash, start.chainwork
+        self.height = start.height
+        """Height of the last header processed in the current (first or second) download of the chain."""
+        self.is_second_pass = False
+        self._releases_all = False
+
+    @property
+    def last_hash(self) -> bytes:
+        """Hash of the last header processed, from which the next request continues."""
+        return self._last_hash
+
+    @property
+    def is_done(self) -> bool:
+        """Whether the chain's second download has reached enough work and all its headers were returned for storage."""
+        return self._releases_all and not self._buffered
+
+    @property
+    def kept(self) -> tuple[int, int]:
+        """The numbers of headers and of commitment bits in memory."""
+        return len(self._ancestors) + len(self._buffered), len(self._commitments)
+
+    def take(
+        self, headers: Sequence[SealedHeader], *, is_full: bool, now_ms: int
+    ) -> tuple[SealedHeader, ...]:
+        """Process the next headers, and return those that may now be stored, oldest first.
+
+        The caller has checked each header's proof of work. `is_full` means that more headers may follow.
+
+        Raises:
+            RuleViolation: a header is invalid.
+            Temporary: time-too-new, unknown-version.
+            ChainEnded, ChainChanged: presync of this chain must be abandoned.
+        """
+        if self.is_second_pass:
+            return self._take_second_pass(headers, is_full=is_full)
+        if headers and headers[0].header.previous != self._last_hash:
+            # An honest peer that has reorganised since the last request replies from an older locator entry.
+            raise ChainChanged(f"expected a child of {self._last_hash.hex()}, got {headers[0].hash.hex()}")
+        for sealed in headers:
+            self._check_first_pass(sealed, now_ms)
+            if self._work >= self._enough_work:
+                self._begin_second_pass()
+                return ()
+        if not is_full:
+            raise ChainEnded(f"chainwork {self._work} of {self._enough_work} at height {self.height}")
+        return ()
+
+    def _check_first_pass(self, sealed: SealedHeader, now_ms: int) -> None:
+        params, header = self._rules.params, sealed.header
+        parent = self._ancestors[-1] if self._ancestors else self.start
+        check_header(header, header_context(parent, params), params, self._rules.versions)
+        check_time(header, params, now_ms=now_ms)
+        node = child_node(parent, sealed)
+        self._ancestors.append(node)
+        if len(self._ancestors) > context_headers(params):
+            self._ancestors.popleft()
+            self._ancestors[0].parent = None
+        self._last_hash, self._work, self.height = node.hash, node.chainwork, node.height
+        if self._commitments.is_due(node.height):
+            if len(self._commitments) >= self._rules.limits.bits:
+                raise ChainEnded(f"{len(self._commitments)} bits are kept at height {self.height}")
+            self._commitments.keep(node.hash)
+
+    def _begin_second_pass(self) -> None:
+        self.is_second_pass = True
+        self._ancestors.clear()
+        self._last_hash, self._work, self.height = self.start.hash, self.start.chainwork, self.start.height
+
+    def _take_second_pass(
+        self, headers: Sequence[SealedHeader], *, is_full: bool
+    ) -> tuple[SealedHeader, ...]:
+        for sealed in headers:
+            if sealed.header.previous != self._last_hash:
+                raise ChainChanged(f"expected a child of {self._last_hash.hex()}, got {sealed.hash.hex()}")
+            self._last_hash = sealed.hash
+            self.height += 1
+            self._work += block_work(sealed.header.bits)
+            if not self._releases_all and self._commitments.is_due(self.height):
+                self._compare(sealed.hash)
+            self._releases_all = self._releases_all or self._work >= self._enough_work
+            self._buffered.append(sealed)
+        if not (is_full or self._releases_all):
+            raise ChainChanged(f"expected chainwork {self._enough_work} again, got {self._work}")
+        keep = 0 if self._releases_all else self._rules.limits.held_back
+        return tuple(self._buffered.popleft() for _ in range(max(len(self._buffered) - keep, 0)))
+
+    def _compare(self, block_hash: bytes) -> None:
+        if not self._commitments.agrees(block_hash):
+            raise ChainChanged(f"expected the header of the first pass at height {self.height}")

@@ -1,0 +1,24 @@
+"""Limits how often the node sends its peers a `Status` message after its tip changes.
+
+Without that message, a peer that delivered the newest block, or received it elsewhere, would not learn that
+this node has it too.
+"""
+
+from __future__ import annotations
+
+
+class StatusThrottle:
+    """Decides when to report a changed tip to peers in a new `Status` message."""
+
+    def __init__(self, tip: bytes, least_seconds: float) -> None:
+        """`tip` is the hash that peers already know; `least_seconds` is the minimum interval between reports."""
+        self._reported_tip = tip
+        self._least_seconds = least_seconds
+        self._next = 0.0
+
+    def is_due(self, tip: bytes, now: float) -> bool:
+        """Return whether to report `tip` to peers now, and if so record it as reported. `now` is monotonic."""
+        if tip == self._reported_tip or now < self._next:
+            return False
+        self._reported_tip, self._next = tip, now + self._least_seconds
+        return True

@@ -1,0 +1,404 @@
+"""Synchronises the chain with peers and relays new blocks, as a state machine without I/O.
+
+Synchronisation is headers-first, as in Bitcoin. Peers exchange a `Status` when they connect, and
+`header_sync` requests headers with a block locator. A chain with little work is downloaded twice (`presync`)
+before it is stored, so that cheap headers cannot fill memory. The bodies of chains with more work than the
+tip are then fetched from several peers in parallel, in a sliding window (`body_requests`, `body_sync`). A body
+is a list of statements, this chain's transactions, and a large one arrives in chunks. One rule differs from
+Bitcoin: if a quorum of administrators has signed a checkpoint on another branch, that branch is downloaded
+even if it has less work.
+
+New blocks travel like compact blocks (BIP 152). A few high-bandwidth peers announce a header together with
+the Merkle leaf hashes of its statements, and the others send the header alone. The receiver rebuilds the body
+from its mempool and requests only what is missing. A block is announced once its work, signature and body
+have been checked, before it is connected. A peer is therefore blamed for a block that breaks a state rule
+only if it has claimed the block as part of its active chain.
+
+A request that times out goes to another peer, and a peer that keeps stalling is disconnected without a
+penalty. A peer that sends invalid headers, or data that does not match a header, is punished.
+
+The caller passes messages and monotonic time in seconds to the `on_*` methods of `Synchronizer`, and carries
+out the returned actions. This module connects no blocks: it emits complete ones as `BlockReady`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from ...consensus.base.errors import RuleViolation, Temporary
+from ...consensus.block import Block, SealedHeader
+from ...consensus.statement import Statement
+from ..wire.limits import MAX_BODY_LEAVES
+from ..wire.messages import (
+    BY_TYPE,
+    AnnounceBlock,
+    BodyChunk,
+    GetBody,
+    GetHeaders,
+    GetLeaves,
+    Leaves,
+    NotFound,
+    SendAnnouncements,
+    Status,
+)
+from .actions import Action, DropPeer, PeerId, Send
+from .body_assembly import StatementByLeaf
+from .body_serving import ServedBodies
+from .body_sync import BodySync
+from .equivocation import Equivocations
+from .header_sync import HeaderSync, ScreenedHeaders
+from .high_bandwidth_peers import HighBandwidthPeers
+from .presync import HeaderRules
+from .relay_counts import RelayCounts, announcement_bytes
+from .reply_timing import ReplyClock
+from .status_throttle import StatusThrottle
+from .sync_progress import SyncLag, how_far_behind
+from .sync_state import DEFAULT_LIMITS, ChainPort, SyncLimits, SyncPeer, blame
+
+UNKNOWN_TO_ANNOUNCERS = frozenset({"bad-prevblk", "unauthorized-producer"})
+"""Codes of the consensus rules that depend on chain state.
+
+An honest peer may announce a block before it has checked these rules.
+"""
+
+__all__ = ["DEFAULT_LIMITS", "ChainPort", "HeaderRules", "SyncLimits", "Synchronizer"]
+
+
+class Synchronizer:
+    """Downloads the best chain that peers offer, and announces new blocks to them."""
+
+    def __init__(
+        self,
+        chain: ChainPort,
+        source: StatementByLeaf,
+        limits: SyncLimits = DEFAULT_LIMITS,
+        rules: HeaderRules | None = None,
+    ) -> None:
+        """Create a synchroniser for `chain`. `source` finds a locally available statement by its leaf hash.
+
+        `rules` configures the presync of low-work header chains. With None, all headers go straight to
+        `chain`.
+        """
+        self._chain = chain
+        self._limits = limits
+        self._peers: dict[PeerId, SyncPeer] = {}
+        self.counts = RelayCounts()
+        self.clocks: dict[PeerId, ReplyClock] = {}
+        """The reply timing of each peer, shared with statement relay and image fetching."""
+        self.equivocations = Equivocations()
+        self.headers = HeaderSync(chain, self._peers, limits, rules, self.equivocations)
+        self._bodies = BodySync(chain, self._peers, source, limits, self.counts)
+        self._announcers = HighBandwidthPeers(limits.announcers, limits.announcer_swap)
+        self._seek_at = 0.0
+        self.served = ServedBodies(lambda block_hash: chain.block(block_hash))  # noqa: PLW0108 - bind late
+        self._assemblies, self._asked = self._bodies.assemblies, self._bodies.asked
+        self._news = StatusThrottle(chain.tree.tip.hash, limits.status_seconds)
+
+    # Connections.
+
+    def on_connected(
+        self, peer: PeerId, now: float, *, outbound: bool = False, version: int = 1
+    ) -> list[Action]:
+        """Add a peer, send it this node's status, request headers, and fill any free high-bandwidth slot.
+
+        `version` is the wire protocol version negotiated for this connection.
+        """
+        self.clocks[peer] = ReplyClock()
+        self._peers[peer] = SyncPeer(
+            clock=self.clocks[peer],
+            timeout=self._limits.body_timeout,
+            outbound=outbound,
+            has_get_leaves=version >= BY_TYPE[GetLeaves].since,
+        )
+        return [Send(peer, self.status()), *self._fill_announcers(), self.headers.ask(peer, now)]
+
+    def on_disconnected(self, peer: PeerId, now: float) -> list[Action]:
+        """Remove a peer, and send its pending body requests to other peers."""
+        self.clocks.pop(peer, None)
+        state = self._peers.pop(peer, None)
+        if state is None:
+            return []
+        self._bodies.on_disconnected(peer, state)
+        freed = self._announcers.on_disconnected(peer)
+        return [*(self._fill_announcers() if freed else ()), *self._bodies.schedule(now)]
+
+    def status(self) -> Status:
+        """Return this node's own status message."""
+        tip = self._chain.tree.tip
+        return Status(
+            tip_hash=tip.hash,
+            height=tip.height,
+            chainwork=tip.chainwork.to_bytes(32, "big"),
+            pruned_below=self._chain.pruned_below,
+        )
+
+    def behind(self) -> SyncLag:
+        """Return how far this node is behind the best chain that it can download."""
+        return how_far_behind(self._chain.tree.tip, self._bodies.paths, self._peers.values())
+
+    def is_behind(self) -> bool:
+        """Return whether some peer has a chain worth downloading and may have its next missing body.
+
+        Headers alone do not count, because a peer can withhold the bodies.
+        """
+        return any(self._bodies.paths.can_follow(state) for state in self._peers.values())
+
+    def best_known_height(self) -> int:
+        """Return the height of the best downloadable chain, judged by received headers rather than peers' claims."""
+        return self.behind().height
+
+    def announces_with_leaves(self, peer: PeerId) -> bool:
+        """Return whether this node has asked a peer to include the statements' hashes in its block announcements."""
+        return peer in self._announcers
+
+    def best_height(self, peer: PeerId) -> int:
+        """Return the height of the best block that a peer is known to have, or 0 if none is known."""
+        state = self._peers.get(peer)
+        return 0 if state is None or state.best is None else state.best.height
+
+    def pruned_below(self, peer: PeerId) -> int:
+        """Return the height below which a peer says that it has pruned block bodies."""
+        state = self._peers.get(peer)
+        return 0 if state is None else state.pruned_below
+
+    def vouches(self, peer: PeerId, block_hash: bytes) -> bool:
+        """Return whether a peer has claimed a block as part of its active chain, rather than only announcing it.
+
+        Blocks are announced before they are connected, so an honest peer may relay one that breaks a state
+        rule. Only a peer that claims such a block is to blame for it.
+        """
+        state, node = self._peers.get(peer), self._chain.tree.get(block_hash)
+        return (
+            state is not None
+            and state.vouched is not None
+            and node is not None
+            and self._chain.tree.is_ancestor(node, state.vouched)
+        )
+
+    # Messages about headers.
+
+    def on_status(self, peer: PeerId, message: Status, now: float) -> list[Action]:
+        """Record a peer's tip, and request headers if it claims more work than the best known header."""
+        state = self._peers[peer]
+        state.pruned_below = message.pruned_below
+        state.tip_hash = message.tip_hash
+        node = self._chain.tree.get(message.tip_hash)
+        if node is not None:
+            state.shown = node
+            state.note_best(node, self._limits.announce_known, vouched=True)
+            return self._bodies.schedule(now)
+        work = int.from_bytes(message.chainwork, "big")
+        if work > self._chain.tree.best_header.chainwork and state.headers_deadline is None:
+            return [self.headers.ask(peer, now)]
+        return []
+
+    def on_send_announcements(self, peer: PeerId, message: SendAnnouncements) -> list[Action]:
+        """Record whether a peer wants high-bandwidth block announcements."""
+        self._peers[peer].high_bandwidth = message.high_bandwidth
+        return []
+
+    def on_get_headers(self, peer: PeerId, message: GetHeaders) -> list[Action]:
+        """Answer `GetHeaders` with the active chain's headers after the first locator hash that is known."""
+        return [self.headers.serve(peer, message)]
+
+    def sift_headers(
+        self, peer: PeerId, headers: Sequence[SealedHeader], *, now: float, now_ms: int
+    ) -> ScreenedHeaders:
+        """Check the proof of work of received headers, and select those whose chain has enough work to store.
+
+        The caller may verify their signatures before it passes them to `store_headers`.
+        """
+        return self.headers.sift(peer, headers, now=now, now_ms=now_ms)
+
+    def store_headers(
+        self, peer: PeerId, sifted: ScreenedHeaders, *, now: float, now_ms: int, seals_checked: bool = False
+    ) -> list[Action]:
+        """Store the headers that :meth:`sift_headers` selected, then request further headers and missing bodies."""
+        if sifted.actions:
+            return list(sifted.actions)
+        state = self._peers[peer]
+        actions, last, is_end = self.headers.store(
+            peer, sifted, now=now, now_ms=now_ms, seals_checked=seals_checked
+        )
+        if last is not None:
+            state.shown = last
+            state.note_best(last, self._limits.announce_known, vouched=True)
+        if is_end:
+            state.headers_end = None
+            tip = self._chain.tree.get(state.tip_hash)
+            if tip is not None:
+                state.note_best(tip, self._limits.announce_known, vouched=True)
+        return [*self._bodies.schedule(now), *actions]
+
+    def on_headers(
+        self,
+        peer: PeerId,
+        headers: Sequence[SealedHeader],
+        *,
+        now: float,
+        now_ms: int,
+        seals_checked: bool = False,
+    ) -> list[Action]:
+        """Handle a `Headers` message by calling :meth:`sift_headers` and :meth:`store_headers`."""
+        sifted = self.sift_headers(peer, headers, now=now, now_ms=now_ms)
+        return self.store_headers(peer, sifted, now=now, now_ms=now_ms, seals_checked=seals_checked)
+
+    def on_announce_block(
+        self, peer: PeerId, message: AnnounceBlock, *, now: float, now_ms: int
+    ) -> list[Action]:
+        """Accept an announced header, rebuild its block from the mempool, and request the missing statements."""
+        sealed = SealedHeader.decode(message.sealed_header)
+        state = self._peers[peer]
+        state.note_known(sealed.hash, self._limits.announce_known)
+        self.counts.announcements += 1
+        self.counts.block_bytes += announcement_bytes(len(message.leaves))
+        if not self.headers.is_worth_storing(sealed):
+            return []
+        try:
+            node = self._chain.accept_header(sealed, now_ms=now_ms)
+        except Temporary as error:
+            self.headers.wait_for_time(state, error, now)
+            if error.code == "missing-parent" and state.headers_deadline is None:
+                return [self.headers.ask(peer, now)]
+            return []
+        except RuleViolation as error:
+            # The peer announces a block before connecting it, so it may not have checked the state rules.
+            return [] if error.code in UNKNOWN_TO_ANNOUNCERS else [blame(peer, error)]
+        self.equivocations.on_header(node, now_ms)
+        state.note_best(node, self._limits.announce_known)
+        return self._bodies.on_announced(peer, node, sealed, message, now)
+
+    # Messages about bodies.
+
+    def on_get_body(self, peer: PeerId, message: GetBody) -> list[Action]:
+        """Answer `GetBody` with as many of the block's statements as fit in one chunk."""
+        return [self.served.answer(peer, message)]
+
+    def on_get_leaves(self, peer: PeerId, message: GetLeaves) -> list[Action]:
+        """Answer `GetLeaves` with the leaf hashes of the block's statements."""
+        return [self.served.answer_leaves(peer, message)]
+
+    def on_leaves(self, peer: PeerId, message: Leaves, now: float) -> list[Action]:
+        """Verify a body's leaf hashes against its header, and request the statements that this node lacks."""
+        return self._bodies.on_leaves(peer, message, now)
+
+    def on_body_chunk(self, peer: PeerId, message: BodyChunk, now: float) -> list[Action]:
+        """Verify and add a received chunk of a block body, then request the rest or finish the block."""
+        return self._bodies.on_body_chunk(peer, message, now)
+
+    def on_statements(self, peer: PeerId, statements: Sequence[Statement], now: float) -> list[Action]:
+        """Add received statements to the partly downloaded block bodies that lack them.
+
+        The caller must have checked each payload against its hash.
+        """
+        return self._bodies.on_statements(peer, statements, now)
+
+    def on_not_found(self, peer: PeerId, message: NotFound, now: float) -> list[Action]:
+        """Handle a peer's reply that it lacks requested data.
+
+        A missing block body is requested from another peer. If single statements are missing, the request is
+        repeated for a consecutive range of the body.
+        """
+        return self._bodies.on_not_found(peer, message, now)
+
+    # Local events and timers.
+
+    def announce(self, block: Block) -> list[Action]:
+        """Announce a block to the peers that neither have it nor have a chain with as much work.
+
+        The caller must have checked the block's proof of work, signature and body.
+        """
+        node = self._chain.tree.get(block.hash)
+        work = 0 if node is None else node.chainwork
+        unaware = [
+            (peer, state)
+            for peer, state in self._peers.items()
+            if block.hash not in state.known and not self._has_better(state, work)
+        ]
+        if not unaware:
+            return []
+        header, size = block.sealed.encode(), block.body.byte_count()
+        short = full = AnnounceBlock(sealed_header=header, byte_count=size, leaves=())
+        if 0 < len(block.body.statements) <= MAX_BODY_LEAVES:
+            full = AnnounceBlock(sealed_header=header, byte_count=size, leaves=block.body.leaves())
+        actions: list[Action] = []
+        for peer, state in unaware:
+            state.note_known(block.hash, self._limits.announce_known)
+            actions.append(Send(peer, full if state.high_bandwidth else short))
+        return actions
+
+    def _has_better(self, state: SyncPeer, work: int) -> bool:
+        """Return whether a peer already has a chain with at least `work`, and so needs no announcement.
+
+        A chain that forks below a checkpoint does not count, because that peer may need to switch to ours.
+        """
+        return state.has_work(work) and not (state.best and self._bodies.paths.is_refused(state.best))
+
+    def on_refused(self, block_hash: bytes, now: float) -> list[Action]:
+        """Download a rejected block's body again, unless the block has been marked invalid."""
+        self._bodies.on_refused(block_hash)
+        return self._bodies.schedule(now)
+
+    def on_tip_changed(self, now: float) -> list[Action]:
+        """After a tip change, discard finished downloads, drop peers on invalid chains, and request more bodies."""
+        actions: list[Action] = []
+        for peer, state in self._peers.items():
+            state.lacks = {item for item in state.lacks if not self._bodies.is_settled(item)}
+            if state.vouched is not None and state.vouched.invalid:
+                detail = f"the peer's chain contains the invalid block {state.vouched.hash.hex()}"
+                actions.append(DropPeer(peer, "invalid-chain", detail))
+        first = self._bodies.forget_settled(now)
+        if first is not None and first in self._peers:
+            outbound = self._peers[first].outbound
+            actions += _announcement_modes(self._announcers.on_delivered(first, now, outbound=outbound))
+        return actions + self._bodies.schedule(now)
+
+    def on_tick(self, now: float) -> list[Action]:
+        """Handle timeouts, and send any status messages and requests that are due."""
+        actions: list[Action] = []
+        if self._news.is_due(self._chain.tree.tip.hash, now):
+            actions += [Send(peer, self.status()) for peer in self._peers]
+        for peer, state in list(self._peers.items()):
+            asked, is_late = self.headers.on_tick(peer, state, now)
+            actions += (self._stalled(peer, state, "headers") if is_late else []) or asked
+            if self._bodies.is_late(peer, state, now):
+                state.timeout = min(state.timeout * 2, self._limits.body_timeout_max)
+                actions += self._stalled(peer, state, "a body")
+        self._bodies.on_window(now)
+        self._bodies.forget_settled(now)
+        return actions + self._seek_checkpoint(now) + self._bodies.schedule(now)
+
+    def _seek_checkpoint(self, now: float) -> list[Action]:
+        """Periodically ask all peers for headers until one shows the branch of a checkpoint outside the active chain."""
+        call = self._chain.call
+        if call is None or not call.is_away:
+            self._seek_at = 0.0
+            return []
+        shown = [state.shown for state in self._peers.values() if state.shown is not None]
+        if now < self._seek_at or (
+            call.node and any(self._chain.tree.is_ancestor(call.node, item) for item in shown)
+        ):
+            return []
+        self._seek_at = now + self._limits.seek_again
+        return [
+            self.headers.ask(peer, now)
+            for peer, state in self._peers.items()
+            if state.headers_deadline is None
+        ]
+
+    # Helpers.
+
+    def _fill_announcers(self) -> list[Action]:
+        peers = ((peer, state.outbound) for peer, state in self._peers.items())
+        return _announcement_modes(self._announcers.fill(peers))
+
+    def _stalled(self, peer: PeerId, state: SyncPeer, what: str) -> list[Action]:
+        state.stalls += 1
+        if state.stalls < self._limits.stalls_until_drop:
+            return []
+        return [DropPeer(peer, "stalled", f"{state.stalls} requests timed out, the last for {what}")]
+
+
+def _announcement_modes(changes: Iterable[tuple[PeerId, bool]]) -> list[Action]:
+    """Return the `SendAnnouncements` actions that switch peers into or out of high-bandwidth mode."""
+    return [Send(peer, SendAnnouncements(high_bandwidth=high)) for peer, high in changes]

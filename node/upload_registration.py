@@ -1,0 +1,266 @@
+"""Marks and registers images that are uploaded to a node's API, by calling the client library.
+
+The client talks to this same node, so an image is treated as if a program had submitted it. This module
+limits uploaded archives, decides how long a token's key stays in memory, and converts the client's errors to
+HTTP responses.
+
+It is the only part of the node that imports the client library. The code that starts a node passes in
+`register` and a `MarkingClients`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import dataclass
+from io import BytesIO
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from ..media.errors import CertificateError
+from ..media.files.temporary import temporary_folder
+from ..media.files.zip_archive import (
+    ARCHIVE_STARTS,
+    ARCHIVE_SUFFIX,
+    ArchiveUnreadable,
+    is_archive_name,
+    list_members,
+    open_zip,
+)
+from .api.base.limits import RECEIPT_WAIT_SECONDS, RETRY_AFTER_SECONDS
+from .api.base.problems import RULE_STATUS, ApiProblem
+from .client.asynchronous import AsyncNodeClient
+from .client.base.errors import CheckFailedError, ClientError, NotFoundError, UsageError
+from .client.base.http import NodeRefused
+from .client.base.threads import in_thread
+from .client.marking.asynchronous import AsyncMarkingClient
+from .client.marking.queue import BacklogFullError, keys_with_backlog
+from .keys.private_files import UnsafePermissions, read_private_file
+
+if TYPE_CHECKING:
+    from ..consensus.base.signing import LedgerKey
+    from .api.base.marking_interface import MarkChoices, MarkedUpload, Sender
+    from .settings.config import NodeConfig
+
+_log = logging.getLogger(__name__)
+
+FILES_MAX: Final = 16_384
+UNPACKED_BYTES_MAX: Final = 2**28
+"""Largest total unpacked size of an uploaded zip archive."""
+
+TIMEOUT_SECONDS: Final = 60.0
+KEY_IDLE_SECONDS: Final = 60.0
+"""A signing key is dropped from memory after this long without a request, if none of its images is queued."""
+_ADVICE_OVER_HTTP: Final = (
+    ("--source-type ", "source_type="),
+    ("mark it without a watermark", "add watermark=false"),
+    ("mark it without another one", "add watermark=false"),
+)
+"""Text replacements that make the client's error advice name the query parameters of `POST /v1/marked-images`."""
+_STOPPING: Final = "this node is stopping; try again"
+
+
+async def register(content: bytes, *, key: LedgerKey, api: str, token: str) -> dict[str, Any]:
+    """Register an image, or those of a zip archive, at the node at `api`; return the receipt as JSON.
+
+    Raises:
+        ApiProblem: the upload is invalid or refused, or should be retried later.
+    """
+    with temporary_folder() as folder:
+        file = folder / f"images{ARCHIVE_SUFFIX}"
+        is_archive = content.startswith(ARCHIVE_STARTS)
+        try:
+            if is_archive:
+                await in_thread(_write_archive, content, file)
+            async with AsyncNodeClient(api, token=token, data_dir=folder, patience_seconds=0) as client:
+                receipt = await client.submit(
+                    file if is_archive else [content], key=key, timeout_seconds=TIMEOUT_SECONDS
+                )
+        except ClientError as error:
+            raise _problem(error, str(folder)) from error
+    return receipt.to_json()
+
+
+@dataclass(slots=True, kw_only=True)
+class _OpenClient:
+    """An open marking client for one key, with the counters that decide when it is idle."""
+
+    client: AsyncMarkingClient
+    requests: int = 0
+    """The number of requests that are using the client now."""
+    was_used: bool = False
+    """Whether a request ended since the last check for idleness."""
+
+
+class MarkingClients:
+    """Implements the API's `MarkingPort` with one `AsyncMarkingClient` for each key that is in use.
+
+    A key can be decrypted only with its token. So a client is opened only by a request, even if images from
+    before a restart are still queued.
+    """
+
+    def __init__(self, config: NodeConfig, network_id: bytes) -> None:
+        self._config = config
+        self._network_id = network_id
+        self._opened: dict[bytes, _OpenClient] = {}
+        self._opening = asyncio.Lock()
+        self._closing = asyncio.Event()
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def check_certificate(self) -> None:
+        """Raise CertificateError, TooOpen or OSError unless the certificate and its key can sign images."""
+        from ..media.marks.certificates import read_certificates, read_key  # noqa: PLC0415
+        from ..media.marks.load_marker import FILE_BYTES_MAX, read_pem  # noqa: PLC0415
+
+        certificate, key = self._config.certificate_files
+        certificates = read_certificates(read_pem(certificate), str(certificate))
+        read_key(read_private_file(key, max_bytes=FILE_BYTES_MAX), certificates, str(key))
+
+    def warn_of_backlog(self) -> None:
+        """Log a warning for each key whose queued images cannot be delivered until a request brings its token."""
+        for public in keys_with_backlog(self._config.data_dir):
+            _log.warning(
+                "marked images of key %s are not confirmed yet; their registration goes on with the next request to "
+                "/v1/marked-images that has a token of this key",
+                public.hex(),
+            )
+
+    async def mark(self, content: bytes, choices: MarkChoices, sender: Sender) -> MarkedUpload:
+        """Mark an image with the sender's key, and return the file once its registration is queued on disk."""
+        async with self._client_of(sender) as client:
+            return await client.mark(
+                content,
+                choices.model,
+                publish=choices.publish,
+                perceptual_hash=choices.perceptual_hash,
+                watermark=choices.watermark,
+                options=choices.options,
+            )
+
+    async def receipt(self, file_hash: bytes, sender: Sender, *, wait: int) -> dict[str, Any]:
+        """Return a marked file's receipt as JSON, after `wait` confirmations or `RECEIPT_WAIT_SECONDS`."""
+        async with self._client_of(sender) as client:
+            try:
+                found = await client.receipt(file_hash.hex(), wait=wait, timeout_seconds=RECEIPT_WAIT_SECONDS)
+            except CheckFailedError:
+                found = await client.receipt(file_hash.hex())
+            return found.to_json()
+
+    async def close(self) -> None:
+        """Close all marking clients, which try to deliver their queues, and drop their keys from memory."""
+        async with self._opening:
+            self._closing.set()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    @asynccontextmanager
+    async def _client_of(self, sender: Sender) -> AsyncIterator[AsyncMarkingClient]:
+        """Yield the marking client for the sender's key, and convert its errors to `ApiProblem`s."""
+        async with self._opening:
+            if self._closing.is_set():
+                raise _retry_later(503, "busy", _STOPPING)
+            opened = self._opened.get(sender.key.public) or await self._open(sender)
+        opened.requests += 1
+        try:
+            yield opened.client
+        except ClientError as error:
+            raise _problem(error, str(self._config.data_dir)) from error
+        except OSError as error:
+            _log.error("a marked image could not be registered: %s", error)
+            raise _retry_later(503, "store-unavailable", "this node cannot write to its disk") from error
+        except RuntimeError as error:  # raised by a closed client
+            if not self._closing.is_set():
+                raise
+            raise _retry_later(503, "busy", _STOPPING) from error
+        finally:
+            opened.requests -= 1
+            opened.was_used = True
+
+    async def _open(self, sender: Sender) -> _OpenClient:
+        certificate, key = self._config.certificate_files
+        client = AsyncMarkingClient(
+            sender.api,
+            key=sender.key,
+            certificate=certificate,
+            certificate_key=key,
+            time_stamp_url=self._config.mark_time_stamp or None,
+            data_dir=self._config.data_dir,
+            token=sender.token,
+            network=self._network_id.hex(),
+            keep_references=True,
+        )
+        stack = AsyncExitStack()
+        try:
+            await in_thread(self.check_certificate)
+            await stack.enter_async_context(client)
+        except (ModuleNotFoundError, OSError, CertificateError, UnsafePermissions, ClientError) as error:
+            _log.error("this node cannot mark images: %s", error)
+            raise ApiProblem(501, "marking-unavailable", _why_unavailable(error)) from error
+        opened = self._opened[sender.key.public] = _OpenClient(client=client)
+        task = asyncio.create_task(self._close_when_idle(sender.key.public, stack), name="marking client")
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return opened
+
+    async def _close_when_idle(self, public: bytes, stack: AsyncExitStack) -> None:
+        opened = self._opened[public]
+        async with stack:
+            try:
+                while not self._closing.is_set():
+                    opened.was_used = False
+                    with suppress(TimeoutError):
+                        await asyncio.wait_for(self._closing.wait(), KEY_IDLE_SECONDS)
+                    if not (await opened.client.backlog() or opened.requests or opened.was_used):
+                        break
+            finally:
+                del self._opened[public]
+
+
+def _why_unavailable(error: Exception) -> str:
+    """Return an explanation of why the node cannot mark images that is safe to send to the caller."""
+    if isinstance(error, ModuleNotFoundError):
+        return "this node cannot mark images; its operator must install facechain-node[c2pa]"
+    if isinstance(error, FileNotFoundError):
+        return (
+            "this node has no certificate to sign images with; its operator sets mark_certificate and "
+            "mark_certificate_key, or makes one for a trial with: facechain certificate new NAME"
+        )
+    return "this node cannot mark images; its log says why"
+
+
+def _retry_later(status: int, code: str, message: str) -> ApiProblem:
+    return ApiProblem(status, code, message, headers={"Retry-After": str(RETRY_AFTER_SECONDS)})
+
+
+def _write_archive(content: bytes, file: Path) -> None:
+    """Check an uploaded zip archive against the limits for one request, and write it to `file`."""
+    try:
+        with open_zip(BytesIO(content), max_members=FILES_MAX) as archive:
+            members = list_members(archive)
+    except ArchiveUnreadable as error:
+        raise UsageError("archive").because(error) from error
+    if any(is_archive_name(path) for path, _ in members):
+        raise UsageError("the archive contains another archive", advice="put the images directly into it")
+    if sum(member.file_size for _, member in members) > UNPACKED_BYTES_MAX:
+        raise UsageError(f"the archive unpacks to more than {UNPACKED_BYTES_MAX} bytes", advice="split it")
+    file.write_bytes(content)
+
+
+def _problem(error: ClientError, folder: str) -> ApiProblem:
+    """Convert a client error to an HTTP error, removing the local path `folder` from its message."""
+    message = error.diagnostics().replace(f"{folder}/", "")
+    if isinstance(error, NodeRefused):
+        seconds = error.retry_after_seconds
+        if seconds is None:
+            return ApiProblem(RULE_STATUS.get(error.code, 422), error.code, message)
+        return ApiProblem(429, error.code, message, headers={"Retry-After": f"{seconds:.0f}"})
+    if isinstance(error, BacklogFullError):
+        return _retry_later(429, "backlog-full", message)
+    if isinstance(error, NotFoundError):
+        return ApiProblem(404, "not-marked", message)
+    if isinstance(error, UsageError):
+        for advice, over_http in _ADVICE_OVER_HTTP:
+            message = message.replace(advice, over_http)
+        return ApiProblem(400, "image-refused", message, expected=error.expected, got=error.got)
+    return _retry_later(503, "busy", message)

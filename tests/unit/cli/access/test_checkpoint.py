@@ -1,0 +1,73 @@
+"""Checkpoints through the API."""
+
+from pathlib import Path
+
+import pytest
+
+from facechain.cli.access.checkpoint import MARGIN_BLOCKS
+from facechain.cli.main import run
+from facechain.node.client.witnessing.vote_file import Vote, VoteFile
+from facechain.node.settings.data_dir import DataDir
+from support.api_thread import ApiThread
+from support.commands import failure, output
+
+from ..conftest import ALICE, BOB
+
+pytestmark = pytest.mark.usefixtures("data_dir")
+
+
+def test_two_administrators_vouch_for_the_block_below_the_margin(
+    node: ApiThread, capsys: pytest.CaptureFixture[str]
+) -> None:
+    node.seal(MARGIN_BLOCKS + 2)
+    node.node.blocks_after_submit = 1
+    assert run(["checkpoint", "show"]) == 1
+    assert "no checkpoint has enough approvals yet" in capsys.readouterr().err
+    assert run(["checkpoint", "create", "--key", "alice", "--wait", "1"]) == 0
+    assert "checkpoint of block 2" in capsys.readouterr().out
+    assert run(["checkpoint", "create", "2", "--key", "bob", "--wait", "1"]) == 0
+    capsys.readouterr()
+    expected = {"height": 2, "hash": node.block_hash(2).hex(), "lacking": []}
+    assert output(capsys, "checkpoint", "show") == expected
+
+
+def test_show_says_whose_votes_are_missing(node: ApiThread, capsys: pytest.CaptureFixture[str]) -> None:
+    node.seal(2)
+    node.node.blocks_after_submit = 1
+    output(capsys, "checkpoint", "create", "1", "--key", "alice")
+    found = output(capsys, "checkpoint", "show", code=1)
+    missing = {"height": 1, "hash": node.block_hash(1).hex(), "administrators": [BOB.public.hex()]}
+    assert found == {"height": None, "hash": None, "lacking": [missing]}
+    output(capsys, "checkpoint", "create", "1", "--key", "bob")
+    output(capsys, "checkpoint", "create", "2", "--key", "bob")
+    assert run(["checkpoint", "show"]) == 0
+    assert capsys.readouterr().out.splitlines()[-1].split() == ["2", "1", "of", "2", ALICE.public.hex()[:16]]
+
+
+def test_a_key_that_vouched_for_another_chain_is_refused(
+    node: ApiThread, data_dir: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    node.seal(2)
+    votes = VoteFile.of(DataDir(root=data_dir), ALICE.public, node.genesis.network_id)
+    with votes.held() as said:
+        said.keep(Vote(height=1, hash=bytes(32), sequence=0, time_ms=0))
+    for height in ("1", "2"):
+        code, err = failure(capsys, "checkpoint", "create", height, "--key", "alice")
+        assert code == 5
+        assert f"this key signed block 1 {bytes(32).hex()} as a checkpoint" in err
+    assert node.waiting() == []
+
+
+def test_same_administrator_twice_is_refused(node: ApiThread, capsys: pytest.CaptureFixture[str]) -> None:
+    node.seal()
+    assert run(["checkpoint", "create", "0", "--key", "alice"]) == 0
+    assert run(["checkpoint", "create", "0", "--key", "alice"]) == 5
+    assert "duplicate-approval" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("height", [[], ["5"]])
+def test_chain_that_is_too_short_is_a_usage_error(
+    height: list[str], node: ApiThread, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert run(["checkpoint", "create", *height, "--key", "alice"]) == 3
+    assert "the node's tip is at height" in capsys.readouterr().err

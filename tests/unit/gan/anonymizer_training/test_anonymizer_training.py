@@ -1,0 +1,239 @@
+"""Training of the anonymizer: labels, checkpoints, and the exported networks against those in torch."""
+
+import dataclasses
+import json
+import sys
+
+import numpy as np
+import pytest
+import torch
+from PIL import Image
+
+from facechain.gan.anonymizer_training import training
+from facechain.gan.anonymizer_training.batches import (
+    draw_faces,
+    draw_for_probe,
+    painter_chances,
+    probe_chances,
+)
+from facechain.gan.anonymizer_training.examples import label, open_split, open_training_data, read_attributes
+from facechain.gan.anonymizer_training.muon_optimizer import Muon
+from facechain.gan.anonymizer_training.sampler import FaceSampler
+from facechain.gan.anonymizer_training.train_and_export import RECORD_FILE, train_anonymizer
+from facechain.gan.anonymizer_training.training import Plan, Training, estimate
+from facechain.gan.errors import ConfigError, DatasetError, MissingPackageError
+from facechain.gan.model.checkpoints import newest_state
+from facechain.media.anonymization.face_crop import (
+    AGE,
+    POSE,
+    TEMPLATE,
+    TONE,
+    VALUES,
+    YAW,
+    mirrored,
+    padded,
+    rounded,
+)
+from facechain.media.anonymization.model_v2 import CODE
+from facechain.media.anonymization.onnx_network import PAINTER_FILE, OnnxNetwork
+from facechain.media.anonymization.painter import FacePainter
+from support.commands import failure, output
+from support.photographs import YUNET, needs_yunet
+
+PEOPLE = 40
+STEPS = {"steps": 2, "probe_steps": 2}
+
+
+class Interrupted(Exception):
+    pass
+
+
+def detector(image):
+    """Finds a face on the template, whose nose is further right in brighter images."""
+    landmarks = TEMPLATE * 1.5 + 16
+    landmarks[2, 0] += image.mean() / 10
+    return np.array([[0, 0, 1, 1, *landmarks.flatten(), 1]], dtype=np.float32)
+
+
+@pytest.fixture(scope="module")
+def data(tmp_path_factory):
+    """One synthetic face of each person; every fifth has no attributes."""
+    folder, rng = tmp_path_factory.mktemp("faces"), np.random.default_rng(0)
+    bits = rng.integers(2, size=(PEOPLE, 4))
+    values = np.column_stack([np.tile((0, 0, 0, 200, 150, 125), (PEOPLE, 1)), bits]).astype(np.float32)
+    lines = ["file,identity,Smiling,Male,Eyeglasses,Young"]
+    for number, crop in enumerate(FacePainter().synthesize(values, rng=rng)):
+        Image.fromarray(crop).save(folder / f"{number:02}.png")
+        labels = ",".join(map(str, bits[number] ^ (0, 0, 0, 1))) if number % 5 else ",,,"
+        lines.append(f"{number:02}.png,person {number},{labels}")
+    (folder / "labels.csv").write_text("\n".join(lines))
+    return folder
+
+
+@pytest.fixture(scope="module")
+def split(data):
+    return open_split(data)
+
+
+@pytest.fixture(scope="module")
+def finished(cpu, data, tmp_path_factory):
+    """The folder of a run, and its record."""
+    out = tmp_path_factory.mktemp("run")
+    return out, train_anonymizer(data, out, detector, **STEPS)
+
+
+def plan_of(record):
+    return Plan(**{field.name: record[field.name] for field in dataclasses.fields(Plan)})
+
+
+def test_a_run_leaves_a_model_and_its_record(finished, split):
+    out, record = finished
+    assert json.loads((out / RECORD_FILE).read_text()) == record
+    assert record["model_digest"] == FacePainter(out).digest
+    parts = (split.training, split.validation, split.held_out)
+    assert [record[f"{name}_faces"] for name in ("training", "validation", "held_out")] == list(
+        map(len, parts)
+    )
+    assert sum(len(set(part.identities)) for part in parts) == PEOPLE
+    assert FacePainter(out).synthesize(np.zeros((2, len(VALUES)), np.float32)).shape == (2, 64, 64, 3)
+
+
+def test_the_exported_networks_equal_those_in_torch(finished, data, split):
+    out, record = finished
+    trained, exported = Training(plan_of(record), out, newest_state(out)), FacePainter(out)
+    examples = trained.train_probe(open_training_data(data, detector).training, print)
+    crops = split.training.images[:6]
+    both_ways = estimate(trained.probe, padded(crops)) + mirrored(
+        estimate(trained.probe, padded(crops[:, :, ::-1]))
+    )
+    described, expected = (
+        np.delete(item, TONE, axis=1) for item in (exported.describe(crops), rounded(both_ways / 2))
+    )
+    assert np.array_equal(described, expected)
+
+    shapes = {"values": (1, len(VALUES)), "code": (1, CODE), "background": (1, 3, 48, 40)}
+    given = {
+        name: np.random.default_rng(5).standard_normal(shape, np.float32) for name, shape in shapes.items()
+    }
+    expected = FaceSampler(trained, examples)(*map(torch.from_numpy, given.values())).numpy()
+    assert expected.std() > 0.05  # flat images would be equal too easily
+    assert np.abs(OnnxNetwork((out / PAINTER_FILE).read_bytes())(**given) - expected).max() < 0.01
+
+
+def test_muon_takes_equal_steps_along_strong_and_weak_directions():
+    kernel = torch.nn.Parameter(torch.zeros(24, 24, 1, 1))
+    kernel.grad = torch.linspace(1, 10, 24).diag()[..., None, None]
+    optimizer = Muon([kernel], decay=0)
+    optimizer.param_groups[0]["lr"] = 1
+    optimizer.step()
+    assert torch.allclose(kernel[..., 0, 0], -torch.eye(24), atol=0.35)
+
+
+def test_a_resumed_run_ends_with_the_same_model(finished, data, tmp_path, monkeypatch):
+    monkeypatch.setattr(training, "CHECKPOINT_STEPS", 1)
+
+    def stop_at(step):
+        def progress(done, _losses):
+            if done == step:
+                raise Interrupted
+
+        return progress
+
+    for step in (1, 3, 5):  # within each of the three stages
+        with pytest.raises(Interrupted):
+            train_anonymizer(data, tmp_path, detector, **STEPS, resume=step > 1, progress=stop_at(step))
+    record = train_anonymizer(data, tmp_path, detector, **STEPS, resume=True)
+    assert record["model_digest"] == finished[1]["model_digest"]
+
+
+def test_a_run_is_neither_overwritten_nor_continued_with_other_options(finished, data):
+    with pytest.raises(ConfigError, match="add --resume"):
+        train_anonymizer(data, finished[0], detector, **STEPS)
+    with pytest.raises(ConfigError, match="started with other data or options"):
+        train_anonymizer(data, finished[0], detector, **STEPS, seed=1, resume=True)
+
+
+def test_attributes_are_read_as_celeba_writes_them(split, tmp_path):
+    faces = split.training.subset(np.arange(len(split.training)) < 3)
+    rows = [f"{name},{labels}" for name, labels in zip(faces.names, ("1,-1,0,1", ",1,1,-1"), strict=False)]
+    (tmp_path / "labels.csv").write_text("\n".join(["file,Smiling,Male,Eyeglasses,Young", *rows]))
+    expected = [[1, 0, 0, 0], [np.nan, 1, 1, 1], [np.nan] * 4]
+    assert np.array_equal(read_attributes(tmp_path, faces), expected, equal_nan=True)
+    (tmp_path / "labels.csv").write_text("file,identity\n")
+    with pytest.raises(DatasetError, match="does not label the attributes"):
+        read_attributes(tmp_path, faces)
+
+
+def test_pose_comes_from_the_landmarks(split):
+    crops, attributes = split.training.images, np.zeros((len(split.training), 4))
+    pose = label(crops, attributes, detector).values[:, POSE]
+    assert np.corrcoef(pose[:, 0], crops.mean(axis=(1, 2, 3)))[0, 1] > 0.99
+    assert np.allclose(pose[:, 1], 0, atol=1e-4)
+    with pytest.raises(DatasetError, match="finds no face in 100%"):
+        label(crops, attributes, lambda _: np.empty((0, 15)))
+
+
+@pytest.fixture
+def lit_from_the_right():
+    """Two faces that look left, a young adult's and a baby's."""
+    crops = np.full((2, 64, 64, 3), (120, 90, 70), np.uint8)
+    crops[:, :, 32:] *= 2
+    examples = label(crops, np.array([[0, 0, 0, 0], [0, 0, 0, -1.5]]), detector)
+    examples.values[:, YAW], examples.sharpness[:] = -2, 1
+    return examples
+
+
+def test_the_probe_sees_rare_ages_more_often_and_mirrored_values(lit_from_the_right):
+    chances, rng = probe_chances(lit_from_the_right), np.random.default_rng(0)
+    faces, values = draw_for_probe(lit_from_the_right, chances, 200, rng, blind=0)
+    assert (values[:, AGE] < 0).mean() > 0.6
+    left, right = (half.mean(dim=(1, 2, 3)) for half in faces.chunk(2, dim=3))
+    assert np.array_equal(values[:, YAW], np.where(right > left, -2, 2))
+
+
+def test_the_painter_sees_every_turned_face_look_right(lit_from_the_right):
+    batch = draw_faces(lit_from_the_right, painter_chances(lit_from_the_right), 8, np.random.default_rng(0))
+    assert (batch.values[:, YAW] == 2).all()
+    for faces in (batch.real, batch.detailed(lit_from_the_right)):
+        left, right = faces.chunk(2, dim=3)
+        assert left.mean() > right.mean() + 0.3
+
+
+def test_too_few_people_are_refused(split, tmp_path):
+    Image.fromarray(split.training.images[0]).save(tmp_path / "only.png")
+    with pytest.raises(DatasetError, match="too few people"):
+        train_anonymizer(tmp_path, tmp_path / "run", detector, **STEPS)
+
+
+def test_a_missing_exporter_is_reported_before_training(data, tmp_path, monkeypatch):
+    monkeypatch.setitem(sys.modules, "onnx", None)
+    with pytest.raises(MissingPackageError, match=r"facechain-node\[onnx\]"):
+        train_anonymizer(data, tmp_path / "run", detector, **STEPS)
+    assert not (tmp_path / "run").exists()
+
+
+def test_the_command_checks_the_detector_first(data, tmp_path, capsys):
+    other = str(data / "labels.csv")
+    _, line = failure(
+        capsys, "train-anonymizer", str(data), "--out", str(tmp_path / "run"), "--detector", other
+    )
+    assert "is not the face detector YuNet" in line
+    assert not (tmp_path / "run").exists()
+
+
+@needs_yunet
+def test_the_command_trains_a_model_that_anonymize_accepts(data, tmp_path, capsys):
+    model, options = str(tmp_path / "model"), ("--steps", "1", "--probe-steps", "2", "--detector", str(YUNET))
+    record = output(capsys, "train-anonymizer", str(data), "--out", model, *options)
+    assert (record["painter_steps"], record["probe_steps"]) == (1, 2)
+    output(
+        capsys,
+        "anonymize",
+        str(data / "00.png"),
+        "--aligned",
+        "--weights",
+        model,
+        "--out",
+        str(tmp_path / "out"),
+    )
+    assert (tmp_path / "out" / "00.png").exists()

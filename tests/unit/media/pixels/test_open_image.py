@@ -1,0 +1,62 @@
+"""Pictures that decoders stumble over: what is read of them, and which reason is given."""
+
+import io
+import struct
+import sys
+import zlib
+from types import SimpleNamespace
+
+import pytest
+from PIL import Image
+
+from facechain.media.pixels.open_image import ImageUnreadable, eight_bits, find_orientation, open_with_pillow
+
+GREY_WITH_ALPHA = 4
+
+
+def png(width: int, height: int, *, depth: int, colour: int, pixels: bytes) -> bytes:
+    """Return a PNG as Pillow writes none."""
+
+    def chunk(name: bytes, data: bytes) -> bytes:
+        return struct.pack(">I", len(data)) + name + data + struct.pack(">I", zlib.crc32(name + data))
+
+    header = struct.pack(">IIBBBBB", width, height, depth, colour, 0, 0, 0)
+    parts = (chunk(b"IHDR", header), chunk(b"IDAT", zlib.compress(pixels)), chunk(b"IEND", b""))
+    return b"\x89PNG\r\n\x1a\n" + b"".join(parts)
+
+
+def saved(coding: str, **options: object) -> bytes:
+    file = io.BytesIO()
+    Image.new("RGB", (16, 16), (90, 40, 10)).save(file, coding, **options)
+    return file.getvalue()
+
+
+def test_a_size_that_no_memory_holds_is_refused_by_the_header() -> None:
+    with pytest.raises(ImageUnreadable) as raised:
+        open_with_pillow(png(60_000, 60_000, depth=8, colour=2, pixels=b""))
+    assert raised.value.code == "image-size"
+
+
+def test_the_reader_of_heic_is_made_known_when_it_is_needed(monkeypatch: pytest.MonkeyPatch) -> None:
+    def register_heif_opener() -> None:
+        """What the package does, which is no dependency: here with a reader that accepts nothing."""
+        Image.register_open("HEIF", Image.Image, lambda prefix: False)  # type: ignore[arg-type, return-value]
+
+    monkeypatch.setattr(Image, "OPEN", dict(Image.OPEN))
+    monkeypatch.setattr(Image, "ID", list(Image.ID))
+    module = SimpleNamespace(register_heif_opener=register_heif_opener)
+    monkeypatch.setitem(sys.modules, "pillow_heif", module)
+    for _ in range(2):
+        with pytest.raises(ImageUnreadable):
+            open_with_pillow(b"\x00\x00\x00\x10ftypheic\x00\x00\x00\x00")
+    assert "HEIF" in Image.OPEN
+
+
+def test_damaged_metadata_turns_nothing() -> None:
+    picture = open_with_pillow(saved("PNG", exif=b"Exif\x00\x00no metadata"))
+    assert find_orientation(picture) is None
+
+
+def test_grey_of_16_bits_with_alpha_cannot_be_read_exactly() -> None:
+    data = png(2, 1, depth=16, colour=GREY_WITH_ALPHA, pixels=b"\x00" + b"\x12\x34\xff\xff" * 2)
+    assert eight_bits(open_with_pillow(data), data) is None

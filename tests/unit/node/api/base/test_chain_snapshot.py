@@ -1,0 +1,33 @@
+"""Quick looks at the chain: which thread takes them."""
+
+from __future__ import annotations
+
+import threading
+
+import pytest
+
+from facechain.node.api.base import grouped_reads
+from facechain.node.api.base.chain_snapshot import ChainSnapshot, SnapshotReader
+from facechain.node.chain.state import ChainState
+from facechain.node.store.memory import MemoryStore
+from support.chain import ChainBuilder, make_genesis
+
+
+async def test_the_first_look_after_a_block_does_not_hold_up_the_loop(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(grouped_reads, "QUICK_BEFORE", 1)
+    monkeypatch.setattr(grouped_reads, "QUICK_SECONDS", 60.0)
+    builder = ChainBuilder(make_genesis())
+    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    reader = SnapshotReader(chain)
+
+    def where(snapshot: ChainSnapshot) -> tuple[int, bool]:
+        return snapshot.height, threading.current_thread() is threading.main_thread()
+
+    try:
+        assert [await reader.look(where) for _ in range(3)] == [(0, False), (0, True), (0, True)]
+        chain.accept_block(builder.mine(), now_ms=2 * builder.genesis.time_ms)
+        assert [await reader.look(where) for _ in range(2)] == [(1, False), (1, True)]
+    finally:
+        reader.close()
