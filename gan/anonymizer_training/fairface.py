@@ -6,6 +6,7 @@ for race is read only so that results can be reported by group.
 
 from __future__ import annotations
 
+import cmath
 import hashlib
 import re
 from collections.abc import Callable
@@ -104,7 +105,7 @@ def find_landmarks(image: Pixels, detector: Network) -> tuple[Array, float] | No
 
 def fills_image(placement: Placement, image: Pixels) -> bool:
     """Return whether a detection is the face that the image was cropped to, and not a part of it or a bystander."""
-    return 33 < image.shape[1] / placement.scale < 110 and abs(np.angle(placement.step)) < 0.6
+    return 33 < image.shape[1] / placement.scale < 110 and abs(cmath.phase(placement.step)) < 0.6
 
 
 def _short_name(path: str) -> str:

@@ -164,8 +164,8 @@ def complete(probe: Probe, crops: Crops, values: Floats) -> Floats:
     Pose, sex and age are the mean of the label and the probe's estimate, which grades them and evens out noise. Smile and
     glasses are the probe's estimate alone.
     """
-    result = (estimate(probe, crops) + mirrored(estimate(probe, crops[:, :, ::-1]))) / 2
-    for columns in (POSE, [MALE, AGE]):
-        result[:, columns] = np.nanmean([result[:, columns], values[:, columns]], axis=0)
+    result: Floats = np.mean([estimate(probe, crops), mirrored(estimate(probe, crops[:, :, ::-1]))], axis=0)
+    columns = np.r_[POSE, MALE, AGE]
+    result[:, columns] = np.nanmean([result[:, columns], values[:, columns]], axis=0)
     result[:, TONE] = values[:, TONE]
     return result

@@ -25,7 +25,7 @@ LANDMARKS: Final[Array] = TEMPLATE.astype(float) @ (1, 1j)
 _MIDDLE: Final = complex(LANDMARKS.mean())
 _FIT: Final[Array] = np.linalg.pinv((LANDMARKS - _MIDDLE)[:, None])[0]
 _EYES_TO_MOUTH: Final[Array] = np.array([-0.5, -0.5, 0, 0.5, 0.5])
-_PROFILE_SCALE: Final = 0.95 / abs(_EYES_TO_MOUTH @ LANDMARKS)
+_PROFILE_SCALE: Final = 0.95 / abs(complex(_EYES_TO_MOUTH @ LANDMARKS))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

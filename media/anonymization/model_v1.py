@@ -49,14 +49,15 @@ CODE_SPREAD: Final = 0.9
 
 _Y, _X = np.mgrid[:SIDE, :SIDE]
 _MASK: Final = np.abs((_X - 31.5) / 19) ** 2.8 + np.abs((_Y - 43) / 22) ** 2.8 < 1
-_TYPICAL, _SPREAD, _LOWEST, _HIGHEST, _STEP = np.float32(
+_TYPICAL, _SPREAD, _LOWEST, _HIGHEST, _STEP = np.array(
     [
         (0, 0, 0, 180, 135, 115, 0.5, 0.5, 0, 0.5),
         (2.5, 0.8, 0.1, 45, 45, 45, 0.5, 0.5, 0.5, 0.5),
         (-9, -1.6, -0.5, 0, 0, 0, 0, 0, 0, 0),
         (9, 1.6, 0.5, 255, 255, 255, 1, 1, 1, 1),
         (1, 0.8, 0.05, 5, 5, 5, 1 / 3, 1, 1, 1),
-    ]
+    ],
+    dtype=np.float32,
 )
 _BACKDROP_COLUMNS: Final = [YAW, *range(len(VALUES))[SKIN], MALE]
 

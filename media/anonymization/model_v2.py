@@ -59,7 +59,7 @@ class ModelV2:
         plain, flipped = (
             read_estimates(self._probe(faces=to_planes(view))) for view in (face, face[:, :, ::-1])
         )
-        values = (plain + mirrored(flipped)) / 2
+        values: Floats = np.mean([plain, mirrored(flipped)], axis=0)
         if not blind:
             values[:, TONE] = measure_tone(crop[None], values[:, YAW])
         return np.asarray(rounded(values)[0])
