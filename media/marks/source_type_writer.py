@@ -13,7 +13,7 @@ from ..errors import MarkError
 from ..metadata import xmp
 from ..metadata.blocks import MetadataKind, PacketTooLarge, edit_blocks
 from ..reencoding.edited_file import EditedFile
-from .facts.fact_types import CreationMethod
+from .facts.fact_types import Origin
 from .facts.manifest_chain import ORIGINS
 from .facts.reader import read_manifest_facts
 from .source_type_reader import FIELD, SOURCES, read_sources, term_of
@@ -26,7 +26,7 @@ COMPOSITE: Final = f"{SOURCES}compositeWithTrainedAlgorithmicMedia"
 
 NAMESPACE: Final = "http://iptc.org/std/Iptc4xmpExt/2008-02-29/"
 
-_SYNTHETIC: Final = frozenset({CreationMethod.GENERATED, CreationMethod.COMPOSITE})
+_SYNTHETIC: Final = frozenset({Origin.GENERATED, Origin.COMPOSITE})
 
 
 class SourceType(StrEnum):
@@ -51,19 +51,19 @@ def choose_source(data: bytes, declared: SourceType | None = None) -> str:
     named = [
         term for term in facts.sources if term.isalnum()
     ]  # C2PA's own types, such as "empty", state no origin
-    if facts.origin is CreationMethod.CAMERA or (facts.origin is CreationMethod.OTHER and named):
+    if facts.origin is Origin.CAMERA or (facts.origin is Origin.OTHER and named):
         _check_declared(
             "C2PA manifest", facts.origin, named[0] if named else "a camera's signature", declared
         )
     for term in fields:
-        _check_declared("XMP", ORIGINS.get(term, CreationMethod.OTHER), term, declared)
+        _check_declared("XMP", ORIGINS.get(term, Origin.OTHER), term, declared)
     stated = [SOURCES + term for term in (*fields, *named) if ORIGINS.get(term) in _SYNTHETIC]
-    if declared == SourceType.COMPOSITE or facts.origin is CreationMethod.COMPOSITE:
+    if declared == SourceType.COMPOSITE or facts.origin is Origin.COMPOSITE:
         stated.append(COMPOSITE)
     return max(
         stated,
         default=TRAINED,
-        key=lambda item: (ORIGINS[term_of(item)] is CreationMethod.COMPOSITE, item != TRAINED),
+        key=lambda item: (ORIGINS[term_of(item)] is Origin.COMPOSITE, item != TRAINED),
     )
 
 
@@ -102,13 +102,13 @@ def add_source(data: bytes) -> bytes:
     return with_source(data, choose_source(data)).data
 
 
-def _check_declared(place: str, origin: CreationMethod, term: str, declared: SourceType | None) -> None:
-    if origin is CreationMethod.CAMERA and declared != SourceType.COMPOSITE:
+def _check_declared(place: str, origin: Origin, term: str, declared: SourceType | None) -> None:
+    if origin is Origin.CAMERA and declared != SourceType.COMPOSITE:
         raise MarkError(
             f"its {place} says that a camera took it ({term[:60]})",
             hint="if the photograph was edited with a generator, add --source-type composite",
         )
-    if origin is CreationMethod.OTHER and declared is None:
+    if origin is Origin.OTHER and declared is None:
         raise MarkError(
             f"its {place} says that it was made in another way ({term[:60]})",
             hint="if that is wrong or incomplete, add --source-type generated or --source-type composite",

@@ -7,7 +7,7 @@ from types import MappingProxyType
 from typing import Final
 
 from ...consensus.audit.content_claims import claimed_as
-from ..marks.facts import Certificate, CreationMethod, FileFacts, ManifestFacts, Presence, Step
+from ..marks.facts import Certificate, FileFacts, ManifestFacts, Origin, Presence, Step
 from ..marks.manifest_store import FACES_REPLACED
 from .results import Confidence, Finding, Signal, SignalResult
 from .wording import listed, on_date
@@ -43,7 +43,7 @@ def check_manifest(manifest: ManifestFacts) -> SignalResult:
         return SignalResult(layer=Signal.MANIFEST, finding=Finding.NOT_FOUND, text=text)
     if step is None:
         return _without_origin(manifest, active)
-    is_synthetic = manifest.origin in {CreationMethod.GENERATED, CreationMethod.COMPOSITE}
+    is_synthetic = manifest.origin in {Origin.GENERATED, Origin.COMPOSITE}
     finding = Finding.MARKED if is_synthetic else Finding.OTHERWISE
     what, who, caveat = _origin_words(manifest), _signer(step), _caveat(manifest)
     signed = f"signed it{on_date(step.time)}" + (f" using {step.software[0]}" if step.software else "")
@@ -65,7 +65,7 @@ def check_manifest(manifest: ManifestFacts) -> SignalResult:
         headline=headline,
         note=f"In its Content Credentials, {who} states that it is {what}{model}{'; ' if caveat else ''}{caveat}.",
         confirmed=False if finding is Finding.ALTERED else None,
-        is_camera=manifest.origin is CreationMethod.CAMERA,
+        is_camera=manifest.origin is Origin.CAMERA,
     )
 
 
@@ -148,9 +148,9 @@ def _caveat(manifest: ManifestFacts) -> str:
 
 
 def _origin_words(manifest: ManifestFacts) -> str:
-    if manifest.origin is CreationMethod.CAMERA:
+    if manifest.origin is Origin.CAMERA:
         return "a photograph"
-    if manifest.origin is CreationMethod.COMPOSITE:
+    if manifest.origin is Origin.COMPOSITE:
         if any(FACES_REPLACED in step.actions for step in manifest.steps):
             return claimed_as(has_replaced_faces=True)
         return "partly AI-generated"

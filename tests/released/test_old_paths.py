@@ -70,12 +70,12 @@ def test_names_of_a_module_that_became_a_folder_are_not_those_of_its_files() -> 
     "old, new",
     [
         ("node.chainstate", "node.chain.state"),
-        ("consensus.image", "media.pixels.image"),
+        ("consensus.image", "media.pixels.pixel_hashing"),
         ("consensus.watermark.reading", "media.watermark.reading"),
         ("gan.marks.watermark", "media.watermark.embedding"),
         ("node.runs", "node.store.record_runs"),
         ("node.runs.table", "node.store.record_runs.table"),
-        ("node.protocol.peer_book", "node.peers.rules.book"),
+        ("node.protocol.peer_book", "node.peers.rules.address_book"),
     ],
 )
 def test_an_old_path_gives_the_module_itself(old: str, new: str) -> None:

@@ -5,10 +5,10 @@
 
 from .fact_types import (
     Certificate,
-    CreationMethod,
     FileFacts,
     Label,
     ManifestFacts,
+    Origin,
     Presence,
     Step,
     TimeStamp,
@@ -16,10 +16,10 @@ from .fact_types import (
 
 __all__ = [
     "Certificate",
-    "CreationMethod",
     "FileFacts",
     "Label",
     "ManifestFacts",
+    "Origin",
     "Presence",
     "Step",
     "TimeStamp",

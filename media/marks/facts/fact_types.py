@@ -22,7 +22,7 @@ class Presence(StrEnum):
     DAMAGED = "damaged"
 
 
-class CreationMethod(StrEnum):
+class Origin(StrEnum):
     """How an image was made, according to its C2PA manifests."""
 
     GENERATED = "generated"
@@ -103,7 +103,7 @@ class ManifestFacts:
     """The C2PA manifests and ingredients in the image's history, newest first, each before its own ingredients."""
     problems: tuple[str, ...] = ()
     """The failure codes that the C2PA library reported."""
-    origin: CreationMethod = CreationMethod.UNSTATED
+    origin: Origin = Origin.UNSTATED
     origin_index: int | None = None
     """Index in `steps` of the C2PA manifest or ingredient that states how the image was made; None if none does."""
     sources: tuple[str, ...] = ()

@@ -17,7 +17,7 @@ from ....consensus.base.errors import DecodeError
 from ..generator_model import DISCLOSURE, model_label
 from ..manifest_store import ACTIONS, maps_in
 from ..source_type_reader import term_of
-from .fact_types import ACTIVE, PARENT, CreationMethod, Step
+from .fact_types import ACTIVE, PARENT, Origin, Step
 
 STEPS_MAX: Final = 1000
 ACTIONS_MAX: Final = 2000
@@ -28,20 +28,20 @@ NAMES_MAX: Final = 50
 METADATA: Final = ("c2pa.metadata", "cawg.metadata", "stds.exif", "stds.iptc", "stds.metadata")
 """Labels of the assertions that may hold IPTC's Digital Source Type or a camera's make."""
 
-ORIGINS: Final[Mapping[str, CreationMethod]] = {
-    "trainedAlgorithmicMedia": CreationMethod.GENERATED,
-    "algorithmicMedia": CreationMethod.GENERATED,
-    "compositeWithTrainedAlgorithmicMedia": CreationMethod.COMPOSITE,
-    "compositeSynthetic": CreationMethod.COMPOSITE,
-    "digitalCapture": CreationMethod.CAMERA,
-    "computationalCapture": CreationMethod.CAMERA,
-    "compositeCapture": CreationMethod.CAMERA,
-    "negativeFilm": CreationMethod.CAMERA,
-    "positiveFilm": CreationMethod.CAMERA,
+ORIGINS: Final[Mapping[str, Origin]] = {
+    "trainedAlgorithmicMedia": Origin.GENERATED,
+    "algorithmicMedia": Origin.GENERATED,
+    "compositeWithTrainedAlgorithmicMedia": Origin.COMPOSITE,
+    "compositeSynthetic": Origin.COMPOSITE,
+    "digitalCapture": Origin.CAMERA,
+    "computationalCapture": Origin.CAMERA,
+    "compositeCapture": Origin.CAMERA,
+    "negativeFilm": Origin.CAMERA,
+    "positiveFilm": Origin.CAMERA,
 }
-"""The origin that each IPTC Digital Source Type implies. Any other type is `CreationMethod.OTHER`."""
+"""The origin that each IPTC Digital Source Type implies. Any other type is `Origin.OTHER`."""
 
-_SYNTHETIC: Final = (CreationMethod.GENERATED, CreationMethod.COMPOSITE)
+_SYNTHETIC: Final = (Origin.GENERATED, Origin.COMPOSITE)
 
 ReadManifest = Callable[[str], tuple[Mapping[str, Any], Step] | None]
 """A function that looks up a C2PA manifest by its label, and returns None if there is no such manifest.
@@ -57,7 +57,7 @@ class StatedOrigin(NamedTuple):
     Digital Source Types that imply it.
     """
 
-    origin: CreationMethod = CreationMethod.UNSTATED
+    origin: Origin = Origin.UNSTATED
     step: int | None = None
     sources: tuple[str, ...] = ()
 
@@ -102,33 +102,27 @@ def find_origin(steps: Sequence[Step], index: int = 0) -> StatedOrigin:
     A generated image still counts as generated after later edits. If several manifests state the origin, the
     newest is reported, because the fewest signers lie between it and the file.
     """
-    own = {kind: _stated(steps, index, kind) for kind in CreationMethod}
+    own = {kind: _stated(steps, index, kind) for kind in Origin}
     earlier = [
         (step.relationship, find_origin(steps, at)) for at, step in enumerate(steps) if step.used_by == index
     ]
     parents = [stated for relationship, stated in earlier if relationship == PARENT]
-    parts = [
-        stated._replace(origin=CreationMethod.COMPOSITE)
-        for _, stated in earlier
-        if stated.origin in _SYNTHETIC
-    ]
-    camera = [
-        stated for stated in (own[CreationMethod.CAMERA], *parents) if stated.origin is CreationMethod.CAMERA
-    ]
-    generated = own[CreationMethod.GENERATED]
+    parts = [stated._replace(origin=Origin.COMPOSITE) for _, stated in earlier if stated.origin in _SYNTHETIC]
+    camera = [stated for stated in (own[Origin.CAMERA], *parents) if stated.origin is Origin.CAMERA]
+    generated = own[Origin.GENERATED]
     if camera and generated.sources:
-        generated = generated._replace(origin=CreationMethod.COMPOSITE)
+        generated = generated._replace(origin=Origin.COMPOSITE)
     ranked = (
-        own[CreationMethod.COMPOSITE],
+        own[Origin.COMPOSITE],
         generated,
         *(stated for stated in parents if stated.origin in _SYNTHETIC),
         *parts,
         *camera,
         *parents,
-        own[CreationMethod.OTHER],
+        own[Origin.OTHER],
     )
     # Early cameras state no source type. They sign their EXIF, in a manifest that has no ingredient.
-    unstated = StatedOrigin(CreationMethod.CAMERA, index) if steps[index].camera else StatedOrigin()
+    unstated = StatedOrigin(Origin.CAMERA, index) if steps[index].camera else StatedOrigin()
     return next((stated for stated in ranked if stated.step is not None), unstated)
 
 
@@ -137,10 +131,8 @@ def shorten_name(name: object) -> str | None:
     return name[:NAME_CHARACTERS_MAX] if isinstance(name, str) and name else None
 
 
-def _stated(steps: Sequence[Step], index: int, origin: CreationMethod) -> StatedOrigin:
-    sources = tuple(
-        term for term in steps[index].sources if ORIGINS.get(term, CreationMethod.OTHER) is origin
-    )
+def _stated(steps: Sequence[Step], index: int, origin: Origin) -> StatedOrigin:
+    sources = tuple(term for term in steps[index].sources if ORIGINS.get(term, Origin.OTHER) is origin)
     return StatedOrigin(origin, index, sources) if sources else StatedOrigin()
 
 

@@ -6,7 +6,7 @@ import brotli
 import pytest
 
 from facechain.media.formats.chunks import png_chunk
-from facechain.media.marks.facts import CreationMethod, Presence
+from facechain.media.marks.facts import Origin, Presence
 from facechain.media.marks.facts.manifest_chain import ACTIONS_MAX
 from facechain.media.marks.facts.reader import read_facts
 from facechain.media.marks.manifest_store import (
@@ -50,44 +50,44 @@ def in_png(content):
 
 
 CHAINS = {
-    "cropped": (lambda: edited(STUDIO, generated()), CreationMethod.GENERATED, "Generator"),
+    "cropped": (lambda: edited(STUDIO, generated()), Origin.GENERATED, "Generator"),
     "converted twice": (
         lambda: edited(LENS, edited(STUDIO, generated(), action("converted"))),
-        CreationMethod.GENERATED,
+        Origin.GENERATED,
         "Generator",
     ),
     "photographed later": (
         lambda: edited(LENS, generated(), action("edited", CAMERA)),
-        CreationMethod.GENERATED,
+        Origin.GENERATED,
         "Generator",
     ),
     "generated component": (
         lambda: edited(STUDIO, photograph(), componentOf=generated()),
-        CreationMethod.COMPOSITE,
+        Origin.COMPOSITE,
         "Generator",
     ),
     "generated input": (
         lambda: edited(STUDIO, photograph(), inputTo=generated()),
-        CreationMethod.COMPOSITE,
+        Origin.COMPOSITE,
         "Generator",
     ),
     "generative fill": (
         lambda: edited(STUDIO, photograph(), action("edited", GENERATED)),
-        CreationMethod.COMPOSITE,
+        Origin.COMPOSITE,
         "Studio",
     ),
-    "cropped photograph": (lambda: edited(STUDIO, photograph()), CreationMethod.CAMERA, "Lens"),
+    "cropped photograph": (lambda: edited(STUDIO, photograph()), Origin.CAMERA, "Lens"),
     "photograph as component": (
         lambda: edited(STUDIO, picture(), action("resized"), componentOf=photograph()),
-        CreationMethod.UNSTATED,
+        Origin.UNSTATED,
         None,
     ),
-    "drawing": (lambda: created(STUDIO, "digitalCreation"), CreationMethod.OTHER, "Studio"),
+    "drawing": (lambda: created(STUDIO, "digitalCreation"), Origin.OTHER, "Studio"),
     "https": (
         lambda: signed(
             STUDIO, action("created", digitalSourceType=SOURCES.replace("http", "https") + GENERATED)
         ),
-        CreationMethod.GENERATED,
+        Origin.GENERATED,
         "Studio",
     ),
     "parameter": (
@@ -96,7 +96,7 @@ CHAINS = {
             picture(),
             action("edited", parameters={"com.adobe.digitalSourceType": SOURCES + GENERATED}),
         ),
-        CreationMethod.GENERATED,
+        Origin.GENERATED,
         "Studio",
     ),
     "template": (
@@ -106,12 +106,12 @@ CHAINS = {
             action("edited"),
             templates=(action("edited", GENERATED),),
         ),
-        CreationMethod.GENERATED,
+        Origin.GENERATED,
         "Studio",
     ),
     "unused template": (
         lambda: created(LENS, CAMERA, templates=(action("edited", GENERATED),)),
-        CreationMethod.CAMERA,
+        Origin.CAMERA,
         "Lens",
     ),
     "ingredient without a manifest": (
@@ -122,13 +122,13 @@ CHAINS = {
                 ({"relationship": "parentOf", "digital_source_type": SOURCES + GENERATED}, picture()),
             ),
         ),
-        CreationMethod.GENERATED,
+        Origin.GENERATED,
         "Studio",
     ),
-    "camera that signs only EXIF": (lambda: signed(LENS, assertions=(EXIF,)), CreationMethod.CAMERA, "Lens"),
+    "camera that signs only EXIF": (lambda: signed(LENS, assertions=(EXIF,)), Origin.CAMERA, "Lens"),
     "compressed": (
         lambda: created(GENERATOR, GENERATED, settings={"core": {"prefer_compress_manifests": True}}),
-        CreationMethod.GENERATED,
+        Origin.GENERATED,
         "Generator",
     ),
 }

@@ -9,7 +9,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from facechain.media.errors import CertificateError
 from facechain.media.formats import jumbf
 from facechain.media.formats.chunks import jpeg_segment
-from facechain.media.marks.facts import Certificate, CreationMethod, TimeStamp
+from facechain.media.marks.facts import Certificate, Origin, TimeStamp
 from facechain.media.marks.facts.reader import read_manifest_facts
 from facechain.media.marks.facts.trust_lists import TrustLists, load_trust_lists
 from facechain.media.marks.manifest_store import find_store, read_assertions, split_store
@@ -75,7 +75,7 @@ def test_a_bad_certificate_is_not_a_change(options, state):
     assert answers(manifest) == (True, True, state, False)
     assert (manifest.is_broken, manifest.origin, manifest.is_origin_intact) == (
         False,
-        CreationMethod.GENERATED,
+        Origin.GENERATED,
         False,
     )
     assert read(with_other_pixels(data), signer).is_broken
@@ -90,7 +90,7 @@ def test_a_trusted_parent_lends_no_trust_to_a_later_edit():
     ):
         manifest = read(data, *trusted)
         assert [step.signer_trusted for step in manifest.steps] == expected
-        assert (manifest.origin, manifest.is_origin_trusted) == (CreationMethod.CAMERA, all(expected))
+        assert (manifest.origin, manifest.is_origin_trusted) == (Origin.CAMERA, all(expected))
 
 
 def test_a_parent_that_was_forged_before_the_edit_is_not_believed():
