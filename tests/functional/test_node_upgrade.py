@@ -62,7 +62,7 @@ def test_a_node_that_does_not_know_the_version_stops_before_it(
     for node in (first, second):
         again = run_command(*node.arguments)
         assert again.returncode == ExitCode.OUTDATED
-        assert f"the chain up to block {height - 1} is complete" in error_line(again)
+        assert f"The chain up to block {height - 1} is intact" in error_line(again)
         verified = run_command("db", "verify", "--level", "4", "--data-dir", str(node.data_dir), "--json")
         assert verified.returncode == 0, verified.stderr
         assert json.loads(verified.stdout)["height"] == height - 1

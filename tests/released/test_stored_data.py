@@ -9,6 +9,7 @@ import pytest
 
 from released import check
 from released.records import RELEASES, read_record
+from support.warm_start import warm_facechain
 
 RECORDED = {"verdict": "verified", "claims": [{"height": 4}]}
 
@@ -16,8 +17,9 @@ RECORDED = {"verdict": "verified", "claims": [{"height": 4}]}
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("release", RELEASES)
 def test_every_recorded_answer_is_given(environment: Path, release: str) -> None:
+    program = warm_facechain() if environment == Path(sys.prefix) else environment / "bin" / "facechain"
     done = subprocess.run(
-        [sys.executable, check.__file__, RELEASES[release], environment / "bin" / "facechain"],
+        [sys.executable, check.__file__, RELEASES[release], program],
         capture_output=True,
         text=True,
         check=False,

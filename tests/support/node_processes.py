@@ -15,6 +15,7 @@ from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.node.client.base.api import NodeApi
 from facechain.node.client.base.responses import NodeStatus
 from support.deadline import wait_until
+from support.warm_start import warm_facechain
 
 START_SECONDS: Final = 120.0
 STOP_SECONDS: Final = 60.0
@@ -24,7 +25,7 @@ ANY_PORT: Final = "127.0.0.1:0"
 def run_command(*arguments: str, seconds: float = START_SECONDS) -> subprocess.CompletedProcess[str]:
     """Run a command of facechain to its end."""
     return subprocess.run(
-        facechain_command(*arguments),
+        [warm_facechain(), *arguments],
         env=clean_environment(),
         capture_output=True,
         text=True,
