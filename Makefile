@@ -3,7 +3,8 @@
 # Needs Python 3.11 or newer and a package index; nothing else. `make` alone lists the targets.
 #   PYTHON=…     the interpreter to make .venv with (default: the first of python3, python3.13 … that is new enough)
 #   PIP_ARGS=…   more arguments for pip, for example another index with a smaller build of torch
-#   ARGS=…       more arguments for pytest (make test) or the demo (make demo)
+#   ARGS=…       more arguments for pytest (make test, make test-fast) or the demo (make demo)
+#   WORKERS=…    processes of make test (default: twice the cores, at most 8, since many tests wait for nodes)
 #   MODULES=…    what make mutate changes (default: the rules, the work, the trees and the fork choice)
 #   PACKAGES=…   what make constraints renews, and nothing else (default: everything)
 #   SECONDS=…    how long make fuzz fuzzes in all; TARGET=… one decoder only; KEEP=1 replaces the corpus by what was found
@@ -19,7 +20,7 @@ SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
 MAKEFLAGS += --no-print-directory --no-builtin-rules
 .DEFAULT_GOAL := help
-.PHONY: help demo docs test test-lowest simulate lint constraints bench check-store check-service check-io check-net check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
+.PHONY: help demo docs test test-fast test-lowest simulate lint constraints bench check-store check-service check-io check-net check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
 
 VENV := .venv
 BIN := $(VENV)/bin
@@ -27,11 +28,14 @@ LOWEST := .venv-lowest
 PYTHON ?=
 PIP_ARGS ?=
 ARGS ?=
+WORKERS ?= $(shell echo $$((2 * $$(nproc))))
 KILLS ?= 200
 FAULTS ?= 6
 SEED ?= 1
 MODULES ?= $(addprefix consensus/,validation.py proof_of_work.py base/merkle.py chain.py)
 BENCHES = $(if $(BENCH),printf '%s\n' $(BENCH:%='% $(ARGS)'),grep '^[a-z]' tests/bench/manual.txt)
+# A file's tests share their fixtures in one worker. Files run in their order, so the short unit tests fill the end.
+BY_FILE := --maxprocesses 8 --dist loadfile --no-loadscope-reorder
 # Without its dependencies: its opencv-python would overwrite our opencv-python-headless.
 install_watermark_peer = $(BIN)/python -c 'import importlib.util as u, sys; sys.exit(not u.find_spec("imwatermark"))' \
   || $(PIP) install --quiet $(PIP_ARGS) --no-deps invisible-watermark==0.2.0 >&2
@@ -42,7 +46,7 @@ help: ## list the targets
 demo: $(VENV)/.producer ## a network of four nodes, a producer and an audit on this machine (at most 2 minutes)
 	@$(BIN)/facechain demo $(ARGS)
 
-test: $(VENV)/.dev ## all tests, on all cores (15 minutes on two of 2 GHz)
+test: $(VENV)/.dev ## all tests, on all cores (about a quarter of an hour on two)
 	@marks='not gpu'; \
 	if ! command -v chromium chromium-browser google-chrome >/dev/null; then \
 	  echo 'make test: no Chromium found, so the browser tests are left out (install: apt-get install chromium)' >&2; \
@@ -60,7 +64,11 @@ test: $(VENV)/.dev ## all tests, on all cores (15 minutes on two of 2 GHz)
 	  echo 'make test: no right to make network namespaces, or no iproute2 or iptables, so the tests on hosts of their own are left out (as root: apt-get install iproute2 iptables)' >&2; \
 	  marks="$$marks and not netns"; \
 	fi; \
-	$(BIN)/pytest -n logical --maxprocesses 8 -m "$$marks" --durations=15 --durations-min=2 $(ARGS)
+	$(BIN)/pytest -n $(WORKERS) $(BY_FILE) -m "$$marks" --durations=15 --durations-min=2 $(ARGS)
+
+test-fast: $(VENV)/.dev ## the unit tests that are not marked slow, without torch, browsers or processes (under 2 minutes)
+	@$(BIN)/pytest -q -r fE -n logical $(BY_FILE) -p support.fast_suite -m 'not slow and not gpu' --durations=10 --durations-min=1 \
+	  tests/unit --ignore=tests/unit/gan $(ARGS)
 
 docs: $(VENV)/.dev ## build the manual into build/docs; a broken link fails the build
 	@$(BIN)/python -m sphinx --quiet --fresh-env --fail-on-warning --conf-dir docs --doctree-dir build/doctrees . build/docs

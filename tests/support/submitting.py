@@ -9,9 +9,6 @@ import pytest
 from facechain.consensus.kinds import StageType
 from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch
 from facechain.gan.data.datasets import Pixels
-from facechain.gan.device import open_device
-from facechain.gan.faces.embedded import open_generator
-from facechain.gan.faces.generation import Renderer
 from facechain.gan.stages import StageRecord
 from support.api_thread import ApiThread
 from support.chain import make_genesis
@@ -47,10 +44,16 @@ def produced(path: Path, count: int = 4, *, seed: int = 3) -> Path:
 
 def rendered(path: Path, count: int = 4, generator: Path | None = None) -> Path:
     """A batch of a generator file, or of the generator that comes with the package."""
+    from facechain.gan.faces.embedded import open_generator
+
     return batch_of(path, faces_of(generator, count), model=open_generator(generator)[0].digest)
 
 
 def faces_of(generator: Path | None, count: int, *, first_way: bool = False) -> Pixels:
+    from facechain.gan.device import open_device  # here, since most users of this module need no torch
+    from facechain.gan.faces.embedded import open_generator
+    from facechain.gan.faces.generation import Renderer
+
     loaded, _ = open_generator(generator)
     cpu = open_device("cpu", bf16=False)
     renderer = Renderer(loaded, seed=SEED, device=cpu, micro_batch=64, first_way=first_way)

@@ -4,6 +4,7 @@ import re
 from pathlib import Path
 
 import click
+import pytest
 
 from facechain.cli.errors import ExitCode
 from facechain.cli.main import COMMANDS, load
@@ -22,6 +23,7 @@ def test_every_exit_code_is_documented() -> None:
     assert [int(code) for code in re.findall(r"^\| (\d+) \| ", page, re.MULTILINE)] == list(ExitCode)
 
 
+@pytest.mark.slow
 def test_the_commands_in_the_readme_have_the_options_that_it_shows() -> None:
     lines = re.findall(r"^    facechain ([^#\n]+)", README, re.MULTILINE)
     assert lines

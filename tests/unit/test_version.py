@@ -112,6 +112,7 @@ def test_a_tagged_commit_is_a_release(checkout: Path) -> None:
     assert version(checkout) > before
 
 
+@pytest.mark.slow
 def test_peers_can_be_told_the_longest_version(checkout: Path) -> None:
     for _ in range(12):
         commit(checkout)

@@ -328,6 +328,7 @@ def test_headers_of_one_producer_share_its_key(monkeypatch: pytest.MonkeyPatch) 
     assert len(build.tree._producers) <= 2
 
 
+@pytest.mark.slow
 def test_header_of_a_large_tree_costs_at_most_400_bytes() -> None:
     """Counted where the table of nodes has just grown, with times, work and side chains as in a real network.
 

@@ -20,6 +20,7 @@ def keystore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Keystore:
     return Keystore(tmp_path / "data" / "keys")
 
 
+@pytest.mark.slow
 def test_new_list_show(keystore: Keystore, capsys: Capture, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("FACECHAIN_PASSPHRASE", "hunter")
     made = output(capsys, "key", "new", "alice")
@@ -49,6 +50,7 @@ def test_no_output_ever_holds_the_private_key(keystore: Keystore, tmp_path: Path
     assert "PRIVATE" not in out + err
 
 
+@pytest.mark.slow
 def test_passphrase_file_loses_one_line_end(keystore: Keystore, tmp_path: Path, capsys: Capture) -> None:
     for number, (content, passphrase) in enumerate(
         ((b"pw\n", b"pw"), (b"pw\r\n", b"pw"), (b"p w\n\n", b"p w\n"), (b"pw", b"pw"))
@@ -99,6 +101,7 @@ def test_names_that_mean_nothing(arguments: list[str], code: int, capsys: Captur
     assert failure(capsys, "key", *arguments)[0] == code
 
 
+@pytest.mark.slow
 def test_export_keeps_the_passphrase(
     keystore: Keystore, tmp_path: Path, capsys: Capture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -114,6 +117,7 @@ def test_export_keeps_the_passphrase(
     assert keystore.open("bob", lambda _: b"old").public == LedgerKey.from_seed(SEED).public
 
 
+@pytest.mark.slow
 def test_export_under_a_new_passphrase(
     keystore: Keystore, tmp_path: Path, capsys: Capture, monkeypatch: pytest.MonkeyPatch
 ) -> None:

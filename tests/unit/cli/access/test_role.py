@@ -77,6 +77,7 @@ def test_viewer_grant_carries_its_encryption_key(node: ApiThread, capsys: Captur
     assert node.waiting()[0].decode_payload().encryption_key == bytes.fromhex(ENCRYPTION_KEY)  # type: ignore[union-attr]
 
 
+@pytest.mark.slow
 def test_sequence_counts_statements_that_wait(node: ApiThread, capsys: Capture) -> None:
     for role in ("producer", "submitter"):
         output(capsys, *propose(role=role))

@@ -61,6 +61,7 @@ def test_a_folder_is_marked_once(folder: Path, root: Path, capsys: pytest.Captur
     assert (folder / "again" / "a.png").read_bytes() == before, "it says already what is asked for"
 
 
+@pytest.mark.slow
 def test_watermarks_lead_to_what_submit_registers(folder, root, capsys):
     for name, form in (("a.png", "PNG"), ("more/b.jpg", "JPEG")):
         picture_of(make_portrait(300, seed=len(name))).save(folder / name, form, quality=95)

@@ -32,6 +32,7 @@ def shown(capsys: pytest.CaptureFixture[str]) -> Any:
 NUMBERS = ("--version", "3", "--height", "50")
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("sealing")
 def test_two_administrators_schedule_a_version_and_take_it_back(capsys: pytest.CaptureFixture[str]) -> None:
     assert ask("propose", "alice", *NUMBERS) == 0

@@ -64,6 +64,7 @@ def test_answers_are_added_to_a_file_that_a_spreadsheet_saved(tmp_path, form):
     assert subjects(path) == [*NAMES, "second/é.png"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["answers.csv", "answers.jsonl"])
 def test_a_file_that_ends_anywhere_keeps_its_whole_answers(tmp_path, name):
     path = tmp_path / name

@@ -52,6 +52,7 @@ def failed_layer(changed: Evidence) -> str:
     return verdict.failure.name
 
 
+@pytest.mark.slow
 def test_flipping_any_bit_of_any_byte_is_noticed() -> None:
     data = evidence_bytes()
     accepted = []

@@ -63,6 +63,7 @@ def test_the_chain_layer_tells_who_vouches_for_the_tip() -> None:
     assert ", signed by administrators, checkpoints from the genesis: 1; network " in detail
 
 
+@pytest.mark.slow
 def test_flipping_bits_of_links_and_later_statements_is_noticed() -> None:
     data = good().encode()
     start = data.index(good().links[0].encode())

@@ -106,6 +106,7 @@ def _flipped(data: bytes, bit: int) -> bytes:
     return number.to_bytes(len(data), "little")
 
 
+@pytest.mark.slow
 @settings(max_examples=400)
 @given(data=st.data())
 def test_libraries_agree_on_mutations_of_the_vectors(data: st.DataObject) -> None:

@@ -124,6 +124,7 @@ BOMBS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", BOMBS)
 def test_every_reader_refuses_a_bomb_and_names_the_limit(tmp_path, limit):
     path = saved(tmp_path / "bomb.zip", BOMBS[limit]())
@@ -146,6 +147,7 @@ def test_small_bombs_in_one_folder_share_the_limit(tmp_path, monkeypatch):
         found.read()
 
 
+@pytest.mark.slow
 def test_honest_archives_beyond_the_fixed_limits_are_read_in_little_memory(tmp_path, monkeypatch):
     for name in ("INNER_BYTES", "CONTENT_BYTES", "INNER_FILES"):
         monkeypatch.setattr(zip_bomb_limits, name, 1)

@@ -19,6 +19,7 @@ from support.portrait import make_portrait, picture_of, pixels_of
 CODE = bytes.fromhex("fedcba9876543210")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["png", "jpeg", "webp"])
 def test_the_colour_profile_stays_and_other_metadata_does_not(form):
     image, profile = (
@@ -40,6 +41,7 @@ def test_the_colour_profile_stays_and_other_metadata_does_not(form):
         assert pixels == embed(pixels_of(image), CODE)
 
 
+@pytest.mark.slow
 def test_a_quality_that_destroys_the_watermark_is_raised():
     with marker() as own:
         marked = own.mark_image(picture_of(make_portrait(256)), Encoding.of("jpeg", 1), CODE)

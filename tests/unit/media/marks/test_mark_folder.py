@@ -59,6 +59,7 @@ def test_archives_and_files_without_an_extension_are_marked(marker, tmp_path):
     assert all("watermark_seed" not in registration(file.copy) for file in report.files)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("compression", ["raw", "tiff_lzw"])
 def test_a_tiff_of_several_pages_is_marked_and_then_watermarked(marker, tmp_path, compression):
     first, second = (Image.open(io.BytesIO(portrait_file(seed))) for seed in (1, 2))
@@ -92,6 +93,7 @@ def test_two_inputs_of_one_name_are_reported_together(marker, tmp_path):
     assert isinstance(folder.error, TargetExistsError)
 
 
+@pytest.mark.slow
 def test_a_reused_name_gets_a_new_number_and_a_second_run_signs_nothing(marker, tmp_path):
     source, out = put(tmp_path / "a.png", portrait_file(1)), tmp_path / "out"
     mark_files([source], out, marker, watermark=True)
@@ -104,6 +106,7 @@ def test_a_reused_name_gets_a_new_number_and_a_second_run_signs_nothing(marker, 
     assert [file.result for file in mark_files([source], out, marker, watermark=True).files] == ["found"]
 
 
+@pytest.mark.slow
 def test_a_copy_without_the_seed_counts_as_done_and_one_without_a_watermark_does_not(marker, tmp_path):
     sources = [put(tmp_path / name, portrait_file(1)) for name in ("a.png", "b.png")]
     put(tmp_path / "out" / "a.png", marker(portrait_file(1), watermark_code(bytes(32), 4)))
@@ -113,6 +116,7 @@ def test_a_copy_without_the_seed_counts_as_done_and_one_without_a_watermark_does
     assert [failure.source for failure in report.failed] == [str(sources[1])]
 
 
+@pytest.mark.slow
 def test_runs_that_overlap_share_no_number_and_replace_no_file(marker, tmp_path):
     out = tmp_path / "out"
     put(tmp_path / "1" / "a.png", portrait_file(1))

@@ -73,6 +73,7 @@ def cleaned(before, code=None):
     return after
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("code", [None, bytes(8)])
 def test_png_text_goes_and_labels_stay(code):
     info = PngInfo()
@@ -131,6 +132,7 @@ def test_a_gif_is_refused_only_with_a_prompt_in_its_comment():
             mark(saved("GIF", comment=PARAMETERS))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("in_thumbnail", [False, True])
 def test_an_earlier_manifest_goes_only_if_it_has_a_prompt(in_thumbnail):
     plain, file = saved("JPEG", comment=PARAMETERS), io.BytesIO()

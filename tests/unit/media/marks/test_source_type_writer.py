@@ -86,6 +86,7 @@ def test_a_photograph_is_refused_unless_it_is_declared_edited(place):
     assert "'digitalCapture' became" in after.notes[0]
 
 
+@pytest.mark.slow
 def test_a_camera_in_the_manifest_or_its_parent_is_refused_unless_declared_edited():
     camera = created("digitalCapture")
     opened = signed(camera, {"action": "c2pa.opened", "parameters": {"ingredientIds": ["p"]}}, parent=camera)

@@ -27,6 +27,8 @@ from facechain.media.watermark.watermark_file import SAVING, add_watermark, wate
 from support.marking import marker
 from support.metadata import packet, portrait, saved, with_chunks, with_extended_xmp, with_segments
 
+pytestmark = pytest.mark.slow
+
 CODE = bytes(range(8))
 PROFILE = ImageCms.ImageCmsProfile(ImageCms.createProfile("sRGB")).tobytes()
 SOFTWARE, EXIF_DIRECTORY, TAKEN = 0x0131, 0x8769, 0x9003

@@ -60,6 +60,7 @@ COPIES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", COPIES)
 def test_a_copy_is_the_same_image(change: str) -> None:
     found = compared(COPIES[change](scene(1)), scene(1))
@@ -71,6 +72,7 @@ def test_a_copy_is_the_same_image(change: str) -> None:
     assert found.rotation_degrees == pytest.approx({"turned": -90, "tilted": -6}.get(change, 0), abs=0.5)
 
 
+@pytest.mark.slow
 def test_images_of_32_pixels_are_told_apart() -> None:
     small, other = (Image.open(io.BytesIO(make_picture(number).data)) for number in (1, 2))
     copy = small.resize((256, 256), Image.Resampling.BICUBIC).crop((24, 16, 240, 230))
@@ -78,6 +80,7 @@ def test_images_of_32_pixels_are_told_apart() -> None:
     assert compared(copy, other).outcome is ComparisonOutcome.DIFFERENT
 
 
+@pytest.mark.slow
 def test_an_edit_is_boxed_in_the_coordinates_of_both_images() -> None:
     edited = scene(1)
     edited.paste(ImageOps.invert(scene(1)).crop((200, 60, 260, 110)), (200, 60))
@@ -89,6 +92,7 @@ def test_an_edit_is_boxed_in_the_coordinates_of_both_images() -> None:
     assert found.as_json()["regions"][0]["image"]["left"] == region.image.left
 
 
+@pytest.mark.slow
 def test_cards_that_differ_in_one_letter_are_not_the_same() -> None:
     cards = [scene(3), scene(3)]
     for card, name in zip(cards, ("Hans", "Hens"), strict=True):
@@ -97,12 +101,14 @@ def test_cards_that_differ_in_one_letter_are_not_the_same() -> None:
     assert compared(*cards).outcome is ComparisonOutcome.CHANGED
 
 
+@pytest.mark.slow
 def test_a_photograph_is_not_the_same_as_a_part_of_it() -> None:
     found = compared(scene(1), scene(1).crop((0, 0, 200, 240)))
     assert found.outcome is ComparisonOutcome.CHANGED
     assert edges(found.regions[0].image) == pytest.approx((200, 0, 320, 240), abs=3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "other",
     [

@@ -3,6 +3,7 @@
 import io
 
 import numpy as np
+import pytest
 from PIL import Image
 
 from facechain.media.matching.comparison import ComparisonOutcome
@@ -24,6 +25,7 @@ def pixels(image):
     return Pixels(width=image.width, height=image.height, rgb=image.tobytes(), media_type="image/png")
 
 
+@pytest.mark.slow
 def test_a_comparison_gives_the_outcome_and_nothing_about_where_the_images_differ():
     original, edited = enlarged(1), enlarged(1)
     edited.paste("lime", (250, 150, 330, 230))

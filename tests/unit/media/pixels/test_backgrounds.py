@@ -42,11 +42,13 @@ def test_a_flattened_jpeg_is_found_by_its_perceptual_hash(colour: str) -> None:
     assert any(hamming(item.look, registered) <= item.match_distance for item in readings)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("colour", ["white", "black", "#3070c0"])
 def test_a_flattened_jpeg_is_the_same_image(colour: str) -> None:
     assert compare(decoded(flattened(colour), "JPEG"), decoded(cut_out())).outcome is ComparisonOutcome.SAME
 
 
+@pytest.mark.slow
 def test_another_background_is_as_exact_as_rounding_allows() -> None:
     expected = decoded(flattened("#3070c0"))
     found = on_background_of(decoded(cut_out()), expected)

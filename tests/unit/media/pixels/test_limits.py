@@ -67,6 +67,7 @@ def webp(frames: int, side: int) -> bytes:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("make", [gif, apng, webp])
 def test_frames_and_their_pixels_are_limited(make: Callable[[int, int], bytes]) -> None:
     assert decode_image(make(limits.MAX_FRAMES, 1)).width == 1
@@ -108,6 +109,7 @@ def test_the_longest_side_is_read() -> None:
     assert decode_image(saved(Image.new("L", (limits.MAX_SIDE_PIXELS, 2)), "PNG")).width == 16_384
 
 
+@pytest.mark.slow
 def test_a_photograph_of_24_megapixels_is_hashed_without_a_second_copy() -> None:
     data = saved(Image.radial_gradient("L").resize((6_000, 4_000), Image.Resampling.NEAREST), "JPEG")
     assert is_large(data)
@@ -123,6 +125,7 @@ def test_the_perceptual_hash_does_not_depend_on_strips(monkeypatch: pytest.Monke
     assert perceptual_hash(pixels) == whole
 
 
+@pytest.mark.slow
 def test_images_of_many_sizes_do_not_pile_up_in_memory() -> None:
     images = [noise(width, 2) for width in range(7_900, 7_940)]
     assert peak_bytes(lambda: list(map(perceptual_hash, images))) < 25_000_000  # 2 MB stayed for each size

@@ -78,12 +78,14 @@ def reference(samples: np.ndarray) -> bytes:
     return int(bits, 2).to_bytes(32, "big")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", [(32, 32), (64, 64), (7, 5), (33, 20), (96, 45)])
 def test_equals_the_definition_in_integers(shape: tuple[int, int]) -> None:
     samples = np.random.default_rng(shape[0]).integers(0, 256, (*shape, 3), dtype=np.uint8)
     assert perceptual_hash(pixels(samples)) == reference(samples)
 
 
+@pytest.mark.slow
 def test_copies_are_near_and_other_pictures_far() -> None:
     for number in range(20):
         original = picture(number)
@@ -112,6 +114,7 @@ def test_flat_picture_has_no_bits(shade: int) -> None:
     assert perceptual_hash(pixels(np.full((19, 45, 3), shade, np.uint8))) == bytes(32)
 
 
+@pytest.mark.slow
 def test_likeness_to_a_picture_without_structure_means_nothing() -> None:
     stripes = np.repeat(np.arange(0, 256, 4, dtype=np.uint8), 64 * 3).reshape(64, 64, 3)
     for samples in (np.full((8, 8, 3), 9, np.uint8), stripes, stripes.transpose(1, 0, 2)):

@@ -69,6 +69,7 @@ def test_the_reading_that_undoes_a_change_is_the_nearest(
         assert hamming(nearest.look, registered) <= nearest.match_distance
 
 
+@pytest.mark.slow
 def test_no_reading_of_another_picture_is_near() -> None:
     strangers = [make_picture(number).look for number in range(20, 60)]
     for reading in query_hashes(pixels(on_a_page(enlarged(1)))):

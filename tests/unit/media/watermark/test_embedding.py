@@ -12,6 +12,7 @@ from support.portrait import make_portrait, picture_of, pixels_of, saved_as_jpeg
 CODE = bytes.fromhex("fedcba9876543210")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [(256, 256), (500, 300)])
 def test_a_watermark_is_hardly_there_and_outlasts_a_jpeg_copy(size):
     before = make_portrait(*size)
@@ -31,11 +32,13 @@ def _change(before):
     return np.asarray(picture_of(after), int) - np.asarray(before)
 
 
+@pytest.mark.slow
 def test_it_is_weaker_in_a_sky():
     sky = np.linspace((70, 120, 210), (190, 215, 240), 768)[:, None].repeat(1024, axis=1)
     assert _change(Image.fromarray(sky.astype(np.uint8))).std() < 0.8, "1.2 at the full strength"
 
 
+@pytest.mark.slow
 def test_it_is_no_stronger_beside_a_line_than_elsewhere():
     drawing = Image.new("RGB", (1024, 768), (200, 200, 200))
     ImageDraw.Draw(drawing).line((0, 400, 1024, 400), "black", 3)

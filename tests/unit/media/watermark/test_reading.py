@@ -36,6 +36,7 @@ def test_a_changed_copy_still_says_it(marked, change):
     assert found.errors < 0.3
 
 
+@pytest.mark.slow
 def test_nothing_is_found_where_nothing_is():
     assert read(make_portrait(512)) is None
     assert read(make_portrait(64)) is None

@@ -66,6 +66,7 @@ def same(few: ChainState, every: ChainState) -> None:
     assert ours.locator(ours.tip) == theirs.locator(theirs.tip)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_forks_at_any_depth_and_restarts_change_nothing(
     builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch, seed: int

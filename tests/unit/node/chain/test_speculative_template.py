@@ -57,6 +57,7 @@ async def runner(builder):
         yield started
 
 
+@pytest.mark.slow
 async def test_lines_of_blocks_hold_everything_in_order(builder, runner, monkeypatch):
     monkeypatch.setattr(speculative_template, "BLOCKS_MAX", 12)
     statements = batches(builder, 61)

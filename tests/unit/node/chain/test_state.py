@@ -94,6 +94,7 @@ def test_references_lead_to_the_statements_that_name_one(store: Store, builder: 
         assert tuple(reader.naming(stage.id, retract.kind)) == (Place(2, 0),)
 
 
+@pytest.mark.slow
 def test_a_reorganisation_leaves_exactly_what_a_clean_node_has(store: Store, builder: ChainBuilder) -> None:
     common = busy_blocks(builder, 3, tag="common")
     short = busy_blocks(builder, 3, parent=common[-1], tag="short")
@@ -307,6 +308,7 @@ def run_until_operation(number: int, work: Callable[[MemoryStore], None]) -> Mem
     return store.reopen()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("written_before", [False, True], ids=["bodies in the move", "bodies before it"])
 def test_a_crash_at_any_store_operation_of_a_reorganisation_leaves_a_chain_that_goes_on(
     builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch, written_before: bool

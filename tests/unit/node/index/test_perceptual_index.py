@@ -101,6 +101,7 @@ def chain(monkeypatch: pytest.MonkeyPatch) -> Iterator[Chain]:
         yield Chain(store)
 
 
+@pytest.mark.slow
 def test_every_image_is_found_while_the_chain_grows(chain: Chain) -> None:
     for number in range(1, 21):
         chain.grow(1, f"block {number}")
@@ -119,6 +120,7 @@ def test_a_reorganisation_takes_images_away_and_brings_others(chain: Chain, dept
     assert chain.check() == 15 * BATCH
 
 
+@pytest.mark.slow
 def test_an_older_snapshot_does_not_see_newer_images(chain: Chain) -> None:
     chain.grow(5, "old")
     with chain.state.snapshot() as before, ThreadPoolExecutor(1) as other:
@@ -140,6 +142,7 @@ def test_pruned_images_are_still_searched(chain: Chain) -> None:
     assert chain.check() == 8 * BATCH
 
 
+@pytest.mark.slow
 def test_searches_at_the_same_time_agree(chain: Chain) -> None:
     chain.grow(10, "shared")
     chain.check()

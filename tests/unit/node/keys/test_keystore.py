@@ -53,6 +53,7 @@ def mode(path: Path) -> int:
     return stat.S_IMODE(path.stat().st_mode)
 
 
+@pytest.mark.slow
 def test_new_key_is_encrypted_private_and_comes_back(keystore: Keystore, open_umask: None) -> None:
     info = keystore.new("alice", PASSPHRASE)
     assert (mode(info.path), mode(keystore.folder)) == (0o600, 0o700)
@@ -64,6 +65,7 @@ def test_new_key_is_encrypted_private_and_comes_back(keystore: Keystore, open_um
     assert [path.name for path in keystore.folder.iterdir()] == ["alice.pem"]
 
 
+@pytest.mark.slow
 def test_private_seed_is_not_in_an_encrypted_file(keystore: Keystore) -> None:
     info = keystore.add("alice", LedgerKey.from_seed(SEED), PASSPHRASE)
     assert SEED.hex() not in info.path.read_text()
@@ -75,6 +77,7 @@ def test_key_without_passphrase_asks_for_none(keystore: Keystore) -> None:
     keystore.open("bob", ask_nothing)
 
 
+@pytest.mark.slow
 def test_wrong_passphrase_is_refused(keystore: Keystore) -> None:
     keystore.new("alice", PASSPHRASE)
     with pytest.raises(KeyRefused, match="wrong passphrase for key 'alice'"):
@@ -140,6 +143,7 @@ def test_public_line_must_belong_to_the_private_key(keystore: Keystore) -> None:
         keystore.open("alice", ask_nothing)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "change",
     [
@@ -161,6 +165,7 @@ def test_damaged_key_file_is_named_as_such(keystore: Keystore, change: object) -
         keystore.open("alice", ask)
 
 
+@pytest.mark.slow
 def test_export_copies_and_import_brings_back(keystore: Keystore, tmp_path: Path, open_umask: None) -> None:
     info = keystore.new("alice", PASSPHRASE)
     target = tmp_path / "alice-copy.pem"
@@ -173,6 +178,7 @@ def test_export_copies_and_import_brings_back(keystore: Keystore, tmp_path: Path
         keystore.export("alice", target)
 
 
+@pytest.mark.slow
 def test_key_of_another_program_can_be_imported(keystore: Keystore, tmp_path: Path) -> None:
     key = LedgerKey.from_seed(SEED)
     foreign = tmp_path / "foreign.pem"
@@ -195,6 +201,7 @@ def test_key_of_another_type_is_refused(keystore: Keystore, tmp_path: Path) -> N
         keystore.import_file("mine", elliptic, ask=ask_nothing, passphrase=None)
 
 
+@pytest.mark.slow
 def test_other_programs_read_what_is_written(tmp_path: Path) -> None:
     path = tmp_path / "alice.pem"
     write_key_file(path, LedgerKey.from_seed(SEED), PASSPHRASE)

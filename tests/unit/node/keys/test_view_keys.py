@@ -86,6 +86,7 @@ def test_a_key_of_small_order_is_refused() -> None:
         wrap(SECRET, bytes(32), GRANT)
 
 
+@pytest.mark.slow
 def test_a_key_file_keeps_the_key(tmp_path: Path) -> None:
     plain, locked = tmp_path / "plain.pem", tmp_path / "locked.pem"
     write_view_key(plain, KEY, None)

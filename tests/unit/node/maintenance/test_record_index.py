@@ -14,6 +14,7 @@ from facechain.node.store.lmdb_store import LmdbStore
 from support.chain import SUBMITTER, ChainBuilder, make_batch, make_genesis
 
 
+@pytest.mark.slow
 def test_a_snapshot_start_takes_the_record_index_over(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

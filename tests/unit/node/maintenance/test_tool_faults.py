@@ -58,6 +58,7 @@ def dying_at(number: int) -> Callable[[Operation], None]:
     return hook
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "tool",
     [

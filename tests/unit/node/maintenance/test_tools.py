@@ -76,6 +76,7 @@ def test_rollback_keeps_statements_and_the_node_takes_the_blocks_again(
     assert verify_store(folder, Level.STATE).height == 8
 
 
+@pytest.mark.slow
 def test_rollback_with_refuse_does_not_go_back_there(folder: Path, stored: StoredChain) -> None:
     roll_back(folder, 5, refuse=True)
     assert verify_store(folder, Level.STATE).height == 5
@@ -99,6 +100,7 @@ def test_rollback_refuses_a_height_that_is_not_there(folder: Path, stored: Store
         roll_back(folder, height)
 
 
+@pytest.mark.slow
 def test_reindex_makes_the_same_rows(folder: Path, stored: StoredChain) -> None:
     before = stored_rows(folder)
     with LmdbStore.open(folder) as store:
@@ -122,6 +124,7 @@ def test_reindex_makes_the_same_rows(folder: Path, stored: StoredChain) -> None:
     assert verify_store(folder, Level.STATE).height == 8
 
 
+@pytest.mark.slow
 def test_reindex_leaves_out_what_does_not_read_back(folder: Path, stored: StoredChain) -> None:
     broken = stored.active[6].hash
     with LmdbStore.open(folder) as store:
@@ -132,6 +135,7 @@ def test_reindex_leaves_out_what_does_not_read_back(folder: Path, stored: Stored
     assert verify_store(folder, Level.STATE).height == 6
 
 
+@pytest.mark.slow
 def test_reindex_that_is_interrupted_leaves_the_old_file(
     folder: Path, stored: StoredChain, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -209,6 +213,7 @@ def test_a_pruned_store_refuses_what_needs_its_bodies(folder: Path, stored: Stor
     assert verify_store(folder, Level.INDEXES).height == 8
 
 
+@pytest.mark.slow
 def test_backup_beside_a_writer_is_one_moment(tmp_path: Path, folder: Path, stored: StoredChain) -> None:
     done = back_up(DataDir(root=tmp_path), tmp_path / "copy")
     assert done.height == 8
@@ -251,6 +256,7 @@ def test_a_backup_holds_everything_but_private_keys(tmp_path: Path, stored: Stor
     assert [(new.root / name).exists() for name in ("hidden/aa", "objects/ab/abc")] == [True, True]
 
 
+@pytest.mark.slow
 def test_a_snapshot_makes_a_store_that_goes_on(tmp_path: Path, folder: Path, stored: StoredChain) -> None:
     file, other = tmp_path / "chain.snapshot", tmp_path / "other"
     done = export_snapshot(folder, file)
@@ -277,6 +283,7 @@ def test_a_snapshot_makes_a_store_that_goes_on(tmp_path: Path, folder: Path, sto
         assert ChainReader(reader).block_hash(8) == tip.hash
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keep, version", [(1, 2), (4, 1), (7, 2)])
 def test_a_pruned_store_makes_a_snapshot_too(tmp_path: Path, folder: Path, keep: int, version: int) -> None:
     stored = fill_store(folder, version=version)
@@ -295,6 +302,7 @@ def test_a_pruned_store_makes_a_snapshot_too(tmp_path: Path, folder: Path, keep:
         assert (chain.tree.tip.height, chain.pruned_below) == (9, pruned)
 
 
+@pytest.mark.slow
 def test_what_stands_for_dropped_bodies_is_checked(tmp_path: Path, folder: Path, stored: StoredChain) -> None:
     prune(folder, 4)
     file, other = tmp_path / "chain.snapshot", tmp_path / "other"
@@ -326,6 +334,7 @@ def test_what_stands_for_dropped_bodies_is_checked(tmp_path: Path, folder: Path,
             import_snapshot(other, file, expected=stored.active[-1].hash)
 
 
+@pytest.mark.slow
 def test_a_snapshot_of_another_block_or_network_or_with_a_flipped_bit_is_refused(
     tmp_path: Path, folder: Path, stored: StoredChain
 ) -> None:

@@ -55,12 +55,14 @@ def test_a_sound_store_passes_and_the_report_says_what_was_checked(
     assert report.not_checked
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("stored")
 def test_what_a_death_between_probe_and_removal_leaves_is_no_damage(tmp_path: Path) -> None:
     change(tmp_path, lambda writer: writer.put(Table.META, PROBE_KEY, bytes(10_000)))
     assert check(tmp_path).height == 8
 
 
+@pytest.mark.slow
 def test_a_block_off_the_chain_that_came_after_pruning_is_no_damage(tmp_path: Path) -> None:
     builder = ChainBuilder(make_genesis())
     blocks, now_ms = builder.mine_many(6), 2 * builder.genesis.time_ms

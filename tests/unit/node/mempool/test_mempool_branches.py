@@ -98,6 +98,7 @@ def rows(store: MemoryStore) -> int:
         return reader.count(Table.MEMPOOL)
 
 
+@pytest.mark.slow
 def test_a_reorganisation_below_what_was_buried_makes_it_durable_again() -> None:
     statement, losing, winning = deep_branches()
     node = Half.open(MemoryStore.open())

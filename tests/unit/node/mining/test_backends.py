@@ -32,6 +32,7 @@ def test_the_released_name_of_compiled_code_is_read() -> None:
     ]
 
 
+@pytest.mark.slow
 def test_a_worker_goes_over_to_machine_code() -> None:
     worker = Worker(0, 1)
     assert worker.search is search

@@ -47,6 +47,7 @@ def test_the_last_nonces_are_searched(find) -> None:
     assert find(prefix, target, expected[-1], NONCE_SPACE - expected[-1]) == expected[-1]
 
 
+@pytest.mark.slow
 def test_a_rare_hash_is_found_far_away() -> None:
     found = BEST(bytes(PREFIX_BYTES), 2**234, 0, 2**25)
     assert found is not None
@@ -61,6 +62,7 @@ def test_bad_ranges_are_refused_as_by_the_plain_search() -> None:
         BEST(bytes(3), 1, 0, 1)
 
 
+@pytest.mark.slow
 def test_code_that_finds_something_else_is_not_used(monkeypatch) -> None:
     monkeypatch.setattr(CompiledSearch, "words", lambda _self, _prefix: (0,) * 14)
     with pytest.raises(SearchSelfTestFailed, match="failed its self-test: it found nonce"):
@@ -87,6 +89,7 @@ def test_forms_for_other_processors_are_sound(form: Form) -> None:
     llvm.parse_assembly(str(build_module(form))).verify()
 
 
+@pytest.mark.slow
 def test_eight_lanes_find_what_the_plain_search_finds():
     asked = bytes(PREFIX_BYTES), 2**244, 2**32 - 100, 50_000
     assert CompiledSearch(vector_form(8))(*asked) == search(*asked) is not None

@@ -65,6 +65,7 @@ def test_a_new_job_replaces_a_hopeless_one(pipes: Pipes) -> None:
     assert report.job == 3
 
 
+@pytest.mark.slow
 def test_progress_is_reported_without_a_find(pipes: Pipes) -> None:
     pipes.give(HARD_JOB)
     report = pipes.report()

@@ -51,6 +51,7 @@ def listener(folder: Path, genesis: Genesis, serve: object) -> Listener:
     )
 
 
+@pytest.mark.slow
 async def test_a_peer_that_closes_at_once_is_not_dialed_in_a_loop(tmp_path: Path, genesis: Genesis) -> None:
     came: list[float] = []
 
@@ -66,6 +67,7 @@ async def test_a_peer_that_closes_at_once_is_not_dialed_in_a_loop(tmp_path: Path
             assert came[2] - came[1] >= 3.0
 
 
+@pytest.mark.slow
 async def test_a_node_that_is_reached_by_another_name_is_not_dialed_again(
     tmp_path: Path, genesis: Genesis
 ) -> None:
@@ -132,6 +134,7 @@ async def test_a_fault_in_choosing_does_not_end_the_dialing(
         assert [peer.node_key for peer in node.node.peers()] == [other.node.status().node_key]
 
 
+@pytest.mark.slow
 def test_the_address_book_is_looked_through_less_often_while_nothing_changes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

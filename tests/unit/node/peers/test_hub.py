@@ -229,6 +229,7 @@ async def test_a_peer_of_the_operators_is_disconnected_but_never_banned(
         await node.until(lambda: node.node.hub.links)
 
 
+@pytest.mark.slow
 async def test_a_store_that_fails_keeps_the_node_up_and_blocks_are_taken_when_it_works(
     node: LiveNode, genesis: Genesis, builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -316,6 +317,7 @@ async def test_a_link_with_nothing_to_send_hands_small_messages_on_and_keeps_the
         assert [await receive(peer, Inventory) for _ in small] == small
 
 
+@pytest.mark.slow
 async def test_whoever_lets_most_wait_is_given_up_when_all_together_let_too_much_wait(
     node: LiveNode, genesis: Genesis, monkeypatch: pytest.MonkeyPatch
 ) -> None:

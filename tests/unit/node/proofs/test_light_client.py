@@ -82,6 +82,7 @@ def test_a_role_is_proven_where_it_is_needed_first_only(builder: ChainBuilder, c
     assert ask(chain, builder.height + 1, 5) == ()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_marks_on_the_way_change_no_answer(seed: int) -> None:
     """The chain grows and is reorganised between the pages; an old snapshot asks late."""

@@ -305,6 +305,7 @@ configs = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(configs)
 def test_printed_settings_read_back_as_the_same(tmp_path_factory: Any, config: NodeConfig) -> None:
     path = tmp_path_factory.mktemp("config") / "printed.toml"

@@ -47,6 +47,7 @@ def held(node: SimulatedNode) -> tuple[int, int]:
     return total, len(sync._asked)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_chunks")
 @pytest.mark.parametrize("seed", range(4))
 def test_many_peers_are_asked_for_no_more_than_there_is_room_for(builder: ChainBuilder, seed: int) -> None:

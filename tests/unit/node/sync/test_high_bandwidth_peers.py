@@ -68,6 +68,7 @@ def spread(net: Gossip, builder: ChainBuilder, blocks: int) -> None:
         net.tick(11.0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("places", [3, 100])
 def test_duplicates_and_bytes_per_block_are_counted_and_few_announcers_save_most(places: int) -> None:
     builder = ChainBuilder(make_genesis())

@@ -345,6 +345,7 @@ def test_a_peer_that_shows_another_chain_the_second_time_is_dropped(
     assert len(known(sync)) == 1
 
 
+@pytest.mark.slow
 def test_a_peer_is_asked_for_headers_only_so_far_ahead_of_bodies(
     builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch
 ) -> None:

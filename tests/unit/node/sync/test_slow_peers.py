@@ -70,6 +70,7 @@ def test_a_slow_peer_brings_headers_and_waiting_statements_between_bodies(
     assert not node.ended
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("window", [12, 256])
 @pytest.mark.parametrize("seed", range(3))
 def test_slow_peers_beside_a_prompt_one_are_kept_and_hold_nobody_up(
@@ -86,6 +87,7 @@ def test_slow_peers_beside_a_prompt_one_are_kept_and_hold_nobody_up(
     assert node.now < alone.now + 2 * limits.body_timeout
 
 
+@pytest.mark.slow
 def test_a_peer_that_brings_no_body_is_dropped_and_holds_nobody_up(builder: ChainBuilder) -> None:
     limits = SyncLimits(window_blocks=12)
     node = CatchUp(builder.genesis, busy(builder, 1_000, 1), [PROMPT, PROMPT], limits=limits)

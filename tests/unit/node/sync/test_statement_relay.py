@@ -210,6 +210,7 @@ def test_what_a_peer_had_no_room_for_is_offered_again() -> None:
     assert relay.flush((1,)) == [Send(1, inventory([statement]))]
 
 
+@pytest.mark.slow
 def test_a_thousand_statements_of_one_author_reach_every_mempool_in_spite_of_reordering() -> None:
     builder = ChainBuilder()
     statements = [builder.statement(SUBMITTER, Cancel(note=str(number))) for number in range(1_000)]

@@ -116,6 +116,7 @@ def test_hearsay_does_not_change_what_is_known_of_an_address_that_works() -> Non
     assert book.entries()[0].last_seen_ms == NOW_MS
 
 
+@pytest.mark.slow
 def test_one_source_group_fills_its_share_of_the_new_table_and_no_more() -> None:
     book = make_book()
     share = book.policy.source_buckets * book.policy.slots
@@ -215,6 +216,7 @@ def test_tests_that_wait_are_bounded() -> None:
     assert book.counts[1] == 1
 
 
+@pytest.mark.slow
 def test_every_bucket_is_chosen_alike_whatever_stands_in_it() -> None:
     book = make_book()
     for number in range(600):

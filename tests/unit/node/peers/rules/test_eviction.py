@@ -77,6 +77,7 @@ def test_no_merit_of_a_kind_protects_nobody() -> None:
     assert len(survivors(crowd(40))) < 40 * (1 / 16 + 1 / 2) + 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_an_attacker_who_takes_all_places_disconnects_no_useful_peer(seed: int) -> None:
     """2,000 newcomers of 8 networks, one after the other, each with a fresh key, against 14 honest peers.

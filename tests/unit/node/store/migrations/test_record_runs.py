@@ -127,6 +127,7 @@ def test_tools_that_only_read_say_what_to_do_first(tmp_path: Path) -> None:
     assert (folder / "data.mdb").read_bytes() == before
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small")
 def test_a_migration_that_dies_anywhere_goes_on(old_rows: Rows) -> None:
     first = in_memory(old_rows)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import numpy as np
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from numpy.typing import NDArray
@@ -27,6 +28,7 @@ def array_of(rows: list[bytes]) -> NDArray[np.uint8]:
     return np.frombuffer(b"".join(rows), np.uint8).reshape(-1, ROW_BYTES)
 
 
+@pytest.mark.slow
 @given(rows=ROWS)
 @settings(deadline=None, max_examples=200)
 def test_the_order_is_that_of_the_bytes(rows: list[bytes]) -> None:

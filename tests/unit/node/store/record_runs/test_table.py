@@ -61,6 +61,7 @@ def blocks_of(seed: int, heights: int, *, most: int) -> dict[int, list[PlacedRec
     }
 
 
+@pytest.mark.slow
 @given(
     seed=st.integers(0, 2**32),
     most=st.sampled_from([2, 4, 9]),

@@ -1,0 +1,51 @@
+"""`make test-fast` imports no heavy package and starts no process, and still has most of the unit tests."""
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
+SAMPLES = """
+import asyncio, multiprocessing, subprocess, sys
+
+def test_torch():
+    import torch
+
+def test_process():
+    subprocess.run([sys.executable, "-c", ""])
+
+def test_process_in_a_thread():
+    asyncio.run(asyncio.to_thread(test_process))
+
+def test_multiprocessing():
+    multiprocessing.get_context("spawn").Process(target=print).start()
+
+def test_passes():
+    assert "torch" not in sys.modules
+
+def test_fails():
+    assert False
+"""
+
+
+def run_fast(*arguments: str, cwd: Path) -> str:
+    command = [sys.executable, "-m", "pytest", "-q", "-p", "support.fast_suite", "-p", "no:cacheprovider"]
+    variables = os.environ | {"PYTHONPATH": str(ROOT / "tests")}
+    return subprocess.run(
+        [*command, *arguments], cwd=cwd, env=variables, capture_output=True, text=True, check=False
+    ).stdout
+
+
+def test_heavy_tests_are_skipped_and_failures_are_not(tmp_path: Path) -> None:
+    (tmp_path / "test_samples.py").write_text(SAMPLES)
+    (tmp_path / "test_browser.py").write_text("import playwright.async_api")
+    assert "1 failed, 1 passed, 5 skipped" in run_fast(cwd=tmp_path)
+
+
+def test_no_shared_module_drags_torch_into_the_unit_tests() -> None:
+    output = run_fast("--collect-only", "tests/unit", "--ignore=tests/unit/gan", "-m", "not slow", cwd=ROOT)
+    collected = re.search(r"^(\d+)/\d+ tests collected \(\d+ deselected\) in", output, re.MULTILINE)
+    assert collected, output[-2_000:]
+    assert int(collected[1]) >= 4_500
