@@ -15,7 +15,7 @@ and, since protocol version 2, an index of all registered pixel hashes. An audit
 Merkle proofs that an image is registered, or that it is not, without running a node.
 
 To read the code, start with :mod:`.block` and :mod:`.statement` (data), then :mod:`.validation` and
-:mod:`.apply` (rules), :mod:`.state` and :mod:`.chain` (fork choice). :mod:`.base` has the encodings and
+:mod:`.state_transition` (rules), :mod:`.state` and :mod:`.chain` (fork choice). :mod:`.base` has the encodings and
 cryptography, and :mod:`.audit` verifies proofs. The package does no I/O and uses no clock or randomness: the
 time and any entropy are arguments. The specification is ``docs/protocol.md``.
 """

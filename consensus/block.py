@@ -168,7 +168,10 @@ class Body:
     statements: tuple[Statement, ...]
 
     def leaves(self) -> tuple[bytes, ...]:
-        """Return each statement's Merkle leaf, SHA-256(statement header || signature)."""
+        """Return the hash of each statement in the block, from which the block's Merkle tree is built.
+
+        Each is the SHA-256 of the statement's header followed by its signature.
+        """
         return tuple(statement.leaf for statement in self.statements)
 
     def byte_count(self) -> int:
@@ -201,7 +204,11 @@ EMPTY_BODY = Body(())
 
 
 def body_root(leaves: tuple[bytes, ...], byte_count: int) -> bytes:
-    """Return the hash that commits to a body's statement count, its size and the RFC 6962 root of its leaves."""
+    """Compute the hash by which a block header commits to the block's statements, like Bitcoin's Merkle root.
+
+    It covers the number of statements, their total size `byte_count`, and the RFC 6962 Merkle root over their
+    hashes, `leaves`.
+    """
     tree = merkle.root([merkle.leaf_hash(leaf) for leaf in leaves])
     return tagged_hash(BODY_TAG, struct.pack(">QQ", len(leaves), byte_count), tree)
 

@@ -59,7 +59,7 @@ UNLIMITED_REORG = 2**63
 
 
 PRODUCERS_SHARED_MAX = 4096
-"""Maximum number of producer keys in the interning table that saves memory. The table is cleared when full."""
+"""Size limit of the cache that lets headers share one copy of each producer's key. It is emptied when full."""
 
 _work = lru_cache(maxsize=1024)(block_work)
 
@@ -104,7 +104,7 @@ class BlockTree:
         self.best_header = root
         """The header with the most work that is not known to be invalid, whether or not its body has arrived."""
         self._candidates: set[HeaderNode] = set()
-        """Ends of branches that have all their bodies and had more work than the tip when they were completed."""
+        """Tips of the fully downloaded branches that had more work than the active chain when they were completed."""
         self._arrivals = 1
         self._last_linked = root
         self._producers: dict[bytes, bytes] = {}
@@ -121,7 +121,6 @@ class BlockTree:
         return known
 
     def is_active(self, node: HeaderNode) -> bool:
-        """Return whether a header is on the active chain."""
         return self.active.holds(node)
 
     def is_ancestor(self, node: HeaderNode, of: HeaderNode) -> bool:
@@ -231,10 +230,10 @@ class BlockTree:
         self.best_header = self._last_linked = node
 
     def forget_past(self, keep: int) -> tuple[bytes, ...]:
-        """Drop from memory the headers more than ``keep`` blocks below the tip, and branches that fork off there.
+        """Free memory by dropping headers more than ``keep`` blocks below the tip, which must already be stored.
 
-        The active headers must already be in the store. A branch with more work than the tip is kept, as is
-        everything above its fork point. Returns the hashes of the dropped side-branch headers.
+        Side branches that fork off that far down are dropped too, and their hashes are returned. If a side
+        branch has more work than the active chain, all headers from its fork point on are kept.
         """
         past, fork_of = self.active.past, dict[HeaderNode, int]()
         off_chain = [
@@ -270,10 +269,9 @@ class BlockTree:
         return tuple(node.hash for node in dropped)
 
     def _reload_from(self, block_hash: bytes) -> HeaderNode:
-        """Load the active chain back into memory down to this block, because a branch forks off there.
+        """Load the active chain's headers back into memory, down to an old block at which a new branch forks off.
 
-        Raises:
-            KeyError: the block is not on the active chain.
+        Raises KeyError if ``block_hash`` is not on the active chain.
         """
         past, bottom = self.active.past, self.active.recent[0]
         fork = None if past is None else past.find(block_hash, below=bottom.height)
@@ -287,13 +285,12 @@ class BlockTree:
         return line[0]
 
     def _intern_producer(self, producer: bytes) -> bytes:
-        """Intern a producer's key, so that all its headers share one bytes object."""
         if len(self._producers) >= PRODUCERS_SHARED_MAX:
             self._producers.clear()
         return self._producers.setdefault(producer, producer)
 
     def mark_body(self, node: HeaderNode) -> None:
-        """Record that a block's body has arrived. It and any descendants that waited for it may become candidates."""
+        """Record that a block's body was downloaded. Any branch that this completes may now become the active chain."""
         node.has_body = True
         waiting = deque([node])
         while waiting:
@@ -334,7 +331,7 @@ class BlockTree:
 
     @staticmethod
     def _ends_better_chain(node: HeaderNode, work: int) -> bool:
-        """Return whether ``node`` ends a branch whose bodies have all arrived and whose chainwork exceeds ``work``."""
+        """Return whether ``node`` is the tip of a fully downloaded branch with more total work than ``work``."""
         return node.linked and node.chainwork > work and not any(child.linked for child in node.children())
 
     def without_body(self, node: HeaderNode) -> tuple[HeaderNode, ...]:
@@ -343,9 +340,10 @@ class BlockTree:
         return tuple(item for item in above if not item.has_body)
 
     def forget_waiting(self, keep: Collection[bytes], *, below: int) -> tuple[bytes, ...]:
-        """Drop headers that have no body, no remaining child and less chainwork than ``below``.
+        """Free memory by dropping low-work headers whose bodies were never downloaded, and return their hashes.
 
-        Headers in ``keep`` and their ancestors are never dropped. Returns the hashes of the dropped headers.
+        A header is dropped if its chain has less total work than ``below`` and all its children are dropped
+        too. Headers whose hashes are in ``keep``, and their ancestors, always stay.
         """
         dropped: dict[HeaderNode, None] = {}
         for node in sorted(self.nodes.values(), key=lambda item: -item.height):
@@ -378,10 +376,10 @@ class BlockTree:
     def best_candidate(
         self, *, checkpoint_height: int = 0, max_reorg: int = UNLIMITED_REORG
     ) -> HeaderNode | None:
-        """Return the block that should become the new tip, or None if the current tip is best.
+        """Return the tip of the fully downloaded branch to switch to, or None if the active chain has the most work.
 
-        Candidates with no more work than the tip are discarded. They can still be connected later, as
-        ancestors of a better block.
+        A branch is skipped if it forks off below ``checkpoint_height``, or if switching would disconnect more
+        than ``max_reorg`` blocks. Branches with too little work are ignored until a block extends them.
         """
         work = self.tip.chainwork
         self._candidates = {node for node in self._candidates if node.chainwork > work}
@@ -391,15 +389,18 @@ class BlockTree:
         return None
 
     def refused_candidates(self, *, checkpoint_height: int, max_reorg: int) -> tuple[HeaderNode, ...]:
-        """Return the branch tips that have more work but are ruled out by the checkpoint or by ``max_reorg``."""
+        """Return the tips of branches that have more work than the active chain, but are not followed.
+
+        They fork off below the final block at ``checkpoint_height``, or more than ``max_reorg`` blocks back.
+        """
         better = (node for node in self._candidates if node.chainwork > self.tip.chainwork)
         return tuple(node for node in better if self._refusal(node, checkpoint_height, max_reorg))
 
     def check_reorg(self, node: HeaderNode, *, checkpoint_height: int, max_reorg: int) -> None:
-        """Check that the checkpoint and ``max_reorg`` allow a reorganisation to ``node``, regardless of its work.
+        """Raise RuleViolation if the node is not allowed to switch to the branch that ends at ``node``.
 
-        Raises:
-            RuleViolation: below-checkpoint or max-reorg.
+        That is so if it forks off below the final block at ``checkpoint_height``, or more than ``max_reorg``
+        blocks back. The branch's work is not considered.
         """
         refusal = self._refusal(node, checkpoint_height, max_reorg)
         if refusal is not None:
@@ -439,10 +440,10 @@ class BlockTree:
         )
 
     def set_tip(self, node: HeaderNode) -> None:
-        """Make ``node`` the active tip.
+        """Make ``node`` the tip of the active chain.
 
-        If the new tip has less work, after an operator's rollback or a reorganisation that hit an invalid
-        block, the candidates that :meth:`best_candidate` discarded are restored, including the old tip.
+        After a rollback or an invalid block, the new tip can have less work than the old one. All fully
+        downloaded branches with more work then become eligible again, including the old one.
         """
         if node.height < self.active.first:
             node = self._reload_from(node.hash)
@@ -468,7 +469,7 @@ class BlockTree:
         return tuple(hashes)
 
     def _ancestor(self, node: HeaderNode, height: int) -> HeaderNode:
-        """Return the ancestor at ``height``, following parents on a side branch and indexing on the active chain."""
+        """Return the ancestor of ``node`` at ``height``, walking back through parents only while off the active chain."""
         return next(
             item if item.height == height else self.active[height]
             for item in node.ancestors()

@@ -65,9 +65,10 @@ class HeaderNode:
         self.has_body = False
         self.invalid = False
         self.arrival = 0
-        """Order in which branches received all their bodies, used to break ties in work. 0 means incomplete.
+        """A counter that shows when this block's branch was fully downloaded, or 0 if it is not yet.
 
-        Blocks that extend one branch consecutively share a number, since they already differ in work.
+        Of two branches with equal work, the one with the lower number wins. Blocks that extend the same
+        branch one after another share a number, since their work already differs.
         """
 
     @property
@@ -142,9 +143,10 @@ class StoredHeaders(Protocol):
     """Read access to the older headers of the active chain, which are stored but not kept in memory."""
 
     def find(self, block_hash: bytes, *, below: int) -> StoredHeaderNode | None:
-        """Return the header with this hash if it is marked invalid, or on the active chain under height ``below``.
+        """Look up a block hash among the headers that are stored on disk.
 
-        Return None for any other hash.
+        Return the header if it is on the active chain at a height less than ``below``, or if it was marked
+        invalid. Return None for any other hash.
         """
         ...
 
@@ -171,7 +173,10 @@ class StoredHeaderNode(HeaderNode):
     __slots__ = ("_past",)
 
     def __init__(self, past: StoredHeaders, *, height: int, block_hash: bytes, invalid: bool = False) -> None:
-        """Create the proxy. `invalid` marks a rejected block, which is not on the active chain."""
+        """Create a stand-in for a stored header, which reads most fields from the store `past` when they are used.
+
+        `invalid` is True for a block that was rejected, and so is not on the active chain.
+        """
         self._past = past
         self.height = height
         self.hash = block_hash
@@ -182,7 +187,10 @@ class StoredHeaderNode(HeaderNode):
         self.arrival = int(not invalid)
 
     def __getattr__(self, name: str) -> object:
-        """Load a field from the store. The parent is not cached, or walking the chain would fill the memory."""
+        """Read a field of this header from the store when it is first used, and remember it.
+
+        The parent header is not remembered, because walking back along the chain would then fill the memory.
+        """
         if name == "parent":
             return stored_header_node(self._past, self.height - 1) if self.height else None
         if name == "chainwork":
@@ -199,7 +207,7 @@ class StoredHeaderNode(HeaderNode):
 
 
 def stored_header_node(past: StoredHeaders, height: int) -> StoredHeaderNode:
-    """Return a lazy proxy for the stored active header at a height."""
+    """Return the active chain's header at ``height``, as an object that reads its fields from the store on demand."""
     (block_hash,) = past.hashes(height, height + 1)
     return StoredHeaderNode(past, height=height, block_hash=block_hash)
 

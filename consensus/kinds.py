@@ -1,7 +1,8 @@
-"""The enumerations of the protocol, and the table of which roles may sign which kinds of statement.
+"""The protocol's enumerations, such as kinds of statement and roles, and which role may sign which kind.
 
-The numbers are part of the encoding. All kinds have been reserved since the first draft of the protocol: a
-kind that has no effect on the state is still decoded, signed, sequenced and stored.
+Their numbers are part of the encoding. Every kind of statement has had its number since the first draft of
+the protocol. Even a kind that does not affect the chain state is signed, decoded and stored like any other,
+and uses up one of its author's sequence numbers.
 
 Source: ``docs/protocol.md``, section "Statements".
 """
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class Kind(IntEnum):
-    """Kind of a statement (u8 on the wire)."""
+    """What a statement (this chain's transaction) does, such as registering images. Encoded as one byte."""
 
     IMAGE_BATCH = 1
     STAGE = 2
@@ -38,7 +39,7 @@ class Kind(IntEnum):
 
 
 class Role(IntEnum):
-    """Role of a ledger key (u8 on the wire)."""
+    """A permission that a key can have on the chain, such as mining blocks (producer). Encoded as one byte."""
 
     ADMIN = 1
     PRODUCER = 2

@@ -17,7 +17,10 @@ LATENT_TAG = b"facechain/latent/v1"
 UNIFORMS_PER_VALUE = 12
 UNIFORM_BYTES = 2
 OFFSET = UNIFORMS_PER_VALUE * 0xFFFF // 2
-"""Mean of the sum of twelve uniform 16-bit integers: 393,210."""
+"""Subtracted from each component of a latent vector to centre it on zero.
+
+A component is the sum of twelve uniform 16-bit integers, and this is the mean of that sum: 393,210.
+"""
 
 SCALE = 65_536
 """Divisor that turns an integer latent component into a float. The result is exact in float32 (19 significant bits)."""
@@ -27,9 +30,10 @@ MAX_INDEX = 2**32 - 1
 
 
 def latent_stream(seed: bytes, index: int, dimension: int) -> bytes:
-    """Return the SHAKE-256 output from which one latent vector is computed.
+    """Return the pseudorandom bytes from which the latent vector of image ``index`` in a batch is computed.
 
-    The result has ``24 * dimension`` bytes: twelve big-endian u16 for each component in turn.
+    They are the SHAKE-256 of the batch's seed and the index. Each of the vector's ``dimension`` components
+    gets 24 bytes, which are read as twelve big-endian 16-bit integers.
 
     Raises:
         ValueError: the seed is not 32 bytes, the index does not fit a u32, or the dimension is below 1.
@@ -45,9 +49,10 @@ def latent_stream(seed: bytes, index: int, dimension: int) -> bytes:
 
 
 def latent_integers(seed: bytes, index: int, dimension: int) -> array[int]:
-    """Return a latent vector as ``dimension`` integers, each the sum of twelve uniform u16 minus 393,210.
+    """Return the generator's latent vector for image ``index`` of a batch, as ``dimension`` integers.
 
-    Divided by :data:`SCALE`, the components are approximately N(0, 1) and lie within [-6, 6].
+    Each is the sum of twelve pseudorandom 16-bit integers, minus the mean of such a sum. Divided by 65,536
+    (:data:`SCALE`), the components are approximately N(0, 1) and lie within [-6, 6].
     """
     uniforms = array("H")
     uniforms.frombytes(latent_stream(seed, index, dimension))

@@ -29,10 +29,16 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 PROTOCOL_DRAFT = 2
-"""Draft number of the protocol specification that is written in the genesis of a protocol version 1 network."""
+"""The number that a genesis contains to say that its network starts with protocol version 1.
+
+A genesis does not store the version itself, but the number of the specification draft that defined it.
+"""
 
 DRAFTS: Mapping[int, int] = MappingProxyType({FIRST_VERSION: PROTOCOL_DRAFT, SECOND_VERSION: 3})
-"""Maps a network's initial protocol version to the draft number in its genesis, which the network id covers."""
+"""For each protocol version that a network can start with, the number that stands for it in the genesis.
+
+That number is the draft of the specification that defined the version. It is part of the network id.
+"""
 
 GENESIS_TAG = "facechain/genesis/v1"
 MAX_GENESIS_BYTES = 65_536
@@ -70,7 +76,7 @@ class Params:
     spacing_ms: int = 10_000
     """Target time between blocks."""
     half_life_ms: int = 3_600_000
-    """Half-life of the ASERT difficulty algorithm.
+    """How quickly the mining difficulty adjusts: the half-life of the ASERT algorithm.
 
     The difficulty halves when the chain falls this far behind its block schedule, and doubles when it gets
     this far ahead.
@@ -81,14 +87,21 @@ class Params:
     Difficulty adjustment starts from it. The default is 2**240, or 65,536 hashes per block on average.
     """
     fixed_digits: int = 4
-    """With fixed difficulty, the leading zero hex digits that a block hash needs, as in the PPSA-GAN paper."""
+    """Number of zero hex digits that a block hash must start with, on a network with fixed difficulty.
+
+    This is the proof of work of the PPSA-GAN paper.
+    """
     heartbeat_ms: int = 9_000
     """Minimum time between an empty block and its parent.
 
-    It is below ``spacing_ms``, so that the target of an idle network settles instead of drifting.
+    It is shorter than the target time between blocks (``spacing_ms``). An idle network, which mines only
+    empty blocks, can thus stay on schedule, and its difficulty does not drift.
     """
     future_limit_ms: int = 60_000
-    """How far a header's timestamp may be ahead of the node's clock. It must not exceed ``half_life_ms`` / 8."""
+    """How far a block's timestamp may be ahead of the node's clock.
+
+    With adjusting difficulty, it can be at most an eighth of the adjustment's half-life, ``half_life_ms``.
+    """
     max_statement_bytes: int = MIB
     max_body_bytes: int = 16 * MIB
     max_statements: int = 65_536
@@ -104,7 +117,10 @@ class Params:
     """Maximum number of bytes of statements by one author in one day. 0 disables the limit."""
 
     def values(self) -> list[int]:
-        """Return the fields in encoding order, omitting those in :data:`ADDED_PARAMS` that are zero."""
+        """Return the parameters as a list of numbers, in the order in which the genesis encodes them.
+
+        Parameters that were added in protocol version 2 are left out if they are zero.
+        """
         numbers = {item.name: int(getattr(self, item.name)) for item in fields(self)}
         return [number for name, number in numbers.items() if number or name not in ADDED_PARAMS]
 
@@ -217,13 +233,19 @@ class Genesis:
     grants: tuple[Grant, ...]
     """Initial producers and submitters, strictly ascending by (role, key)."""
     version: int = FIRST_VERSION
-    """Protocol version of block 0, in force until the administrators upgrade it. Must be a key of ``DRAFTS``."""
+    """The protocol version that the network starts with, and keeps until the administrators upgrade it.
+
+    It must be a version that this software knows (see ``DRAFTS``).
+    """
     signatures: tuple[bytes, ...] = field(default=(), compare=False)
     """Each administrator's signature of the genesis, ordered like ``administrators``. Not part of the network id."""
 
     @property
     def draft(self) -> int:
-        """The draft number of the specification, which encodes the network's initial protocol version."""
+        """The number that stands for the network's first protocol version in the encoded genesis.
+
+        It is the number of the specification draft that defined that version.
+        """
         return DRAFTS[self.version]
 
     def unsigned_bytes(self) -> bytes:
@@ -242,7 +264,7 @@ class Genesis:
 
     @property
     def network_id(self) -> bytes:
-        """SHA-256 of :meth:`unsigned_bytes`."""
+        """The network's id: the SHA-256 of the encoded genesis without its signatures."""
         return _network_id(self)
 
     def encode(self) -> bytes:
@@ -314,7 +336,11 @@ def _read_unsigned(data: bytes, signatures: tuple[bytes, ...]) -> Genesis:
 
 
 def version_of_draft(draft: int) -> int:
-    """Return the initial protocol version for a genesis's draft number. Raises DecodeError if it is unknown."""
+    """Return the protocol version that a network starts with, given the `draft` number in its genesis.
+
+    A genesis names that version by the draft of the specification that defined it. Raises DecodeError for an
+    unknown number.
+    """
     for version, known in DRAFTS.items():
         if draft == known:
             return version

@@ -1,7 +1,7 @@
 """The payload of each kind of statement, with its encoding.
 
 Decoding checks only what can be decided from the payload itself. Rules that need the chain, such as whether a
-referenced statement exists, are in :mod:`.apply`. Every class here implements :class:`Payload`.
+referenced statement exists, are in :mod:`.state_transition`. Every class here implements :class:`Payload`.
 
 Source: ``docs/protocol.md``, section "Payloads".
 """
@@ -97,12 +97,18 @@ def _hash(value: Value, name: str) -> bytes:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImageBatch:
-    """The payload that registers images: one record for each. The signed header commits to it by hash."""
+    """The payload of a statement that registers images. It has one record, with the hashes, for each image.
+
+    The statement's signed header contains the hash of this payload.
+    """
 
     records: Records
     """One record for each image that the batch registers: at least 1 and at most ``MAX_BATCH_RECORDS``."""
     perceptual: bytes | None
-    """The 32-byte perceptual hashes of all records, concatenated. None if there are none, as in a private batch."""
+    """The 32-byte perceptual hash of each image in the batch, concatenated. They are used to find edited copies.
+
+    None if the author does not disclose them, as in a private batch.
+    """
     seed: bytes | None
     """The 32-byte seed from which the batch was generated, or None if it is not disclosed."""
 
@@ -183,17 +189,26 @@ def _detail(item: Value) -> tuple[str, str]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RoleProposal:
-    """A proposal to grant or revoke a role, or to change the quorum. It counts as its author's approval."""
+    """An administrator's proposal to grant or revoke a key's role, or to change how many must approve.
+
+    It takes effect once enough administrators have approved it. Its author counts as the first of them.
+    """
 
     action: RoleAction
     role: Role
-    """The role to grant or revoke. Always ``admin`` in a quorum change."""
+    """The role to grant or revoke. A proposal that only changes the number of approvals needed has ``admin`` here."""
     subject: bytes
-    """Public key that gains or loses the role. All zeros in a quorum change."""
+    """Public key that gains or loses the role. All zeros if the proposal changes the number of approvals needed."""
     encryption_key: bytes | None
-    """The viewer's X25519 public key. Required when granting the viewer role, and None otherwise."""
+    """The X25519 public key with which a new viewer (a key that can be shown private images) receives secrets.
+
+    Required when the proposal grants the viewer role, and None otherwise.
+    """
     suspect_since: int | None
-    """In a revocation of a compromised key, the height from which its statements count as disputed."""
+    """If a role is revoked because the key was compromised, the presumed block height of the compromise.
+
+    Audits report everything that the key registered from that height on as disputed.
+    """
     note: str
     quorum: int | None = None
     """The new number of administrators who must agree. Required in a quorum change, and None otherwise."""
@@ -270,7 +285,7 @@ class KeyRotate:
 
     new_key: bytes
     consent: bytes
-    """The new key's signature over the old public key, with purpose ``key-rotate``."""
+    """The new key's signature over the old public key, which shows that it agrees to take over the old key's roles."""
 
     def encode(self) -> bytes:
         return pack([self.new_key, self.consent])
@@ -285,7 +300,10 @@ class KeyRotate:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ViewGrant:
-    """The decryption key of a private batch, encrypted for one viewer with HPKE (RFC 9180)."""
+    """Gives one viewer access to the encrypted images of a private batch.
+
+    It contains the batch's decryption key, encrypted for that viewer with HPKE (RFC 9180).
+    """
 
     batch: bytes
     viewer: bytes
@@ -374,7 +392,10 @@ class Checkpoint:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cancel:
-    """A payload with no effect on the state, except that it uses up a sequence number."""
+    """A statement payload that does nothing but use up one of its author's sequence numbers.
+
+    Any other pending statement with the same number can then no longer be mined.
+    """
 
     note: str
 

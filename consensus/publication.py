@@ -52,7 +52,10 @@ class Publication(StrEnum):
 
 
 class FileState(StrEnum):
-    """How nodes treat a registered image file: as its author chose, unless it has been withdrawn or erased."""
+    """Whether a registered image's file is public, kept back by its author, withdrawn or erased.
+
+    Nodes use this to decide whether to store and serve the file.
+    """
 
     PUBLISHED = "published"
     UNPUBLISHED = "unpublished"
@@ -62,7 +65,11 @@ class FileState(StrEnum):
 
     @property
     def is_withheld(self) -> bool:
-        """Whether nodes refuse to accept, fetch or serve the file. Encrypted files of private batches are relayed."""
+        """Whether nodes refuse to accept, fetch or serve an image file in this state.
+
+        This is False for published files. It is also False for private ones, which nodes pass on in encrypted
+        form.
+        """
         return self not in {FileState.PUBLISHED, FileState.PRIVATE}
 
 
@@ -73,7 +80,11 @@ def is_unpublished(details: Iterable[tuple[str, str]]) -> bool:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Erasure:
-    """A request to delete the files of a batch or of one record. It is sent as the note of a ``cancel`` statement."""
+    """A request that nodes delete the image files of a whole batch, or of one image in it.
+
+    The protocol has no statement for this. The request is written in the free-text note of a ``cancel``
+    statement, which has no other effect on the chain.
+    """
 
     batch: bytes
     """Statement id of the batch."""
@@ -81,7 +92,10 @@ class Erasure:
     """Index of the record whose file is to be deleted, or None for the whole batch."""
 
     def payload(self) -> Cancel:
-        """Return the ``cancel`` payload that carries this erasure request."""
+        """Return the payload of a statement that puts this request to delete image files on the chain.
+
+        It is a ``cancel`` payload, which has no effect of its own, with the request as its note.
+        """
         from .payloads import Cancel  # noqa: PLC0415 - every command loads this module, and few need the encoding
 
         record = "" if self.record is None else f" {self.record}"

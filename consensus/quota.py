@@ -35,17 +35,17 @@ _LAYOUT: Final = struct.Struct(">QQ")
 
 @dataclass(frozen=True, slots=True)
 class AuthorDay:
-    """The bytes that one author has added to the chain in its current quota day.
+    """How many bytes one author has added to the chain today, for enforcing the daily quota.
 
-    A quota day is a day's worth of blocks. It starts with the author's first statement after the previous one
-    ended.
+    The day is measured in blocks: as many as are expected in 24 hours. Each author's day starts with the
+    first statement that it makes after its previous day ended.
     """
 
     first_height: int
     size_bytes: int
 
     def encode(self) -> bytes:
-        """Return the 16 bytes that are stored after the author's sequence number."""
+        """Encode the author's quota usage for the chain state: the day's first block height and the bytes used."""
         return _LAYOUT.pack(self.first_height, self.size_bytes)
 
     @classmethod
@@ -54,10 +54,12 @@ class AuthorDay:
 
 
 def count_statement(day: AuthorDay | None, statement: Statement, height: int, params: Params) -> AuthorDay:
-    """Return the author's daily quota usage after adding a statement in block ``height``.
+    """Charge a statement in block ``height`` to its author's daily byte quota, and return the new usage.
+
+    ``day`` is the author's usage so far, or None if none is recorded.
 
     Raises:
-        RuleViolation: author-quota.
+        RuleViolation: author-quota, if the statement exceeds the quota.
     """
     blocks = blocks_of_days(1, params.spacing_ms)
     if day is None or height >= day.first_height + blocks:

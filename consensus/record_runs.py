@@ -1,10 +1,13 @@
-"""The record index: the chain's commitment to all registered pixel hashes, which makes absence provable.
+"""The index of all registered pixel hashes, which makes it possible to prove that an image is not registered.
 
-The index is organised like a log-structured merge tree. Each block with records adds a *run*, a sorted list
-of pixel hashes with a Merkle tree over it. Eight adjacent runs of one level merge into one run of the next,
-so each run covers a range of heights. The state stores only each run's root and a hash chain over all runs;
-the node's store keeps the hashes themselves. The result depends only on the chain's heights and records.
-Proofs of absence against these roots are in :mod:`.audit.absence`.
+A sorted list can show that a hash is missing, but sorting all hashes again for each block would be slow. The
+index therefore works like a log-structured merge tree. Each block that registers images adds a *run*: a
+sorted list of their pixel hashes, with a Merkle tree over it. A new run has level 0. Eight adjacent runs of
+one level are merged into one run of the next, so each run covers a range of blocks.
+
+The chain state stores only each run's Merkle root and a hash chain over all runs. The node's store keeps the
+pixel hashes themselves. The index depends only on which images were registered at which height. Proofs
+against it are in :mod:`.audit.absence`.
 
 Source: ``docs/protocol.md``, section "Record index"; ``docs/adr/0018-proof-of-absence.md``.
 """
@@ -22,7 +25,10 @@ from .base.hashing import HASH_BYTES, tagged_hash
 from .base.kv import MissingNode, Nodes
 
 MERGE_FAN_IN: Final = 8
-"""Number of equal-level runs (sorted lists of pixel hashes) that are merged into one run of the next level."""
+"""Number of sorted lists of registered pixel hashes that are merged into one at a time.
+
+Only lists that have been through the same number of merges are merged with each other.
+"""
 
 MAX_RUN_ROWS: Final = 3 << 18
 """Maximum number of pixel hashes in a run (sorted list) that results from a merge.
@@ -63,7 +69,10 @@ class Run:
 
     @classmethod
     def of_block(cls, height: int, rows: int) -> Self:
-        """Describe the not yet merged (level 0) sorted list of the `rows` pixel hashes of block `height`."""
+        """Describe the sorted list of the pixel hashes that one block registers, before it is merged with others.
+
+        `height` is the block's height, and `rows` is the number of hashes.
+        """
         return cls(level=0, first=height, last=height, rows=rows)
 
     @classmethod
@@ -77,9 +86,10 @@ class Run:
 
 
 def is_merge_due(group: Sequence[Run]) -> bool:
-    """Return whether these runs (sorted lists of pixel hashes) must be merged into one.
+    """Return whether these adjacent sorted lists of pixel hashes must now be merged into one list.
 
-    They must if there are `MERGE_FAN_IN` of them, all of one level, with at most `MAX_RUN_ROWS` hashes in total.
+    They must if there are eight of them (`MERGE_FAN_IN`), all have been through the same number of merges,
+    and the merged list would not exceed the size limit `MAX_RUN_ROWS`.
     """
     return (
         len(group) == MERGE_FAN_IN
@@ -96,13 +106,20 @@ class RootedRun:
     root: bytes
 
     def encode(self) -> bytes:
-        """Encode the run as level (u8), first height, last height and record count (u64 each), and root."""
+        """Encode this summary of a sorted list of pixel hashes, as the chain state and proofs store it.
+
+        The fields are the number of merges behind the list (u8), its first and last block height and its
+        number of hashes (u64 each), and its Merkle root.
+        """
         run = self.run
         return _ENTRY.pack(run.level, run.first, run.last, run.rows, self.root)
 
     @classmethod
     def decode(cls, data: bytes) -> RootedRun:
-        """Decode a run and its root. Raises DecodeError if the length is wrong."""
+        """Decode the summary of a sorted list of pixel hashes: its block range, size and Merkle root.
+
+        Raises DecodeError if `data` has the wrong length.
+        """
         if len(data) != ENTRY_BYTES:
             raise DecodeError("run", expected=f"{ENTRY_BYTES} bytes", got=f"{len(data)} bytes")
         level, first, last, rows, root = _ENTRY.unpack(data)
@@ -137,7 +154,11 @@ def sorted_hashes(hashes: Iterable[bytes]) -> bytes:
 
 
 class RunSource(Protocol):
-    """Provides the runs (sorted lists of pixel hashes) of all blocks before the one being validated."""
+    """Gives block validation access to the pixel hashes that earlier blocks registered, as sorted lists (runs).
+
+    The chain state has only the lists' Merkle roots, which are not enough to compute the root of a merged
+    list.
+    """
 
     def runs(self) -> Sequence[Run]:
         """Return the runs (sorted lists of pixel hashes) of all earlier blocks, oldest first and already merged."""
@@ -149,7 +170,10 @@ class RunSource(Protocol):
 
 
 class NoRuns:
-    """A `RunSource` for callers that store no pixel hashes. It fails once the hashes of earlier blocks must be merged."""
+    """A stand-in for the store of earlier blocks' pixel hashes, for callers that do not have them.
+
+    It works until a new block requires older lists of hashes to be merged, and then raises MissingNode.
+    """
 
     def runs(self) -> Sequence[Run]:
         return ()
@@ -160,9 +184,9 @@ class NoRuns:
 
 
 def extend(root: bytes, run: RootedRun) -> bytes:
-    """Return the new root of the index of registered pixel hashes after appending the sorted list ``run``.
+    """Add one more sorted list of pixel hashes to the hash chain that commits to all such lists.
 
-    ``root`` is the root before that.
+    ``root`` is the end of that hash chain so far, and ``run`` summarises the new list. Return the new end.
     """
     return tagged_hash(INDEX_TAG, root, run.encode())
 
@@ -176,9 +200,10 @@ def index_root(runs: Iterable[RootedRun]) -> bytes:
 
 
 def stack_rows(runs: Iterable[RootedRun]) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the chain state's (key, value) pairs for the index of registered pixel hashes, in key order.
+    """Yield the (key, value) pairs with which the chain state stores its index of registered pixel hashes.
 
-    `runs` describes all sorted lists of hashes in that index, oldest first.
+    The index consists of sorted lists of hashes. `runs` has the summary of each list, oldest first. The pairs
+    are yielded in key order.
     """
     root, size = EMPTY_ROOT, 0
     for run in runs:
@@ -190,9 +215,11 @@ def stack_rows(runs: Iterable[RootedRun]) -> Iterator[tuple[bytes, bytes]]:
 
 
 class RunStack:
-    """The chain state's index of registered pixel hashes, as a list of runs (sorted lists of hashes).
+    """The part of the chain state that commits to the pixel hashes of all registered images.
 
-    For each run it stores the description, the Merkle root, and the root of the whole index up to that run.
+    The hashes are grouped into sorted lists, called runs. For each list, the state stores its block range,
+    size and Merkle root, and a hash that commits to it and all older lists. The pixel hashes themselves are
+    stored elsewhere.
     """
 
     def __init__(self, nodes: Nodes) -> None:
@@ -213,15 +240,21 @@ class RunStack:
         return tuple(self._at(position) for position in range(self.size))
 
     def fill(self, source: RunSource) -> None:
-        """Fill the index of registered pixel hashes with those of all earlier blocks, when protocol version 2 starts."""
+        """Create the index of registered pixel hashes when a chain upgrades to protocol version 2.
+
+        Version 1 has no such index, so the hashes of all earlier blocks are added at once, from ``source``.
+        """
         for key, value in stack_rows(RootedRun(run, source.root(run)) for run in source.runs()):
             self._nodes.put(key, value)
 
     def add(self, height: int, hashes: bytes, source: RunSource) -> None:
-        """Add the pixel hashes of block ``height``, sorted and concatenated, to the index as a new run (sorted list).
+        """Add the images that block ``height`` registers to the index of registered pixel hashes.
 
-        Older runs that are due to be merged are merged first. Merges thus involve only earlier blocks, whose
-        sorted hashes ``source`` already has.
+        ``hashes`` are their pixel hashes, sorted and concatenated. They become a new sorted list in the
+        index.
+
+        If enough older lists have accumulated, those are merged first. A merge thus involves only earlier
+        blocks, whose hashes ``source`` already has.
         """
         position = self.size
         tail: list[Run] = []

@@ -58,7 +58,7 @@ class Record:
 
 @dataclass(frozen=True, slots=True)
 class Records:
-    """A packed array of records; ``packed`` holds ``70 * len(records)`` bytes."""
+    """The records of a batch's images, kept in one byte string (`packed`) with 70 bytes per image."""
 
     packed: bytes
 

@@ -37,10 +37,13 @@ def asert_bits(
     height_delta: int,
     pow_limit_bits: int,
 ) -> int:
-    """Return the compact target of the block after the tip, by the ASERT difficulty algorithm.
+    """Compute the next block's proof-of-work target, in compact form, with Bitcoin Cash's ASERT algorithm.
 
-    target = anchor target · 2^((time_delta - spacing · (height_delta + 1)) / half_life), clamped to 1..pow
-    limit.
+    ASERT compares the chain's progress since a fixed reference block, the *anchor*, with the ideal schedule.
+    The target doubles for each half-life that the chain is behind, and stays between 1 and the easiest
+    allowed target:
+
+        target = anchor target · 2^((time_delta - spacing · (height_delta + 1)) / half_life)
 
     `time_delta_ms` is the tip's time minus the time of the anchor's parent, and may be negative. If the
     anchor has no mined parent, use the anchor's time minus `spacing_ms`. `height_delta` is the tip's height

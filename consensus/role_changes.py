@@ -1,7 +1,7 @@
 """The part of the state transition that changes roles: proposals, approvals and key rotations.
 
 This module applies these statements and decides whether a quorum of administrators has agreed. Changes take
-effect in the next block. :mod:`.apply` checks beforehand that the author may sign the statement.
+effect in the next block. :mod:`.state_transition` checks beforehand that the author may sign the statement.
 
 Source: ``docs/protocol.md``, sections "State transition" and "Version 2".
 """
@@ -26,7 +26,10 @@ if TYPE_CHECKING:
     from .statement import Statement
 
 REVOCATION_DAYS: Final = 7
-"""Days for which a key cannot be rotated after an administrator has asked to revoke one of its roles."""
+"""Days for which a key cannot be replaced by a new one after an administrator proposed to revoke its role.
+
+Otherwise its owner could escape the revocation by moving the role to the new key.
+"""
 
 
 class RoleChanges:
@@ -39,7 +42,10 @@ class RoleChanges:
         self.parent: StateView = FixedView(reader)
         self.state = State(reader)
         self._sealer = sealer
-        """The key of this block's producer, updated if a statement in the block rotates it."""
+        """Public key of the producer that signs this block.
+
+        If a statement in the block moves that producer's roles to a new key, this becomes the new key.
+        """
 
     @property
     def version(self) -> int:
@@ -87,11 +93,11 @@ class RoleChanges:
         return state.quorum() or self.params.quorum
 
     def _change_quorum(self, quorum: int) -> None:
-        """Change the number of administrators who must agree.
+        """Change the number of administrators who must agree on a decision (the quorum).
 
-        It must be more than half of them, so that two halves cannot both decide, and at most all of them.
-        Only one change is allowed per block, so that the proposals alone determine the quorum after each
-        block.
+        The number must be more than half of the administrators, so that two separate groups cannot both
+        decide. It cannot exceed their total. A block may change it only once, so that the quorum after each
+        block can be worked out from the proposals alone.
         """
         count = len(self.state.administrators())
         if not count // 2 < quorum <= count:
@@ -162,12 +168,19 @@ class RoleChanges:
             self.state.put_sequence(payload.new_key, self.state.next_sequence(payload.new_key), day)
 
     def _check_new_key(self, key: bytes) -> None:
-        """Reject an Ed25519 key of mixed order, because libraries disagree about whether its signatures are valid."""
+        """Refuse to give a role to an unusual Ed25519 key whose signatures some libraries accept and others reject.
+
+        These are the keys outside the curve's prime-order subgroup. The rule applies since protocol version
+        2.
+        """
         if has_v2_rules(self.version) and not has_prime_order(key):
             raise RuleViolation("state-conflict", expected="a key of prime order", got=key.hex())
 
     def _check_no_revocation(self, key: bytes) -> None:
-        """Refuse to rotate `key` if revoking one of its roles was proposed recently. A new key would escape that."""
+        """Refuse to move the roles of `key` to a new key if an administrator recently proposed to revoke one of them.
+
+        Otherwise the key's owner could escape the revocation by switching keys.
+        """
         asked = self.state.revocation(key)
         free = asked + blocks_of_days(REVOCATION_DAYS, self.params.spacing_ms)
         if asked and self.height < free:
@@ -178,10 +191,12 @@ class RoleChanges:
             )
 
     def _check_share_of_rotation(self, held_blocks: int) -> None:
-        """Refuse to rotate a producer's key that has had the role for fewer than `producer_window` blocks.
+        """Stop a producer from switching to a new key too soon after it got its current one.
 
-        `held_blocks` is how long it has had it. With fresh keys, a producer could evade the limit on its
-        share of blocks. Networks without that limit allow any rotation.
+        A network can limit how many of the last `producer_window` blocks one key may mine, and a producer
+        could evade that limit with fresh keys. The current key must therefore have had the role for at least
+        that many blocks. `held_blocks` is how many it has had it for. Networks without the limit allow a
+        switch at any time.
         """
         wanted = self.params.producer_window if self.params.producer_share else 0
         if held_blocks < wanted:

@@ -48,7 +48,7 @@ TREES: Mapping[Bucket, Bucket] = MappingProxyType(
 """Maps each key-value table (bucket) of the chain state to the table that stores its sparse Merkle tree."""
 
 SUB_ROOTS = ("parameters", "roles", "sequences", "stages", "history", "index")
-"""Names of the six sub-roots that are hashed into the state root, in leaf order."""
+"""Names of the six parts of the chain state, in the order in which their Merkle roots form the state root."""
 
 EMPTY_INDEX_ROOT = record_runs.EMPTY_ROOT
 """Root of the index of registered pixel hashes when it is empty, as it always is under protocol version 1."""
@@ -60,23 +60,26 @@ _SEQUENCE_BYTES = 8
 _WITHDRAWN, _ATTESTED = b"w", b"t"
 
 CHECKPOINT_KEY = _CHECKPOINT
-"""State key of the highest checkpoint, in table PARAMETERS. Its value is the height (big-endian u64) and block hash."""
+"""Key under which the chain state stores the newest final block: its height (big-endian u64), then its hash."""
 
 ADMINISTRATORS_KEY = _ADMINS
-"""State key, in table ROLES, of the administrators' sorted keys. A quorum byte follows them if it was ever changed."""
+"""Key under which the chain state stores the administrators' sorted public keys.
+
+If the number of administrators who must agree has ever been changed, one more byte gives that number.
+"""
 
 ENDORSEMENTS_PREFIX = _ENDORSEMENT
-"""Common prefix of the state keys that store checkpoint votes; see :func:`endorsement_key`."""
+"""Common prefix of the keys under which the chain state stores administrators' votes to make a block final."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RoleEntry:
-    """The history of one role of one key, as stored in the chain state."""
+    """The chain state's record of when one key had one role, such as producer."""
 
     intervals: tuple[tuple[int, int], ...]
     """Half-open height intervals [from, until) in which the role was held, ascending."""
     encryption_key: bytes | None = None
-    """For the viewer role, the X25519 public key to which the keys of private batches are encrypted."""
+    """The X25519 public key with which a viewer receives the keys of private images. None for other roles."""
     suspect_since: int | None = None
     """Height from which the key counts as compromised and its statements as disputed. None if it is not disputed."""
 
@@ -112,7 +115,7 @@ class RoleEntry:
 
 
 _role_entry = lru_cache(maxsize=256)(RoleEntry.decode)
-"""Cached decoder, because every block and statement reads the same few role entries."""
+"""Decodes the record of when a key had a role. It is cached, because every block reads the same few records."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -120,7 +123,6 @@ class ProposalEntry:
     """A role proposal and its approvals, as stored in the chain state."""
 
     payload: bytes
-    """The proposal's payload bytes."""
     height: int
     approvals: tuple[bytes, ...]
     """Keys of the administrators who approved, in order, starting with the proposer."""
@@ -149,7 +151,7 @@ class ProposalEntry:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StageEntry:
-    """The state entry of a provenance stage (such as training) or an image batch, which later statements can refer to."""
+    """What the chain state records about a batch of images or a step in making them (a stage, such as training)."""
 
     kind: Kind
     stage_type: int
@@ -179,32 +181,35 @@ class StageEntry:
 
 
 def role_key(role: Role, key: bytes) -> bytes:
-    """Return the state key, in table ROLES, of the history of when the public key `key` had `role`."""
+    """Return the key under which the chain state records when the public key `key` had `role`."""
     return _ROLE + bytes([role]) + key
 
 
 def proposal_key(proposal: bytes) -> bytes:
-    """Return the state key, in table ROLES, of the role proposal with the statement id `proposal`."""
+    """Return the key under which the chain state stores a proposed role change, given the proposal's statement id."""
     return _PROPOSAL + proposal
 
 
 def read_administrators(value: bytes) -> tuple[bytes, int | None]:
-    """Split the administrators' state entry into concatenated keys and the quorum (None if never changed)."""
+    """Split the stored list of administrators into their public keys and the number who must agree.
+
+    The keys are returned concatenated. The number is None if the one in the genesis still applies.
+    """
     return (value[:-1], value[-1]) if len(value) % HASH_BYTES == 1 else (value, None)
 
 
 def endorsement_key(height: int, block_hash: bytes) -> bytes:
-    """Return the state key, in table PARAMETERS, of the list of administrators who voted to checkpoint a block."""
+    """Return the key under which the chain state lists the administrators who voted to make a block final."""
     return _ENDORSEMENT + height.to_bytes(8, "big") + block_hash
 
 
 def withdrawn_key(batch: bytes, record: int) -> bytes:
-    """Return the state key, in table STAGES, of the number (u32) of authors who withdrew image `record` of a batch."""
+    """Return the key under which the chain state counts (as a u32) the authors who withdrew image `record` of `batch`."""
     return _WITHDRAWN + batch + record.to_bytes(4, "big")
 
 
 def attested_key(batch: bytes, record: int, pixel_hash: bytes) -> bytes:
-    """Return the state key, in table STAGES, of the number (u32) of authors who attested an image with these pixels."""
+    """Return the key under which the chain state counts (as a u32) the authors who claim to have reproduced an image."""
     return _ATTESTED + batch + record.to_bytes(4, "big") + pixel_hash
 
 
@@ -222,7 +227,7 @@ class StateView:
 
     @property
     def reader(self) -> StateReader:
-        """The underlying key-value reader, on which a caller can build an overlay of trial changes."""
+        """The raw key-value access to this chain state. A caller can wrap it in an `Overlay` to try out changes."""
         return self._reader
 
     def role(self, role: Role, key: bytes) -> RoleEntry:
@@ -259,7 +264,7 @@ class StateView:
         return 0 if value is None else int.from_bytes(value[:_SEQUENCE_BYTES], "big")
 
     def author_day(self, author: bytes) -> AuthorDay | None:
-        """Return the author's most recent daily quota usage, or None if none has been recorded."""
+        """Return how much of its daily byte quota the author had used at its last statement, or None if unrecorded."""
         value = (self._reader.get(Bucket.SEQUENCES, author) or b"")[_SEQUENCE_BYTES:]
         return AuthorDay.decode(value) if value else None
 
@@ -284,9 +289,10 @@ class StateView:
         return Schedule() if value is None else Schedule.decode(value)
 
     def upgrade_endorsers(self, decisions: int, version: int, height: int) -> tuple[bytes, ...]:
-        """Return the administrators who voted to activate protocol ``version`` at block ``height``.
+        """Return the administrators who voted to switch to protocol ``version`` at block ``height``.
 
-        ``decisions`` identifies the voting round: it is the number of upgrade decisions made before it.
+        ``decisions`` numbers the voting round. A new round starts whenever an upgrade is decided or
+        cancelled.
         """
         value = self._reader.get(Bucket.PARAMETERS, upgrade_key(decisions, version, height)) or b""
         return tuple(value[start : start + HASH_BYTES] for start in range(0, len(value), HASH_BYTES))
@@ -318,12 +324,12 @@ class FixedView(StateView):
 
 
 def upgrade_prefix(decisions: int) -> bytes:
-    """Return the prefix of the state keys of all protocol upgrade votes cast after ``decisions`` earlier decisions."""
+    """Return the prefix of the state keys that store the protocol upgrade votes of voting round number ``decisions``."""
     return _UPGRADE + decisions.to_bytes(4, "big")
 
 
 def upgrade_key(decisions: int, version: int, height: int) -> bytes:
-    """Return the state key of the votes for protocol ``version`` at ``height``, after ``decisions`` earlier decisions."""
+    """Return the state key of the votes for protocol ``version`` at ``height``, in voting round number ``decisions``."""
     return upgrade_prefix(decisions) + version.to_bytes(4, "big") + height.to_bytes(8, "big")
 
 
@@ -371,11 +377,10 @@ class State(StateView):
         )
 
     def put_quorum(self, quorum: int) -> None:
-        """Store the quorum in the same entry as the administrators' keys, so that one proof covers both."""
+        """Store how many administrators must agree. The number is stored with their keys, so one proof covers both."""
         self._put(Bucket.ROLES, _ADMINS, b"".join(self.administrators()) + bytes([quorum]))
 
     def put_proposal(self, proposal: bytes, entry: ProposalEntry) -> None:
-        """Store a role proposal under its statement id."""
         self._put(Bucket.ROLES, proposal_key(proposal), entry.encode())
 
     def put_revocation(self, key: bytes, height: int) -> None:
@@ -388,32 +393,32 @@ class State(StateView):
         self._put(Bucket.SEQUENCES, author, following.to_bytes(_SEQUENCE_BYTES, "big") + counted)
 
     def put_stage(self, statement: bytes, entry: StageEntry) -> None:
-        """Store the state entry of a provenance stage or an image batch under its statement id."""
         self._put(Bucket.STAGES, statement, entry.encode())
 
     def count_author(self, key: bytes, author: bytes, height: int) -> None:
-        """Count `author` as having withdrawn or attested an image, at most once. `key` is the counter's state key."""
+        """Add `author` to the number of keys that withdrew an image, or that claim to have reproduced it.
+
+        `key` is where the chain state stores that number. No author is counted twice.
+        """
         if self._reader.get(Bucket.STAGES, key + author) is None:
             count = int.from_bytes(self._reader.get(Bucket.STAGES, key) or b"", "big")
             self._put(Bucket.STAGES, key, (count + 1).to_bytes(4, "big"))
             self._put(Bucket.STAGES, key + author, height.to_bytes(8, "big"))
 
     def put_endorsers(self, height: int, block_hash: bytes, keys: tuple[bytes, ...]) -> None:
-        """Store the administrators who voted to checkpoint a block."""
         self._put(Bucket.PARAMETERS, endorsement_key(height, block_hash), b"".join(keys))
 
     def put_checkpoint(self, height: int, block_hash: bytes) -> None:
-        """Store the highest checkpoint in force."""
+        """Store the newest block that the administrators have declared final."""
         self._put(Bucket.PARAMETERS, _CHECKPOINT, height.to_bytes(8, "big") + block_hash)
 
     def put_upgrade_endorsers(
         self, decisions: int, version: int, height: int, keys: tuple[bytes, ...]
     ) -> None:
-        """Store the administrators who voted for a protocol upgrade."""
         self._put(Bucket.PARAMETERS, upgrade_key(decisions, version, height), b"".join(keys))
 
     def put_schedule(self, schedule: Schedule) -> None:
-        """Store the upgrade schedule that a quorum has decided."""
+        """Store which protocol version the administrators have decided on, and the height at which it takes effect."""
         self._put(Bucket.PARAMETERS, _SCHEDULE, schedule.encode())
 
     def put_network(self, network_id: bytes) -> None:
@@ -459,7 +464,7 @@ def record_index(reader: StateReader) -> record_runs.RunStack:
 
 
 def sub_roots(reader: StateReader) -> tuple[bytes, ...]:
-    """Return the six Merkle roots that are hashed into the state root, in the order of :data:`SUB_ROOTS`."""
+    """Return the Merkle roots of the chain state's six parts (such as the roles), which form the state root."""
     mapped = [sparse_merkle.root(_BucketReader(reader, tree)) for tree in TREES.values()]
     return (*mapped, *_list_roots(reader))
 
@@ -472,12 +477,12 @@ def _list_roots(reader: StateReader) -> tuple[bytes, bytes]:
 
 @lru_cache(maxsize=64)
 def sub_root_leaf(name: str, root: bytes) -> bytes:
-    """Return the Merkle leaf hash of one named sub-root of the state root."""
+    """Hash the name and the Merkle root of one part of the chain state, to form a leaf of the state root's tree."""
     return merkle.leaf_hash(pack([name, root]))
 
 
 def state_root(roots: tuple[bytes, ...]) -> bytes:
-    """Return the state root: the RFC 6962 Merkle root over `roots`, each labelled with its name from `SUB_ROOTS`."""
+    """Compute the state root, which commits to the whole chain state, from the Merkle roots of the state's six parts."""
     return merkle.root([sub_root_leaf(name, root) for name, root in zip(SUB_ROOTS, roots, strict=True)])
 
 
@@ -487,7 +492,7 @@ def prove_entry(reader: StateReader, bucket: Bucket, key: bytes) -> sparse_merkl
 
 
 def prove_history(reader: StateReader, height: int) -> tuple[bytes, ...]:
-    """Return the Merkle proof that the block at ``height`` is among the earlier blocks that a state commits to."""
+    """Return a Merkle proof that the block at ``height`` is an ancestor of the block whose state is ``reader``."""
     size = StateView(reader).history_size()
     if not 0 <= height < size:
         raise DecodeError("height", expected=f"0 to {size - 1}", got=str(height))

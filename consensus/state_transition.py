@@ -55,7 +55,7 @@ UPGRADE_NOTICE_DAYS = 1
 
 @dataclass(frozen=True, slots=True)
 class CheckedStatement:
-    """A statement that passed all stateless checks, together with its decoded payload."""
+    """A statement that passed the checks which need no chain state (such as its signature), with its decoded payload."""
 
     statement: Statement
     payload: AnyPayload
@@ -127,9 +127,9 @@ class Transition(RoleChanges):
             self.state = whole
 
     def _complete_history(self) -> None:
-        """Append the parent block's hash to the Merkle tree of all block hashes, unless that is already done.
+        """Add the parent block's hash to the state's Merkle tree of all earlier block hashes, if it is not there yet.
 
-        This is deferred because few statements need it.
+        This is done on demand and not at the start of the block, because few statements read that tree.
         """
         if self.state.history_size() < self.height:
             self.state.append_history(self._parent_hash)
@@ -247,9 +247,9 @@ class Transition(RoleChanges):
         self.state.put_stage(statement.id, entry)
 
     def view_grant(self, statement: Statement, payload: ViewGrant) -> None:
-        """Check a statement that shares a private batch's decryption key.
+        """Check a statement that lets another key view the encrypted images of a private batch.
 
-        Only the batch's author may share it, and only with a key that has the viewer role.
+        Only the batch's author may give that access, and only to a key that has the viewer role.
         """
         if self._batch_entry(payload.batch).author != statement.author:
             raise RuleViolation(
@@ -320,9 +320,10 @@ class Transition(RoleChanges):
             self.state.put_checkpoint(payload.height, payload.block_hash)
 
     def protocol_upgrade(self, statement: Statement, payload: ProtocolUpgrade) -> None:
-        """Count a vote for a protocol upgrade. At quorum, it replaces any upgrade that was scheduled before.
+        """Count an administrator's vote to switch to a protocol version at a given height.
 
-        A vote for the version already in force cancels the scheduled upgrade.
+        Once enough administrators agree, the switch is scheduled in place of any earlier one. Agreeing on the
+        version that is already in force cancels the scheduled switch.
         """
         version, activation = payload.version, payload.activation_height
         if activation <= self.height:

@@ -44,7 +44,7 @@ MAX_HEADER_BYTES = 1_024
 MAX_STATEMENT_BYTES = MAX_PAYLOAD_BYTES + MAX_HEADER_BYTES + SIGNATURE_BYTES + 16
 NEVER_EXPIRES = 2**64 - 1
 ABSENT = bytes(HASH_BYTES)
-"""Thirty-two zero bytes, which stand for an omitted reference or commitment."""
+"""Thirty-two zero bytes, written in a header field for a hash or an id to mean "none"."""
 
 SEED_TAG = "facechain/seed/v1"
 GROUP_TAG = "facechain/batch-group/v1"
@@ -56,9 +56,9 @@ def seed_commitment(seed: bytes) -> bytes:
 
 
 def group_id(records_roots: Iterable[bytes]) -> bytes:
-    """Return the id shared by the statements over which one large batch is split.
+    """Return the id that ties together the parts of a batch of images that is too large for one statement.
 
-    It is a hash of `records_roots`, the Merkle roots of each statement's image records, in order.
+    `records_roots` has the Merkle root over each part's image records, in order. The id is a hash of these.
     """
     return tagged_hash(GROUP_TAG, *records_roots)
 
@@ -78,7 +78,7 @@ class BatchHeader:
     height: int
     """Height in pixels (u16) of every image in the batch."""
     public: bool
-    """Whether the payload may disclose the seed and the perceptual hashes."""
+    """Whether the batch is public. Only a public batch may reveal its seed and its images' perceptual hashes."""
     model: bytes
     """Id of the statement that records the training of the images' model, or zeros if it is not stated."""
     clustering: bytes
@@ -94,12 +94,15 @@ class BatchHeader:
     group: bytes
     """Id shared by all parts of a batch that was split over several statements; see :func:`group_id`."""
     part_index: int
-    """Zero-based position (u32) of this statement among those over which one large batch is split."""
+    """Which part of its batch this statement is, counted from 0 (u32).
+
+    A batch with too many images for one statement is split into several parts.
+    """
     part_count: int
     """Number of statements (u32) over which the batch is split, or 1 if it is not split."""
 
     def values(self) -> list[object]:
-        """Return the fields in wire order."""
+        """Return the fields as a list, in the order in which the statement header encodes them."""
         return [
             self.record_count,
             self.records_root,
@@ -162,7 +165,10 @@ class StatementHeader:
     payload_hash: bytes
     """SHA-256 of the payload's bytes."""
     batch: BatchHeader | None = None
-    """The batch fields. Present in an ``image-batch`` statement, and None in all others."""
+    """Describes the images that the statement registers, such as their number and size.
+
+    None if the statement is not of the kind ``image-batch``.
+    """
 
     def encode(self) -> bytes:
         """Return the canonical bytes that are hashed and signed."""

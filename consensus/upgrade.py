@@ -31,10 +31,11 @@ _LAYOUT: Final = struct.Struct(">IIIQ")
 
 
 def has_v2_rules(version: int) -> bool:
-    """Return whether the rules introduced in protocol version 2 apply to a block of ``version``.
+    """Return whether a block of protocol ``version`` must follow the rules that were introduced in version 2.
 
-    Callers that have a state pass ``Transition.version``. Others pass the header's version, which is checked
-    against the state when the block is connected.
+    Pass the version that the chain state requires (``Transition.version``) if the state is available.
+    Otherwise pass the version in the block's header, which is compared with the state when the block is
+    connected.
     """
     return version >= SECOND_VERSION
 
@@ -66,7 +67,10 @@ class Schedule:
     """The protocol version in force, and the upgrade that is scheduled, if any."""
 
     decisions: int = 0
-    """Number of upgrade decisions so far. Each one starts a new voting round and voids all earlier votes."""
+    """How many times the administrators have scheduled or cancelled a protocol upgrade.
+
+    Each such decision starts a new round of voting, in which earlier votes no longer count.
+    """
     version: int = FIRST_VERSION
     following: int = FIRST_VERSION
     """The version in force from ``activation_height`` on. Equal to ``version`` if no upgrade is scheduled."""
@@ -75,7 +79,8 @@ class Schedule:
     def version_at(self, height: int) -> int:
         """Return the protocol version that block ``height`` must have.
 
-        The answer is correct only for blocks after the one in which this schedule was decided.
+        A schedule does not remember past upgrades, so ``height`` must be above the block that set this
+        schedule.
         """
         return self.following if height >= self.activation_height else self.version
 
@@ -84,9 +89,10 @@ class Schedule:
         return (self.following, self.activation_height) if self.activation_height > height else None
 
     def decided(self, height: int, version: int, activation_height: int) -> Schedule:
-        """Return the schedule after a decision in block ``height`` to activate ``version`` at ``activation_height``.
+        """Return the new schedule after the administrators agree to switch to ``version`` at ``activation_height``.
 
-        Deciding on the version already in force cancels the scheduled upgrade.
+        ``height`` is the block in which they reached agreement. If ``version`` is already in force, the
+        decision cancels the upgrade that was scheduled.
         """
         in_force = self.version_at(height)
         return Schedule(
@@ -108,7 +114,7 @@ class Schedule:
         return version
 
     def encode(self) -> bytes:
-        """Return the 20 bytes that are stored in the chain state."""
+        """Encode the protocol upgrade schedule as the 20 bytes that the chain state stores."""
         return _LAYOUT.pack(self.decisions, self.version, self.following, self.activation_height)
 
     @classmethod

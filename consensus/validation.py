@@ -1,4 +1,4 @@
-"""The validity rules for headers, bodies and statements. Their effects on the state are in :mod:`.apply`.
+"""The validity rules for headers, bodies and statements. Their effects on the state are in :mod:`.state_transition`.
 
 Each function is pure, checks its rules cheapest first, and raises an error that names the first broken rule.
 A failure that may resolve itself, such as an unknown version or a timestamp in the future, raises
@@ -49,7 +49,11 @@ class HeaderContext:
     bits: int
     """Compact proof-of-work target that the header must have."""
     recent_producers: tuple[bytes, ...]
-    """Producer keys of the last ``producer_window - 1`` ancestors."""
+    """Public keys of the producers that mined the most recent blocks, for limiting one key's share of them.
+
+    Together with the new block, these make up the ``producer_window`` blocks over which the share is
+    measured.
+    """
     newest_time_ms: int = 0
     """The latest of the last 11 ancestors' times."""
 
@@ -61,11 +65,11 @@ def median_time_past(times_ms: Sequence[int]) -> int:
 
 
 def next_bits(params: Params, *, parent_height: int, parent_time_ms: int, anchor_time_ms: int | None) -> int:
-    """Return the compact proof-of-work target that the child of a block must have.
+    """Return the proof-of-work target, in compact form, that the next block must have.
 
-    ``anchor_time_ms`` is the time of block 1, the ASERT anchor, or None if the parent is block 0. Anchoring
-    at block 1 means that a delay between creating the genesis and starting the network does not lower the
-    difficulty.
+    The difficulty adjustment (ASERT) measures the chain's progress from block 1. ``anchor_time_ms`` is the
+    time of that block, or None if the next block is block 1 itself. Measuring from block 0 would lower the
+    difficulty whenever a network is started long after its genesis was created.
     """
     if params.retarget is Retarget.FIXED:
         return fixed_bits(params.fixed_digits)
@@ -122,12 +126,14 @@ def check_header(
 
 
 def earliest_time(context: HeaderContext, params: Params, *, producer: bytes, version: int) -> int | None:
-    """Return the earliest timestamp that the limit on one producer's share of blocks allows ``producer`` next.
+    """Return the earliest timestamp at which ``producer`` may mine the next block.
 
-    Return 0 if the producer is below the limit. At the limit, return None under protocol version 1, where it
-    must wait for other producers' blocks. Since version 2, it may mine once no block has appeared for the
-    expected duration of ``producer_window`` blocks. ``future_limit_ms`` is added, or a post-dated header
-    could skip the wait.
+    A network can limit how many of the recent blocks one key may mine. Return 0 if this producer has not
+    reached that limit.
+
+    If it has, return None under protocol version 1: it must wait for other producers' blocks. Since version
+    2, it may mine once the chain has stalled for as long as ``producer_window`` blocks normally take. The
+    allowed clock skew is added to that time, so that a post-dated header cannot skip the wait.
     """
     if not params.producer_share or context.recent_producers.count(producer) < params.producer_share:
         return 0
@@ -158,12 +164,14 @@ def check_seal(sealed: SealedHeader, network_id: bytes) -> None:
 
 
 def check_body(header: Header, body: Body, params: Params, *, parent_time_ms: int) -> None:
-    """Check that a body belongs to a header and is within the network's limits.
+    """Check that a block body belongs to a header and is within the network's limits.
 
-    ``bad-merkle-root`` and ``payload-mismatch`` are checked first, because they show that this is the wrong
-    body and not that the block is invalid. Both are needed: the root covers payloads only by hash and length.
-    Once both pass, the header commits to every byte of the body, including signatures, so any later failure,
-    here or in :func:`connect_block`, makes the block hash invalid.
+    The Merkle root and the statements' payload hashes are checked first. If either is wrong, someone has
+    attached the wrong body, and the block itself may still be valid. Both checks are needed, because the
+    Merkle root covers only the hash and length of each payload.
+
+    Once both pass, the header is known to commit to every byte of the body, including signatures. Any later
+    failure, here or in :func:`connect_block`, therefore makes the block hash invalid.
 
     Raises:
         RuleViolation: bad-merkle-root, payload-mismatch, too-many-statements, oversized, author-quota or
@@ -205,7 +213,8 @@ def check_payload_hash(statement: Statement) -> None:
     """Check that a statement's payload matches the hash in its header.
 
     Raises:
-        RuleViolation: payload-mismatch. The same id or leaf may still be valid with the right payload.
+        RuleViolation: payload-mismatch. Anyone can attach a wrong payload to a signed header, so another copy
+            of the same statement may still be valid.
     """
     digest = sha256(statement.payload)
     if digest != statement.header.payload_hash:
@@ -215,7 +224,10 @@ def check_payload_hash(statement: Statement) -> None:
 
 
 class VerifiedCache(Protocol):
-    """A cache of statements that were already verified, keyed by the hash of header and signature. A dict will do."""
+    """A cache of statements that were already verified, so that they need not be checked again in a block.
+
+    It is keyed by the hash of a statement's header and signature. A plain dict satisfies this interface.
+    """
 
     def __contains__(self, leaf: object, /) -> bool:
         """Return whether a statement's signature was already verified. `leaf` is the hash of its header and signature."""
@@ -232,7 +244,9 @@ NOTHING_VERIFIED: VerifiedCache = MappingProxyType({})
 def check_statement(
     statement: Statement, params: Params, network_id: bytes, *, verified: VerifiedCache = NOTHING_VERIFIED
 ) -> CheckedStatement:
-    """Run all stateless checks on a statement, or return the cached result from ``verified``.
+    """Run the checks on a statement that need no chain state: its size, signature and payload.
+
+    If the cache ``verified`` shows that the statement has already passed them, they are skipped.
 
     Raises:
         RuleViolation: payload-mismatch, oversized, bad-signature or bad-payload.
@@ -314,10 +328,10 @@ def _text(value: object) -> str:
 
 
 def check_producer(entry: RoleEntry, producer: bytes, *, height: int) -> None:
-    """Check that the key that signed block ``height`` had the producer role at that height.
+    """Check that the key ``producer``, which signed block ``height``, was allowed to mine at that height.
 
-    ``entry`` is the key's producer role in the parent's state. Any later state of the same chain works too,
-    because a role's past intervals never change.
+    ``entry`` lists the heights at which the key had the producer role. It can come from the parent block's
+    state or from any later state of the same chain, because past heights in that list never change.
 
     Raises:
         RuleViolation: unauthorized-producer.
@@ -360,8 +374,8 @@ def connect_block(
     """Validate a block against its parent's state, and return the state changes and the checked statements.
 
     The caller must already have run :func:`check_header`, :func:`check_seal`, :func:`check_time` and
-    :func:`check_body`. ``records`` provides the records of earlier blocks, which are needed whenever the
-    record index merges runs.
+    :func:`check_body`. ``records`` provides the pixel hashes that earlier blocks registered. They are needed
+    to update the state's index of all registered images.
 
     Raises:
         RuleViolation: any rule about the version, roles, statements or the state root.

@@ -1,8 +1,9 @@
-"""Proofs that a pixel hash is not in the record index, and so is not registered.
+"""Proofs that an image is not registered, because its pixel hash appears nowhere on the chain.
 
-The index consists of sorted runs of hashes (see :mod:`facechain.consensus.record_runs`). For each run, the
-proof shows the neighbouring hashes between which the missing one would sort. The index root commits to all
-runs, so none can be left out. The caller must establish that this root belongs to the right chain.
+The chain keeps all registered pixel hashes in several sorted lists, called *runs* (see
+:mod:`facechain.consensus.record_runs`). For each list, the proof shows the neighbouring hashes between which
+the missing one would sort. One root hash commits to all the lists, so none can be left out. The caller must
+establish that this root belongs to the right chain.
 """
 
 from __future__ import annotations
@@ -36,7 +37,10 @@ _PATH_HASHES_MAX: Final = 32
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Gap:
-    """The Merkle leaf in which a pixel hash would be if it were registered, in one sorted run (list) of hashes."""
+    """Evidence that a pixel hash is missing from one sorted list of registered pixel hashes.
+
+    It shows the part of the list (one Merkle leaf) in which the hash would have to be.
+    """
 
     index: int
     """Position of this Merkle leaf among the leaves of its run, a sorted list of registered pixel hashes."""
@@ -46,12 +50,15 @@ class Gap:
     """Merkle proof that `leaf` belongs to its run, a sorted list of registered pixel hashes."""
 
     def values(self) -> list[object]:
-        """Return the fields in wire order."""
+        """Return the fields as a list, in the order in which a proof file encodes them."""
         return [self.index, self.leaf, b"".join(self.path)]
 
     @classmethod
     def of(cls, value: Value) -> Self:
-        """Build a gap from its decoded MessagePack array. Raises DecodeError if it is malformed."""
+        """Read the proof that a hash is missing from one sorted list, given as a decoded MessagePack array.
+
+        Raises DecodeError if the array is malformed.
+        """
         index, leaf, path = as_array(value, "gap", 3)
         return cls(
             index=as_uint(index, "leaf index", U32),
@@ -64,20 +71,23 @@ class Gap:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AbsenceProof:
-    """A proof that no record on a chain has a given pixel hash."""
+    """A proof that no image registered on a chain has a given pixel hash."""
 
     runs: tuple[RootedRun, ...]
-    """Descriptions and Merkle roots of all sorted lists (runs) of registered pixel hashes, oldest first."""
+    """The block range and Merkle root of every sorted list of registered pixel hashes, oldest first."""
     gaps: tuple[Gap, ...]
-    """For each sorted list of hashes in `runs`, the Merkle leaf in which the absent pixel hash would be."""
+    """For each sorted list of registered hashes in `runs`, the evidence that the image's hash is not in it."""
 
     @property
     def records(self) -> int:
-        """Total number of records that the proof covers."""
+        """Number of image registrations that this proof shows not to have the pixel hash."""
         return sum(rooted.run.rows for rooted in self.runs)
 
     def check(self, root: bytes, pixel_hash: bytes) -> None:
-        """Raise ProofError unless the proof shows that `pixel_hash` is absent from the record index with this root."""
+        """Raise ProofError unless this proof shows that no registered image has `pixel_hash`.
+
+        `root` is the hash by which a block commits to all pixel hashes registered so far.
+        """
         if index_root(self.runs) != root:
             raise ProofError("record index", expected=f"runs under {root.hex()}", got="others")
         if len(self.gaps) != len(self.runs):
@@ -86,7 +96,7 @@ class AbsenceProof:
             _check_gap(rooted, gap, pixel_hash)
 
     def values(self) -> list[object]:
-        """Return the fields in wire order."""
+        """Return the fields as a list, in the order in which a proof file encodes them."""
         return [b"".join(rooted.encode() for rooted in self.runs), [gap.values() for gap in self.gaps]]
 
     @classmethod
@@ -120,9 +130,9 @@ def _check_gap(rooted: RootedRun, gap: Gap, pixel_hash: bytes) -> None:
 
 
 def find_gap(hashes: bytes, pixel_hash: bytes) -> Gap | None:
-    """Return the Merkle leaf in which `pixel_hash` would be, or None if it is among `hashes`.
+    """Build the proof that `pixel_hash` is missing from a sorted list of registered pixel hashes.
 
-    `hashes` consists of registered pixel hashes, sorted and concatenated.
+    `hashes` is that list, concatenated into one byte string. Return None if it does contain `pixel_hash`.
     """
     rows = range(0, len(hashes), HASH_BYTES)
     above = bisect_left(rows, pixel_hash, key=lambda at: hashes[at : at + HASH_BYTES])

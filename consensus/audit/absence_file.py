@@ -1,6 +1,6 @@
 """The format of the file which proves that an image's pixels are not registered, up to a certain block.
 
-Such a file may come from anyone and is untrusted until :mod:`.judged_absence` has checked it.
+Such a file may come from anyone and is untrusted until :mod:`.verify_absence` has checked it.
 
 Source: ``docs/proof-files.md``, section "Proof of absence".
 """
@@ -31,22 +31,28 @@ _PREFIX: Final = MAGIC + VERSION.to_bytes(2, "big")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AbsenceFile:
-    """A proof that a pixel hash is not registered, with the evidence that ties its block to the genesis."""
+    """The contents of a file which proves that an image was not registered up to a certain block.
+
+    The file also has the evidence that this block descends from the network's genesis.
+    """
 
     genesis: bytes
-    """Encoded genesis, signatures included."""
+    """The encoded genesis, which defines the network, including its administrators' signatures."""
     anchor: SealedHeader
     """Header of the block up to which the pixel hash is not registered."""
     sub_roots: tuple[bytes, ...]
     """The six Merkle roots (of roles, block hashes and so on) that are hashed into the `anchor` block's state root."""
     genesis_path: tuple[bytes, ...]
-    """Merkle proof that block 0 is an ancestor of the `anchor` block."""
+    """Merkle proof that `anchor`, the block up to which the image is unregistered, descends from block 0."""
     anchor_role: EntryProof
-    """Proof that the key that signed the `anchor` block had the producer role."""
+    """Proof that the key that signed the header `anchor` was allowed to mine blocks (had the producer role)."""
     pixel_hash: bytes
     proof: AbsenceProof
     links: tuple[CheckpointLink, ...] = ()
-    """The checkpoint chain from the genesis to the `anchor` block. Empty if that block has no checkpoint."""
+    """Checkpoints signed by administrators, which show that the block `anchor` is final.
+
+    They lead from the genesis to that block. Empty if the administrators have not signed that block.
+    """
 
     def encode(self) -> bytes:
         """Return the contents of the proof-of-absence file: magic bytes, format version and canonical MessagePack."""

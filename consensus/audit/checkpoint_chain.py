@@ -32,7 +32,10 @@ from ..validation import check_seal
 from .state_proof import EntryProof, check_entry, check_sub_roots, read_sub_roots
 
 MAX_LINKS: Final = 32
-"""Maximum number of checkpoints in one proof. One suffices while a quorum of the first administrators still signs."""
+"""Maximum number of checkpoints (blocks that administrators signed as final) in one proof.
+
+A proof needs only one as long as enough of the network's first administrators still sign.
+"""
 
 MAX_VOTES: Final = 64
 MAX_KEYS: Final = 256
@@ -42,13 +45,19 @@ A network with more administrators cannot provide checkpoint chains.
 """
 
 MAX_LINK_BYTES: Final = 32_768
-"""Size limit of one encoded step of a checkpoint chain. It allows every field to have its maximum size."""
+"""Size limit of one checkpoint in a proof, with its block header, votes and list of administrators.
+
+The limit allows every field to have its maximum size.
+"""
 
 _MAX_VOTE_HEADER_BYTES: Final = 128
 
 SEEN_MAGIC: Final = b"FCSEEN\x00\x00"
 SEEN_VERSION: Final = 1
-"""Version of the file format that stores a :class:`SeenLink`, a big-endian u16 after the magic bytes."""
+"""Format version of the file in which an auditor saves the newest checkpoint that it has verified.
+
+It is written as a big-endian u16 after the magic bytes.
+"""
 
 MAX_SEEN_BYTES: Final = 16_384
 
@@ -84,7 +93,10 @@ class AdministratorSet:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CheckpointLink:
-    """One step of a checkpoint chain: a block, the votes that made it final, and the administrators after it."""
+    """Proof that the administrators declared one block final, and of who the administrators were then.
+
+    A series of these, the checkpoint chain, leads an auditor from the genesis to a recent block.
+    """
 
     sealed: SealedHeader
     sub_roots: tuple[bytes, ...]
@@ -92,7 +104,7 @@ class CheckpointLink:
     administrators: EntryProof
     """Proof of the list of administrators in the block's state."""
     votes: tuple[Statement, ...]
-    """The administrators' checkpoint statements for the block, sorted by author."""
+    """The signed votes with which administrators declared this block final, sorted by their keys."""
 
     def encode(self) -> bytes:
         """Encode this step of a checkpoint chain as canonical MessagePack.
@@ -133,12 +145,14 @@ class CheckpointLink:
         return AdministratorSet.decode(self.administrators.value or b"")
 
     def check(self, genesis: Genesis, known: frozenset[bytes], quorum: int | None = None) -> None:
-        """Check that a quorum of the ``known`` administrators signed this checkpoint, and verify their successors.
+        """Verify that enough trusted administrators declared this block final.
 
-        ``quorum`` is the number of votes needed, and defaults to that of the genesis.
+        ``known`` has the public keys of the trusted administrators. ``quorum`` is the number of votes needed,
+        and defaults to the number set in the genesis. This also verifies the block's own list of
+        administrators, which the caller can then trust for the next checkpoint.
 
         Raises:
-            ProofError, RuleViolation, DecodeError: a vote, the block's signature or the state proof is
+            ProofError, RuleViolation, DecodeError: a vote, the block's signature or the proof of that list is
                 invalid.
         """
         check_seal(self.sealed, genesis.network_id)
@@ -190,10 +204,13 @@ def _vote(value: Value, payload: bytes) -> Statement:
 
 
 def check_links(genesis: Genesis, links: Sequence[CheckpointLink]) -> frozenset[bytes]:
-    """Verify a checkpoint chain from the genesis, and return the administrators after its last block.
+    """Verify a series of checkpoints, each signed by the administrators that the previous one lists.
+
+    The first must be signed by the administrators in the genesis. Return the public keys of the
+    administrators that the last checkpoint lists.
 
     Raises:
-        ProofError, RuleViolation, DecodeError: a link is invalid, or not higher than the previous one.
+        ProofError, RuleViolation, DecodeError: a checkpoint is invalid, or not higher than the previous one.
     """
     known, height = AdministratorSet.of(genesis), 0
     for link in links:
@@ -205,10 +222,11 @@ def check_links(genesis: Genesis, links: Sequence[CheckpointLink]) -> frozenset[
 
 
 class MissingLinks(ProofError):
-    """A checkpoint chain is valid, but lacks votes from the administrators that the auditor last saw.
+    """A proof's checkpoints are valid, but were not signed by the administrators that the auditor knows.
 
-    An honest proof that skips a change of administrators looks the same as one forged by former
-    administrators. Such a chain is not treated as a contradiction, but it cannot serve as a trust anchor.
+    This happens when an honest proof skips a change of administrators. It also happens when former
+    administrators forge a proof, and the two cases look the same. The proof is therefore not reported as
+    false, but its checkpoints are not trusted.
     """
 
 
@@ -245,15 +263,15 @@ class SeenLink:
         return AdministratorSet(keys=self.administrators, quorum=self.quorum)
 
     def accept(self, genesis: Genesis, links: Sequence[CheckpointLink]) -> Self:
-        """Return the newest trusted checkpoint: this one, or a later one from the checkpoint chain `links`.
+        """Compare a proof's checkpoints, `links`, with this saved one, and return the newest that can be trusted.
 
         :func:`check_links` must already have accepted `links`.
 
         Raises:
-            ProofError: the chain is for another network, or has a different block at this checkpoint's
+            ProofError: the proof is for another network, or has a different block at the saved checkpoint's
                 height.
-            MissingLinks: the chain ends above this checkpoint, but no sequence of quorums leads from this
-                checkpoint's administrators to its end.
+            MissingLinks: the proof has newer checkpoints, but their votes cannot be traced back to the
+                administrators of the saved checkpoint.
         """
         if genesis.network_id != self.network_id:
             raise ProofError("network", expected=self.network_id.hex(), got=genesis.network_id.hex())

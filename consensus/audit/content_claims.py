@@ -1,6 +1,7 @@
-"""The author's claim about what a batch contains: AI-generated images, or photographs with replaced faces.
+"""Reads what an author says its images are: AI-generated, or photographs with replaced faces.
 
-The claim is a detail of the training stage that the batch names as its model. No validity rule reads it.
+The author declares this in the statement that records the training of its model, and each batch of images
+refers to that statement. Nodes do not check the claim when they validate blocks.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The proof file (``.fcproof``): all the evidence needed to verify one registered image offline.
 
 This module defines only the structure and its encoding. A node builds the evidence from one snapshot of its
-store, and :mod:`.proofs` verifies it.
+store, and :mod:`.evidence_verification` verifies it.
 
 Everything is proven relative to one block, the *anchor*. Its state root commits to the roles at every height,
 to the stages and batches, and to the hashes of all earlier blocks, so Merkle paths connect everything older
@@ -34,12 +34,16 @@ It adds proofs of how many keys withdrew or attested the image.
 """
 
 VERSION_WITHOUT_COUNTS: Final = 2
-"""Proof file version used under protocol version 1, whose state has no withdrawal or attestation counts."""
+"""Format version of proof files for chains that still run protocol version 1.
+
+Such chains do not count how many keys withdrew or attested an image, so these files have no such counts.
+"""
 
 VERSION_WITHOUT_LINKS: Final = 1
 """Oldest version of the proof file format, which older releases can read.
 
-It is written when a proof has neither checkpoints nor counts of withdrawals and attestations.
+It is written whenever a proof needs neither of the later additions: the administrators' checkpoints, and the
+counts of keys that withdrew or reproduced the image.
 """
 
 SUFFIX: Final = ".fcproof"
@@ -57,9 +61,9 @@ MAX_STATEMENT_PAYLOAD_BYTES: Final = 131_072
 MAX_AUTHOR_ROLES: Final = 4
 MAX_LATER: Final = 16
 MAX_LATER_BYTES: Final = 2_048
-"""Size limit of a withdrawal statement that is newer than every block in its proof file.
+"""Size limit of a recent withdrawal that is attached to a proof file without the block that contains it.
 
-A withdrawal with the longest allowed reason text fits.
+A withdrawal is a signed statement that takes back a registration. The longest allowed reason text fits.
 """
 
 MAX_EVIDENCE_BYTES: Final = 8 * 2**20
@@ -71,14 +75,14 @@ _FIELDS: Final = {VERSION_WITHOUT_LINKS: 14, VERSION_WITHOUT_COUNTS: 16, VERSION
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BlockProof:
-    """A signed header, with the proof that it is an ancestor of the evidence's newest block (the anchor)."""
+    """A signed block header in a proof file, with the proof that the file's newest block descends from it."""
 
     sealed: SealedHeader
     path: tuple[bytes, ...]
     """Merkle proof that this block is an ancestor of the evidence's newest block. Empty for the newest block itself."""
 
     def values(self) -> list[object]:
-        """Return the fields in wire order."""
+        """Return the fields as a list, in the order in which a proof file encodes them."""
         return [self.sealed.encode(), b"".join(self.path)]
 
     @classmethod
@@ -93,15 +97,15 @@ class BlockProof:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StatementProof:
-    """A statement, with the Merkle proof that it is in the body of one of the evidence's blocks."""
+    """A signed statement in a proof file, with the Merkle proof that a block contains it."""
 
     block: int
     """Index in :attr:`Evidence.blocks` of the block that contains the statement."""
     statement: Statement
-    """The statement whose inclusion is proven.
+    """The signed statement that this proof shows to be in a block.
 
-    If it registers the image's batch, its payload is left empty, since the image's record has a proof of its
-    own.
+    For the statement that registers a batch of images, the payload (the list of all its images) is left out.
+    A separate Merkle proof shows that the audited image is in that list.
     """
     index: int
     """Position of the statement in the block's body."""
@@ -114,7 +118,7 @@ class StatementProof:
     path: tuple[bytes, ...]
 
     def values(self) -> list[object]:
-        """Return the fields in wire order."""
+        """Return the fields as a list, in the order in which a proof file encodes them."""
         statement = self.statement
         return [
             self.block,
@@ -157,7 +161,7 @@ class RecordProof:
     path: tuple[bytes, ...]
 
     def values(self) -> list[object]:
-        """Return the fields in wire order."""
+        """Return the fields as a list, in the order in which a proof file encodes them."""
         return [self.record, self.index, b"".join(self.path)]
 
     @classmethod
@@ -173,17 +177,20 @@ class RecordProof:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CheckpointProof:
-    """Proof of the highest checkpoint in the state of the evidence's newest block, or that there is none."""
+    """Proof of which block the administrators had most recently declared final, or that they had declared none.
+
+    It describes the chain as of the newest block in the proof file.
+    """
 
     entry: EntryProof
     path: tuple[bytes, ...]
-    """Merkle proof that the checkpointed block is an ancestor of the evidence's newest block.
+    """Merkle proof that the proof file's newest block descends from the last block declared final.
 
-    Empty if there is no checkpoint.
+    Empty if the administrators have not declared any block final.
     """
 
     def values(self) -> list[object]:
-        """Return the fields in wire order."""
+        """Return the fields as a list, in the order in which a proof file encodes them."""
         return [self.entry.values(), b"".join(self.path)]
 
     @classmethod
@@ -195,7 +202,11 @@ class CheckpointProof:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Counts:
-    """Proofs of how many keys withdrew and attested an image. Available since protocol version 2."""
+    """Proofs of how many keys withdrew an image's registration, and how many claim to have reproduced the image.
+
+    With these numbers, an auditor notices if a node leaves withdrawals out of a proof file. The chain keeps
+    them since protocol version 2.
+    """
 
     withdrawn: EntryProof
     """Proof of the number of keys that withdrew the image."""
@@ -203,7 +214,7 @@ class Counts:
     """Proof of the number of keys that attested the image, that is, claimed to have generated the same pixels."""
 
     def values(self) -> list[object]:
-        """Return the fields in wire order."""
+        """Return the fields as a list, in the order in which a proof file encodes them."""
         return [self.withdrawn.values(), self.attested.values()]
 
     @classmethod
@@ -222,38 +233,51 @@ class Evidence:
     """
 
     genesis: bytes
-    """Encoded genesis, signatures included."""
+    """The encoded genesis, which defines the network, including its administrators' signatures."""
     anchor: SealedHeader
     sub_roots: tuple[bytes, ...]
-    """The Merkle roots that are hashed into the state root of the evidence's newest block, in ``SUB_ROOTS`` order."""
+    """The six Merkle roots (of roles, block hashes and so on) that make up the state root of block `anchor`."""
     genesis_path: tuple[bytes, ...]
     """Merkle proof that block 0 is an ancestor of the evidence's newest block (`anchor`)."""
     anchor_role: EntryProof
-    """Proof that the key that signed the `anchor` block had the producer role."""
+    """Proof that the key that signed `anchor`, the proof's newest block, was allowed to mine blocks."""
     blocks: tuple[BlockProof, ...]
     ancestors: tuple[Header, ...]
-    """Up to 11 headers before the batch's block, oldest first, from which its median time past is computed."""
+    """The headers of up to 11 blocks before the one that registered the image, oldest first.
+
+    The median of their timestamps gives the earliest time that the registering block can have.
+    """
     sealer_role: EntryProof
-    """Proof that the key that signed the batch's block had the producer role."""
+    """Proof that the key that signed the block with the image's registration was allowed to mine blocks."""
     author_roles: tuple[EntryProof, ...]
-    """For each role that may register images, a proof of when the batch's author had it. Sorted by role number."""
+    """Proofs that show whether the image's author was allowed to register images.
+
+    There is one for each role that allows it, sorted by role number. Each lists the block heights at which
+    the author had that role.
+    """
     batch: StatementProof
     batch_entry: EntryProof
-    """Proof of the batch's entry in the state, which gives its height, its author and whether it was withdrawn."""
+    """Proof of what the chain state says about the image's batch: its block, its author and any withdrawal."""
     record: RecordProof
     statements: tuple[StatementProof, ...]
     """Statements related to the image, with inclusion proofs: provenance stages, withdrawals and attestations."""
     checkpoint: CheckpointProof
     links: tuple[CheckpointLink, ...] = ()
-    """The checkpoint chain from the genesis to the `anchor` block. Empty if that block has no checkpoint."""
-    later: tuple[Statement, ...] = ()
-    """Withdrawals that are newer than the evidence's newest block (`anchor`).
+    """Checkpoints signed by administrators, which show that `anchor`, the proof's newest block, is final.
 
-    Each concerns the image, its batch or one of its provenance stages. They are allowed only if the evidence
-    has a checkpoint chain (`links`).
+    They lead from the genesis to that block. Empty if the administrators have not signed that block.
+    """
+    later: tuple[Statement, ...] = ()
+    """Statements that withdraw the image, but are too recent to be in any block that this proof covers.
+
+    They may also withdraw the image's whole batch, or a step in making it, such as the model's training. Only
+    a proof that ends at a checkpoint (see `links`) may have them.
     """
     counts: Counts | None = None
-    """Proofs of how many keys withdrew and attested the image. None under protocol version 1."""
+    """Proofs of how many keys withdrew the image, and how many claim to have reproduced it.
+
+    None on a chain that runs protocol version 1, which does not keep these numbers.
+    """
 
     def encode(self) -> bytes:
         """Return the proof file: magic, version, canonical MessagePack."""
@@ -262,12 +286,12 @@ class Evidence:
         return before + pack(self.record.values()) + after + counts
 
     def around_record(self) -> tuple[bytes, bytes]:
-        """Return the bytes of the proof file before and after the image's record.
+        """Encode the parts of the proof file that can be reused for other images of the same batch.
 
-        The withdrawal and attestation counts at the end of the file are left out.
+        Return the bytes that come before the image's own record, and those that come after it. The counts of
+        withdrawals and attestations, which end the file, are left out.
 
-        Both parts are the same for all records of a batch that no statement mentions individually, so they
-        can be reused.
+        The two parts fit every image of the batch that has not been withdrawn or attested individually.
         """
         before: list[object] = [
             self.genesis,

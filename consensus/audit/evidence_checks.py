@@ -1,6 +1,6 @@
 """Checks of individual parts of a proof: a header, a statement's inclusion in a block, or a state entry.
 
-:mod:`.proofs`, :mod:`.judged_absence` and :mod:`.proof_files` combine them to verify a registration, an
+:mod:`.evidence_verification`, :mod:`.verify_absence` and :mod:`.role_and_header_files` combine them to verify a registration, an
 absence and a role.
 """
 
@@ -35,7 +35,7 @@ def check_signed(statement: Statement, network_id: bytes) -> None:
 
 
 def check_after_genesis(header: Header, genesis: Genesis) -> None:
-    """Raise ProofError unless the block's timestamp is after that of the genesis, as the header rules imply."""
+    """Raise ProofError if a block claims to be no newer than the network's genesis, which no valid block can."""
     if header.height > 0 and header.time_ms <= genesis.time_ms:
         raise ProofError(
             f"time of block {header.height}",
@@ -79,10 +79,11 @@ def check_proof_of_work(header: Header) -> None:
 def check_producer(
     sub_roots: tuple[bytes, ...], sealed: SealedHeader, role: EntryProof, what: str = "seal"
 ) -> None:
-    """Raise ProofError unless the key that signed the header `sealed` had the producer role at that height.
+    """Raise ProofError unless the key that signed the block header `sealed` was allowed to mine that block.
 
-    `role` proves the key's role history against `sub_roots`, the parts of a state root of the same chain.
-    `what` names the check in the error. Raises DecodeError if the role history is malformed.
+    `role` is a Merkle proof of the heights at which the key had the producer role. It is checked against
+    `sub_roots`, the Merkle roots that make up a state root of the same chain. `what` names the check in the
+    error. Raises DecodeError if the list of heights is malformed.
     """
     producer, height = sealed.header.producer, sealed.height
     if not check_role_entry(sub_roots, SEALING_ROLE, producer, role).holds_at(height):
@@ -92,13 +93,13 @@ def check_producer(
 def check_linked(
     genesis: Genesis, links: Sequence[CheckpointLink], anchor: SealedHeader, seen: SeenLink | None
 ) -> None:
-    """Verify the checkpoint chain ``links``, unless it is empty.
+    """Verify the administrators' checkpoints, ``links``, which show that the block ``anchor`` is final.
 
-    It must end at the block ``anchor``, and must not contradict ``seen``, a checkpoint that the auditor
-    verified earlier.
+    They must end at that block. They must also agree with ``seen``, a checkpoint that the auditor verified
+    earlier. If ``links`` is empty, nothing is checked.
 
     Raises:
-        ProofError, RuleViolation, DecodeError: a link is invalid or contradicts ``seen``.
+        ProofError, RuleViolation, DecodeError: a checkpoint is invalid or contradicts ``seen``.
     """
     if not links:
         return
@@ -141,7 +142,10 @@ def check_in_body(proof: StatementProof, header: Header) -> None:
 
 
 def read_checkpoint(value: bytes) -> tuple[int, bytes]:
-    """Decode the state's checkpoint entry as (height, block hash). Raises DecodeError if it is malformed."""
+    """Decode the chain state's record of the newest final block, and return its (height, hash).
+
+    Raises DecodeError if `value` is malformed.
+    """
     if len(value) != 8 + HASH_BYTES:
         raise DecodeError("checkpoint", expected=f"{8 + HASH_BYTES} bytes", got=f"{len(value)} bytes")
     return int.from_bytes(value[:8], "big"), value[8:]

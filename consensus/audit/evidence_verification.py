@@ -56,9 +56,10 @@ from .state_proof import (
 )
 
 WITHDRAWALS_SHOWN_MAX: Final = 4
-"""Maximum number of withdrawals of one image, batch or provenance stage that a proof must include.
+"""Maximum number of withdrawals that a proof file has to show for one image, batch or provenance stage.
 
-Each must be signed by a different key.
+Several keys can withdraw the same registration. If more than this many did, the proof may leave out the rest.
+The withdrawals that it shows must be signed by different keys.
 """
 
 
@@ -104,7 +105,11 @@ class Verdict:
 
     @property
     def is_verified(self) -> bool:
-        """Whether no check failed. This does not imply that a trust anchor covers the chain."""
+        """Whether the proof passed every check that was run.
+
+        A proof from an attacker's own chain can pass too, so the caller must still confirm that the chain is
+        real.
+        """
         return self.failure is None
 
     @property
@@ -131,14 +136,15 @@ def verify_evidence(
 
 
 CheckOutcome = tuple[Status, str]
-"""The return value of one check: its status and a description."""
+"""The return value of one check of a proof: its status (such as passed or failed) and a description."""
 
 _Checks = TypeVar("_Checks")
 
 
 def walk_layers(walk: _Checks, checks: Sequence[tuple[str, Callable[[_Checks], CheckOutcome]]]) -> Verdict:
-    """Call each function of the (name, function) pairs `checks` with `walk`, and return their outcomes.
+    """Run the checks of a proof in order, and return their outcomes.
 
+    `checks` are (name, function) pairs. Each function is called with `walk`, the object that holds the proof.
     Once a check returns FAILED or raises ConsensusError, the remaining ones are reported as skipped.
     """
     layers = []
@@ -235,7 +241,7 @@ class _EvidenceChecks:
         return Status.PASSED, f"signed by {statement.author.hex()}"
 
     def check_authority(self) -> CheckOutcome:
-        """Check that the batch's author had a role that may register images, and that the state lists the batch."""
+        """Check that the image's author was allowed to register images, and that the chain recorded its batch."""
         header = self.evidence.batch.statement.header
         roles = sorted(PERMISSIONS[header.kind])
         entries = self.evidence.author_roles
@@ -263,7 +269,12 @@ class _EvidenceChecks:
         return Status.PASSED, f"statement {self.evidence.batch.index} of {self.evidence.batch.count}"
 
     def check_header(self) -> CheckOutcome:
-        """Check the blocks' timestamps, signatures and producer roles, and the ancestors of the batch's block."""
+        """Check the block headers in the proof.
+
+        All must be newer than the genesis. The block that registered the image and the proof's newest block
+        must be signed by authorised producers. The older headers in the proof must lead up to the registering
+        block.
+        """
         height, network_id = self.block.height, self.genesis.network_id
         for header in self._headers():
             check_after_genesis(header, self.genesis)
@@ -282,7 +293,10 @@ class _EvidenceChecks:
         return Status.PASSED, f"block {height} {self.block.hash.hex()}, mined by {sealer}"
 
     def check_work(self) -> CheckOutcome:
-        """Check that each header meets its own target. Checking the exact target would need the whole chain."""
+        """Check the proof of work of each header against the target that the header itself states.
+
+        Whether that is exactly the right target cannot be checked without the whole chain.
+        """
         params = self.genesis.params
         headers = {header.hash: header for header in self._headers() if header.height > 0}
         for header in headers.values():
@@ -296,7 +310,10 @@ class _EvidenceChecks:
         return (*self.evidence.ancestors, *(proof.sealed.header for proof in sealed))
 
     def check_chain(self) -> CheckOutcome:
-        """Check the network id, the checkpoints, and that each block is an ancestor of the evidence's newest block."""
+        """Check that all blocks in the proof belong to one chain, on the network that the caller trusts.
+
+        This includes verifying the checkpoints with which administrators declared blocks final.
+        """
         genesis, anchor = self.genesis, self.evidence.anchor
         if self.trusted is not None and genesis.network_id != self.trusted:
             raise ProofError("network", expected=self.trusted.hex(), got=genesis.network_id.hex())
@@ -339,7 +356,10 @@ class _EvidenceChecks:
         return height, block_hash
 
     def check_provenance(self) -> CheckOutcome:
-        """Check that the batch's provenance stages and other related statements are signed and on the same chain."""
+        """Check the statements that tell the image's history, such as its model's training or a withdrawal.
+
+        They must be validly signed and belong to the same chain as the image's registration.
+        """
         network_id = self.genesis.network_id
         for proof in self.evidence.statements:
             if proof.block >= len(self.evidence.blocks):
@@ -422,9 +442,10 @@ class _EvidenceChecks:
                 )
 
     def _entry(self, bucket: Bucket, key: bytes, proof: EntryProof) -> bytes | None:
-        """Return the value under ``key`` in the table ``bucket`` of the chain state, or None if it is absent.
+        """Verify a Merkle proof about the chain state, and return the value that it proves.
 
-        ``proof`` is verified against the state root of the evidence's newest block.
+        This is the value under ``key`` in the table ``bucket``, as of the newest block in the proof file.
+        Return None if ``proof`` shows that the key is absent.
         """
         return check_entry(self.evidence.sub_roots, bucket, key, proof)
 

@@ -1,8 +1,9 @@
-"""Turns evidence into the result of an audit, which the CLI, the explorer and the Python API all show.
+"""Decides the result of auditing an image, which the CLI, the explorer and the Python API all show.
 
-Evidence can come from anyone, and a proof from an attacker's own chain passes every check too. An image is
-therefore *verified* only if one of the auditor's trust anchors (:class:`TrustAnchors`) covers the evidence.
-Withdrawals and disputed keys are then taken into account.
+A proof file can come from anyone, and a proof from an attacker's own chain passes every check too. An image
+is therefore *verified* only if the proof agrees with something that the auditor already trusts, such as its
+own block headers (:class:`TrustAnchors`). The result also shows whether the registration was withdrawn, or
+its author's key was reported as compromised.
 
 Source: ``docs/audit.md``.
 """
@@ -50,7 +51,11 @@ UNVOUCHED_TEXT: Final = "you have no trust anchor for this chain"
 
 
 class TrustAnchorKind(StrEnum):
-    """The kind of trust anchor that covers a proof: a known block, the auditor's headers, or a checkpoint chain."""
+    """How an auditor knows that a proof comes from the real chain.
+
+    The proof's newest block is on the auditor's own node (BLOCK), is among the headers that the auditor has
+    verified (HEADERS), or was signed as final by the network's administrators (LINKS).
+    """
 
     BLOCK = "block"
     HEADERS = "headers"
@@ -59,10 +64,13 @@ class TrustAnchorKind(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TrustAnchors:
-    """The auditor's trust anchors, obtained independently of the evidence. Verification needs at least one."""
+    """What an auditor already trusts about the real chain, such as the network id or its own block headers.
+
+    These must be obtained independently of the proof being checked. Without any, no image counts as verified.
+    """
 
     network_id: bytes | None = None
-    """Id of the trusted network. Its genesis names the administrators from whom a checkpoint chain starts."""
+    """Id of the network that the auditor trusts. It determines whose signatures can declare a block final."""
     headers: LightClient | None = None
     """A light client with block headers that the auditor has verified itself."""
     seen: SeenLink | None = None
@@ -86,7 +94,10 @@ class Anchored(Protocol):
 
     @property
     def links(self) -> Sequence[CheckpointLink]:
-        """The checkpoint chain from the genesis to the `anchor` block. Empty if that block has no checkpoint."""
+        """Checkpoints signed by administrators, which show that the block `anchor` is final.
+
+        They lead from the genesis to that block. Empty if the administrators have not signed that block.
+        """
         ...
 
 
@@ -100,9 +111,12 @@ class JudgedClaim:
     """The image's provenance according to the evidence, or None if a check failed."""
     voucher: TrustAnchorKind | None
     as_of_ms: int
-    """Timestamp of the newest block in the evidence. The evidence shows no later events, except withdrawals."""
+    """Timestamp of the newest block in the proof, which tells how up to date the audit result is.
+
+    The proof shows nothing that happened after this time, except possibly withdrawals.
+    """
     reasons: tuple[Reason, ...]
-    """Problems with this registration, such as a withdrawal or a disputed key."""
+    """Problems with this registration, for example that it was withdrawn or its author's key was compromised."""
     seen: SeenLink | None
     """The newest checkpoint that the auditor now trusts, for the caller to store. None if there is none yet."""
 
@@ -136,7 +150,10 @@ class Judgement:
     of this exact file is preferred.
     """
     search: Search | None = None
-    """The status of the node that was asked for the image. Set only if that node did not find the image itself."""
+    """Details of the node that was searched for the image, such as how up to date it was.
+
+    Set only if that node had no registration of exactly this image.
+    """
 
 
 def judge(
@@ -148,17 +165,19 @@ def judge(
     change: str = "",
     search: Search | None = None,
 ) -> Judgement:
-    """Audit an image, given the evidence for each registration of its pixels, oldest first.
+    """Audit an image, given a proof for each time that it was registered (``claims``, oldest first).
 
-    If ``distance`` is given, the image itself is not registered, and ``claims`` belong to a visual match
-    whose perceptual hash differs by that many bits. ``change`` names the transform that matched, such as
-    `mirrored`.
+    ``subject`` has the image's hashes, and ``own`` is what the auditor already trusts about the chain.
+
+    If ``distance`` is given, the image itself is not registered, and ``claims`` are about a similar image.
+    Their perceptual hashes differ by that many bits. ``change`` says how the image was transformed to match,
+    such as `mirrored`.
 
     ``search`` describes the node on which the image itself was not found. If that node may lack
     registrations, the result is *cannot tell* instead of *not found* or *altered*.
 
-    Registrations that fail a check or lack a trust anchor are ignored if there are better ones. Of the rest,
-    the oldest decides (`outcome.deciding_registration`).
+    Invalid proofs, and proofs from a chain that the auditor cannot confirm, are ignored if there are better
+    ones. Of the rest, the oldest registration decides (`outcome.deciding_registration`).
     """
     judged = tuple(judge_claim(evidence, subject, own) for evidence in claims)
     gaps = () if search is None else search.gaps(own.network_id)
@@ -251,9 +270,10 @@ def not_found(search: Search | None, gaps: tuple[Reason, ...]) -> Judgement:
 
 
 def judge_claim(evidence: Evidence, subject: Subject, own: TrustAnchors) -> JudgedClaim:
-    """Audit one registration of the image with the hashes `subject`, using the auditor's trust anchors `own`.
+    """Verify the proof of one registration of an image, and return the audit result for that registration.
 
-    Bad evidence gives the result FAILED, not an exception.
+    `subject` has the image's hashes. `own` is what the auditor already trusts about the chain, such as its
+    own block headers. A bad proof gives the result FAILED, not an exception.
     """
     anchor = evidence.anchor
     headers = own.headers if own.headers is not None and own.headers.at(anchor.height) is not None else None
@@ -293,10 +313,10 @@ def judge_claim(evidence: Evidence, subject: Subject, own: TrustAnchors) -> Judg
 def covering_trust_anchor(
     evidence: Anchored, own: TrustAnchors, headers: LightClient | None
 ) -> TrustAnchorKind | None:
-    """Return the kind of trust anchor that covers the newest block of verified evidence, or None if none does.
+    """Return how the auditor knows that a valid proof comes from the real chain, or None if it cannot know.
 
-    `own` has the auditor's trust anchors. Pass `headers` only if the evidence was checked against that light
-    client.
+    `own` is what the auditor already trusts: a block hash, block headers or a network id. Pass `headers` only
+    if the proof was checked against that light client.
     """
     if own.block == evidence.anchor.hash:
         return TrustAnchorKind.BLOCK
@@ -306,7 +326,11 @@ def covering_trust_anchor(
 
 
 def has_trusted_checkpoints(evidence: Anchored, own: TrustAnchors) -> bool:
-    """Return whether verified evidence has a checkpoint chain that continues from the auditor's trust anchors."""
+    """Return whether a valid proof's newest block was signed as final by administrators that the auditor trusts.
+
+    The auditor must have named its network in `own`. If it has saved an earlier checkpoint, the proof's
+    checkpoints must continue from that one.
+    """
     if not evidence.links or own.network_id is None:
         return False
     try:
@@ -330,7 +354,7 @@ def newest_link(evidence: Anchored, own: TrustAnchors) -> SeenLink:
 
 
 def _no_anchor_reason(evidence: Evidence, own: TrustAnchors) -> Reason:
-    """Explain why no trust anchor covers the evidence, and what the user can do about it."""
+    """Explain to the user why a valid proof cannot be confirmed to come from the real chain, and what to do."""
     why = "no checkpoint covers the proof's newest block, and you have no block headers to compare it with"
     remedy = "ask a node for a newer proof, or get block headers with `facechain headers sync`"
     if evidence.links and own.network_id is not None and own.seen is not None:
@@ -348,10 +372,10 @@ def _no_anchor_reason(evidence: Evidence, own: TrustAnchors) -> Reason:
 
 
 def _best_claims(claims: Sequence[JudgedClaim]) -> Sequence[JudgedClaim]:
-    """Return an image's most trustworthy registrations, oldest first.
+    """Select the registrations of an image that have the most trustworthy proofs, and return them oldest first.
 
-    These are the ones with a trust anchor. If there are none, they are the ones with valid proofs, or failing
-    that, all of them.
+    Valid proofs that are confirmed to come from the real chain are best. If there are none, any valid proofs
+    are used. If no proof is valid, all registrations are returned.
     """
     sound = [claim for claim in claims if claim.voucher is not None]
     found = sound or [claim for claim in claims if claim.result is Result.UNVOUCHED] or claims

@@ -38,7 +38,10 @@ _UPPERCASE_LOOKALIKES: Final = str.maketrans(
 
 
 def with_name(name: str, note: str) -> str:
-    """Return a role proposal's note with the key's name prepended. Raises DecodeError if the name is not allowed."""
+    """Add a key's display name to the free-text `note` of a proposal that grants the key a role.
+
+    Return the new note, which starts with the name. Raises DecodeError if the name is not allowed.
+    """
     if not _is_allowed(name):
         raise DecodeError("name", expected=_ALLOWED, got=repr(name))
     return f"{_MARK}{name}" + (f"{_END}{note}" if note else "")

@@ -53,10 +53,13 @@ class ProvenHeader:
     sub_roots: tuple[bytes, ...]
     """The six Merkle roots (of roles, block hashes and so on) that are hashed into the parent block's state root."""
     role: EntryProof | None
-    """Proof of the signer's producer role. None if it was sent earlier and the roles have not changed since."""
+    """Merkle proof that the header's signer is allowed to mine blocks.
+
+    None if the same proof came with an earlier header, and no key's role has changed since.
+    """
 
     def encode(self) -> bytes:
-        """Return canonical MessagePack."""
+        """Encode the header and the proof of its signer's role as canonical MessagePack."""
         role = None if self.role is None else self.role.values()
         return pack([self.sealed.encode(), b"".join(self.sub_roots), role])
 
@@ -100,9 +103,10 @@ class TrustedStart:
 
     sealed: SealedHeader
     ancestors: tuple[Header, ...]
-    """The headers just before the trusted block, oldest first, which are needed to validate its successors.
+    """The headers just before the block at which the light client starts, oldest first.
 
-    There are `context_headers` minus one of them, or fewer near the start of the chain.
+    They are needed to validate the next headers, for example to compute the median time. Their number is one
+    less than `context_headers` returns, or fewer near the start of the chain.
     """
     sub_roots: tuple[bytes, ...]
     """The six Merkle roots (of roles, block hashes and so on) that are hashed into the trusted block's state root."""
@@ -112,7 +116,10 @@ class TrustedStart:
     """Merkle proof that block 1 is an ancestor of the trusted block. Empty if the trusted block is block 1."""
 
     def check(self, genesis: Genesis, trusted_hash: bytes) -> None:
-        """Verify every field against ``trusted_hash``. Raises ProofError or RuleViolation on a mismatch."""
+        """Verify that this starting point for a light client matches the block hash that the user trusts.
+
+        Raises ProofError or RuleViolation if any field does not belong to the block ``trusted_hash``.
+        """
         block = self.sealed.header
         if block.hash != trusted_hash or block.height < 1:
             raise ProofError("trusted block", expected=trusted_hash.hex(), got=block.hash.hex())
@@ -164,7 +171,10 @@ class LightClient:
         self.nodes: dict[bytes, LightNode] = {base.hash: base}
         self._active: list[LightNode] = [base]
         self._entries: dict[tuple[bytes, bytes], RoleEntry] = {}
-        """Cache of proven producer role histories, keyed by (Merkle root of all roles, producer's public key)."""
+        """Remembers at which heights each key was proven to be a producer, so that later headers can omit the proof.
+
+        It is keyed by (Merkle root of all roles, producer's public key).
+        """
 
     @classmethod
     def from_genesis(
@@ -343,7 +353,11 @@ class LightClient:
         return self.tip.height - node.height + 1
 
     def check_role(self, proof: RoleProof) -> RoleEntry:
-        """Verify a role proof against the best chain and return the role's history. Raises ProofError or DecodeError."""
+        """Verify a proof of a key's role, and return the block heights at which the key had that role.
+
+        The proof must refer to a block on this client's best chain. Raises ProofError or DecodeError
+        otherwise.
+        """
         self.check_on_chain(proof.anchor.header)
         return proof.check()
 

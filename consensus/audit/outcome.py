@@ -30,7 +30,10 @@ class Result(StrEnum):
     DISPUTED = "disputed"
     """The image is registered, but by a key that the administrators have revoked as compromised."""
     UNVOUCHED = "unvouched"
-    """All checks pass, but the auditor has no trust anchor for the chain, so the image is not verified."""
+    """The proof is valid, but the auditor cannot confirm that it comes from the real chain.
+
+    The image therefore does not count as verified.
+    """
     NOT_FOUND = "not-found"
     CANNOT_TELL = "cannot-tell"
     """The image was not found, but the node that was asked may not know all registrations."""
@@ -53,11 +56,11 @@ _EXIT_CODES: Final = {
 
 
 class AuthoredRegistration(Protocol):
-    """One registration of an image on a trusted chain."""
+    """What is needed about one registration of an image to decide the audit result: its author and its problems."""
 
     @property
     def reasons(self) -> tuple[Reason, ...]:
-        """Problems with this registration, such as a withdrawal or a disputed key."""
+        """Problems with this registration, for example that it was withdrawn or its author's key was compromised."""
         ...
 
     @property
@@ -71,7 +74,7 @@ AnyClaim = TypeVar("AnyClaim", bound=AuthoredRegistration)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LocalRegistration:
-    """A registration that a node read from its own chain, and so needs no evidence."""
+    """An image's registration as a node finds it on its own chain. It needs no proof, as the node validated it."""
 
     reasons: tuple[Reason, ...]
     is_reproduced: bool = False
@@ -83,7 +86,11 @@ class LocalRegistration:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Outcome:
-    """The revocation status of an image, a batch or a provenance stage, as a node reads it from its own chain."""
+    """Whether a registration still stands, as a node reads it from its own chain.
+
+    It may have been withdrawn, or signed by a compromised key. The registration can be of an image, a batch
+    of images, or a step in making them.
+    """
 
     result: Result
     severity: Severity
@@ -93,7 +100,10 @@ class Outcome:
 
 
 def outcome_of(registrations: Sequence[LocalRegistration]) -> Outcome:
-    """Return an image's status from its registrations on the node's own chain (at least one, oldest first)."""
+    """Decide whether an image counts as verified, withdrawn or disputed on a node's own chain.
+
+    `registrations` has each time that the image was registered, oldest first. It must not be empty.
+    """
     primary = deciding_registration(registrations)
     result, reasons = result_of(primary.reasons), combined_reasons(registrations, primary)
     return Outcome(
@@ -118,12 +128,13 @@ def result_of(reasons: Sequence[Reason]) -> Result:
 
 
 def deciding_registration(registrations: Sequence[AnyClaim]) -> AnyClaim:
-    """Return the registration that decides an image's audit result: the oldest whose key is not disputed.
+    """Choose which of an image's registrations, given oldest first, decides its audit result.
 
-    Any submitter can register the same pixels again, so a later registration can neither withdraw an image
-    nor undo
-    its withdrawal. A disputed key may have been a thief's, so its registration decides only if there is no
-    other.
+    The oldest decides. Any submitter can register the same pixels again, so a later registration must not be
+    able to withdraw an image or undo its withdrawal.
+
+    Registrations by a key that was reported as compromised are skipped, because a thief may have made them.
+    If there are no others, the oldest of those decides.
     """
     return next((item for item in registrations if not _is_disputed(item)), registrations[0])
 
@@ -136,10 +147,11 @@ def common_result(registrations: Sequence[AuthoredRegistration]) -> Result:
 def combined_reasons(
     registrations: Sequence[AuthoredRegistration], primary: AuthoredRegistration
 ) -> tuple[Reason, ...]:
-    """Return all problems to report for an image, given its registrations and the deciding one, `primary`.
+    """Return all problems to report for an image that may have been registered more than once.
 
-    The problems of `primary` come first, most severe first. Notes on registrations that disagree with it
-    follow.
+    `primary` is the one of `registrations` that decides the audit result. Its problems come first, most
+    severe first. They are followed by a note on each other registration that has a serious problem. If
+    `primary` has one itself, all other registrations are noted.
     """
     own = sorted(primary.reasons, key=lambda reason: -reason.severity)
     is_valid = result_of(primary.reasons) is Result.VERIFIED
@@ -163,10 +175,10 @@ def combined_reasons(
 
 
 def objections(reasons: Sequence[Reason]) -> str:
-    """Return the text that lists an image's problems in the one-sentence audit result.
+    """Summarise an image's problems for the one-sentence result of an audit.
 
-    It has the first (most severe) of `reasons`, and each note that another registration of the image
-    disagrees.
+    The text gives the first of `reasons`, which is the most severe. It then gives any notes about other
+    registrations of the same image.
     """
     others = [reason for reason in reasons[1:] if reason.cause is Cause.OTHER_REGISTRATION]
     shown = (*reasons[:1], *others)

@@ -9,17 +9,25 @@ from collections.abc import Mapping
 from typing import Final
 
 DRAWS: Final = "dp_draws"
-"""Key, in a training statement's details, that says how random flips, shifts and labels were drawn for images."""
+"""Name of the field in a training statement that says how the training made its random choices.
+
+These are the flips, shifts and labels drawn for each image. The stated differential privacy ε is valid only
+if they were drawn separately per training image.
+"""
 
 PER_RECORD: Final = "per record"
 BY_POSITION: Final = "by position in the batch"
-"""How releases 7d22a30 and a9bab1c drew random flips, shifts and labels for the training images.
+"""Describes a flawed way of drawing the random flips, shifts and labels for training images.
 
-This method breaks the differential privacy bound ε. Statements from those releases omit the `DRAWS` detail.
+Releases 7d22a30 and a9bab1c drew them by an image's position in its batch, which breaks the differential
+privacy bound ε. Training statements from those releases do not say how they were drawn.
 """
 
 NOT_COVERED: Final = "dp_not_covered"
-"""Key, in a provenance stage's details, that lists what the differential privacy guarantee does not cover."""
+"""Name of the field in a provenance statement that lists what its differential privacy guarantee leaves out.
+
+An example is the public data on which the starting generator was trained.
+"""
 
 PUBLIC_DATA: Final = "the public data behind the starting generator and the feature network"
 PRIVATE_CHOICES: Final = "choices made by looking at private results"
@@ -31,8 +39,10 @@ NOT_ESTABLISHED: Final = (
 
 
 def epsilon_warning(details: Mapping[str, str]) -> str | None:
-    """Return a warning if the differential privacy ε in a provenance stage's `details` is unreliable.
+    """Return a warning if a model's stated differential privacy bound ε cannot be relied on.
 
-    Return None if the details state no ε, or declare the training method for which it is valid.
+    `details` are the key-value fields of the statement that gives ε. The bound counts as reliable only if
+    they also declare that random flips, shifts and labels were drawn separately per training image. Return
+    None in that case, or if they state no ε.
     """
     return NOT_ESTABLISHED if "dp_epsilon" in details and details.get(DRAWS) != PER_RECORD else None

@@ -1,6 +1,6 @@
 """Extracts an image's provenance from its evidence: who registered it, when, from what, and what happened since.
 
-This module verifies nothing. Call it only for :class:`Evidence` that :func:`.proofs.verify_evidence` has
+This module verifies nothing. Call it only for :class:`Evidence` that :func:`.evidence_verification.verify_evidence` has
 accepted, whose checks cover the facts reported here.
 """
 
@@ -24,7 +24,10 @@ from .evidence_checks import read_checkpoint
 from .key_names import name_in
 
 MEASUREMENTS: Final = frozenset({StageType.PRIVACY, StageType.EVALUATION})
-"""Types of provenance stage that measure a trained model. They refer to its training; no batch refers to them."""
+"""The types of provenance statement that report measurements of a trained model: privacy and evaluation.
+
+An image's batch does not link to them. They are found because they list the model's training as an input.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,7 +38,7 @@ class StageFact:
     author: bytes
     stage: Stage
     retractions: tuple[tuple[bytes, str], ...]
-    """The (author's key, reason) pair of each withdrawal of this provenance stage."""
+    """Who withdrew this step in making the image, and why: one (public key, reason) pair per withdrawal."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,7 +65,10 @@ class Provenance:
     tip_hash: bytes
     confirmations: int
     checkpoint_height: int | None
-    """Height of the highest checkpoint, or None. The registration is final if this is at least `height`."""
+    """Height of the newest block that the administrators have declared final, or None if there is none.
+
+    The image's registration is final if its own block, `height`, is not above this one.
+    """
     stages: tuple[StageFact, ...]
     retracted_height: int
     """Height at which the image's whole batch was withdrawn, or 0 if it was not.
@@ -71,17 +77,23 @@ class Provenance:
     block.
     """
     record_retractions: tuple[tuple[bytes, str], ...]
-    """The (author's key, reason) pair of each withdrawal of this single image."""
+    """Who withdrew this one image (not its whole batch), and why: one (public key, reason) pair per withdrawal."""
     disputed_since: int | None
-    """Height from which the author's key counts as compromised. None if no such dispute affects this registration."""
+    """Block height from which the administrators consider the author's key compromised.
+
+    None if the key is not compromised, or only from a block after this image's registration.
+    """
     attestations: tuple[bytes, ...]
     """Distinct keys, other than the author's, that attest that they generated the same pixels again."""
     attested_by_own_author: bool
-    """Whether the author attested its own image, which adds nothing to the registration itself."""
+    """Whether the image's own author has claimed to have generated it again with the same pixels.
+
+    Such a claim is not independent, so it proves no more than the registration does.
+    """
     attested_keys: int | None = None
     """Number of keys, the author's included, that claim to have reproduced the image. None under protocol version 1."""
     batch_retractions: tuple[tuple[bytes, str], ...] = ()
-    """The (author's key, reason) pair of each withdrawal of the image's whole batch."""
+    """Who withdrew the image's whole batch, and why: one (public key, reason) pair per withdrawal."""
     author_name: str | None = None
     """The name that the administrators gave the author's key, if any."""
     block_time_ms: int = 0
@@ -110,7 +122,11 @@ class Provenance:
 
     @property
     def publication(self) -> Publication:
-        """Whether the batch was registered as published, unpublished or private."""
+        """How much of the image's batch its author chose to make public.
+
+        The choices are the files and all hashes (published), the hashes including perceptual ones
+        (unpublished), or the exact hashes alone (private).
+        """
         details = () if self.model is None else self.model.stage.details
         return Publication.of(public=self.header.public, model_details=details)
 
@@ -130,7 +146,10 @@ class Provenance:
 
 
 def read_provenance(evidence: Evidence) -> Provenance:
-    """Extract the provenance from verified evidence. Unverified evidence may raise DecodeError or ValueError."""
+    """Read an image's history from its proof: who registered it, when, and how it was made.
+
+    The proof must already be verified. If it is not, this may raise DecodeError or ValueError.
+    """
     genesis = read_known_genesis(evidence.genesis)
     statement, block = evidence.batch.statement, evidence.blocks[0].sealed
     header = statement.header
@@ -185,11 +204,14 @@ def _erasure_requests(evidence: Evidence) -> tuple[bytes, ...]:
 
 
 def erased_by(story: Provenance, claims: Iterable[Provenance | None]) -> bytes | None:
-    """Return the key at whose request an image's file was erased, or None if no valid request is shown.
+    """Return the public key that asked nodes to erase an image's file, or None if no valid request is shown.
 
-    `claims` has the provenance of every registration of the image, oldest first. Only requests about
-    registrations by the key that first registered the file count. If another key signed the request, the node
-    is trusted that it is an administrator's.
+    `story` is the provenance of one registration of the image, and `claims` has that of every registration,
+    oldest first. Several authors can register the same file. A request counts only if it refers to a
+    registration by the first of them.
+
+    If the request was signed by someone other than that author, this function relies on the node to have
+    checked that the signer is an administrator.
     """
     same = [item for item in claims if item and item.record.file_hash == story.record.file_hash] or [story]
     return next(
@@ -198,7 +220,10 @@ def erased_by(story: Provenance, claims: Iterable[Provenance | None]) -> bytes |
 
 
 def _quorum_after(evidence: Evidence, genesis: Genesis) -> int:
-    """Return the administrators' quorum as of the evidence's last checkpoint, or that of the genesis."""
+    """Return how many administrators must agree on a decision, according to the proof's newest checkpoint.
+
+    If the proof has no checkpoint, return the number set in the genesis.
+    """
     return evidence.links[-1].board_after.needed(genesis) if evidence.links else genesis.params.quorum
 
 
@@ -249,11 +274,13 @@ def _related_statements(evidence: Evidence) -> Iterator[Statement]:
 def stage_facts(
     statements: Sequence[Statement], named: Iterable[bytes], model: bytes
 ) -> tuple[StageFact, ...]:
-    """Return the provenance stages among ``statements`` that concern a batch, each once.
+    """Pick from ``statements`` the steps (stages) that led to a batch of images, such as training or filtering.
 
-    These are the stages whose ids are in ``named``, all their direct and indirect inputs, and the
-    measurements of the training stage with the id ``model``. Others are ignored, since a node could include
-    any stage of the chain.
+    ``named`` has the ids of the stages that the batch refers to. Those are returned, with all stages that
+    they used as direct or indirect inputs. So are the evaluations and privacy reports about the training
+    stage with the id ``model``. Each is returned once.
+
+    Other stages are ignored, since a node could put any stage of the chain into a proof.
     """
     related: dict[bytes, tuple[bytes, Stage]] = {}
     for statement in statements:
@@ -277,9 +304,10 @@ def stage_facts(
 def retractions_of(
     statements: Iterable[Statement], target: bytes, record: int | None = None
 ) -> tuple[tuple[bytes, str], ...]:
-    """Return the distinct (author, reason) pairs of the withdrawals of the statement with the id `target`.
+    """Return who withdrew the statement with the id `target`, and why, as distinct (public key, reason) pairs.
 
-    If `record` is given, return those of the image with that index in the batch `target` instead.
+    The withdrawals are looked for in `statements`. If `record` is given, `target` is a batch of images, and
+    only withdrawals of its image number `record` are returned.
     """
     found = (
         (statement.author, payload.reason)
@@ -305,9 +333,10 @@ def _disputed_since(evidence: Evidence) -> int | None:
 
 
 def disputed_since(roles: Iterable[RoleEntry], height: int) -> int | None:
-    """Return the height from which a key counts as compromised, given the histories of its `roles`.
+    """Return the block height from which a key counts as compromised, if that affects block ``height``.
 
-    Return None if the key is not disputed, or only from a block after ``height``.
+    `roles` are the chain state's entries for the key's roles, in which administrators record a compromise.
+    Return None if the key is not compromised, or only from a later block.
     """
     earliest = min((role.suspect_since for role in roles if role.suspect_since is not None), default=None)
     return earliest if earliest is not None and earliest <= height else None

@@ -1,7 +1,7 @@
-"""The revocation status of a registration: what was withdrawn, and whether its author's key is disputed.
+"""Finds the reasons why a registration may no longer stand: a withdrawal, or a compromised signing key.
 
 Each problem becomes a :class:`Reason` with a severity and a sentence for the user. The facts come either from
-verified evidence (:class:`.provenance.Story`) or from a node's own chain.
+a verified proof (:class:`.provenance.Provenance`) or from a node's own chain.
 """
 
 from __future__ import annotations
@@ -38,17 +38,20 @@ class Cause(StrEnum):
     MODEL_WITHDRAWN = "model-withdrawn"
     DATA_WITHDRAWN = "data-withdrawn"
     STAGE_WITHDRAWN = "stage-withdrawn"
-    """A provenance stage, such as a filter or an evaluation, was withdrawn. Models and data sets have other codes."""
+    """A step in making the image, such as its filtering or its model's evaluation, was withdrawn.
+
+    Withdrawals of the model itself and of its training data have codes of their own.
+    """
     KEY_DISPUTED = "key-disputed"
     UNVOUCHED = "unvouched"
-    """The auditor has no trust anchor for the chain."""
+    """The auditor cannot confirm that the proof comes from the real chain."""
     LAYER_FAILED = "layer-failed"
     SEARCH_INCOMPLETE = "search-incomplete"
     """The node that was asked may not know all registrations."""
     OTHER_WATERMARK = "other-watermark"
     """The image carries the watermark of a registered image that it does not match."""
     OTHER_REGISTRATION = "other-registration"
-    """The same pixels were registered again, and that registration disagrees with the one that decides the result."""
+    """The same image was registered more than once, and a registration is withdrawn or has a compromised key."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -73,7 +76,11 @@ _STAGES: Final = {
 
 
 class RevocationSource(Protocol):
-    """The withdrawals and disputes that concern a registration. `Provenance` implements this interface."""
+    """The facts needed to tell whether a registration still stands.
+
+    They say what has been withdrawn, and whether the author's key was reported as compromised. `Provenance`
+    implements this interface.
+    """
 
     @property
     def author(self) -> bytes:
@@ -82,12 +89,12 @@ class RevocationSource(Protocol):
 
     @property
     def record_retractions(self) -> tuple[tuple[bytes, str], ...]:
-        """The (author's key, reason) pair of each withdrawal of this single image."""
+        """Who withdrew this one image (not its whole batch), and why: one (public key, reason) pair per withdrawal."""
         ...
 
     @property
     def batch_retractions(self) -> tuple[tuple[bytes, str], ...]:
-        """The (author's key, reason) pair of each withdrawal of the image's whole batch."""
+        """Who withdrew the image's whole batch, and why: one (public key, reason) pair per withdrawal."""
         ...
 
     @property
@@ -102,13 +109,19 @@ class RevocationSource(Protocol):
 
     @property
     def disputed_since(self) -> int | None:
-        """Height from which the author's key counts as compromised. None if no such dispute affects this registration."""
+        """Block height from which the administrators consider the author's key compromised.
+
+        None if the key is not compromised, or only from a block after this registration.
+        """
         ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RevocationFacts:
-    """The withdrawals and disputes that concern a registration, as a node reads them from its own chain."""
+    """What a node's own chain says about whether a registration still stands.
+
+    The fields list what has been withdrawn, and whether the author's key was reported as compromised.
+    """
 
     author: bytes
     record_retractions: tuple[tuple[bytes, str], ...] = ()
@@ -119,10 +132,10 @@ class RevocationFacts:
 
 
 def reasons_of(told: RevocationSource) -> tuple[Reason, ...]:
-    """Return the problems with an image's registration, given its withdrawals and disputes in `told`.
+    """List the problems that an audit reports for an image's registration.
 
-    Withdrawals of the image, its batch and its provenance stages come first, then any dispute of the author's
-    key.
+    `told` says what has been withdrawn and whether the author's key is compromised. Withdrawals come first:
+    of the image, of its batch, and of steps in making it. A compromised key comes last.
     """
     image = (
         _withdrawn(Cause.IMAGE_WITHDRAWN, "the image", *by, told.author) for by in told.record_retractions
@@ -132,9 +145,10 @@ def reasons_of(told: RevocationSource) -> tuple[Reason, ...]:
 
 
 def reasons_of_statement(told: RevocationSource, stage_type: StageType | None) -> tuple[Reason, ...]:
-    """Return the problems with a batch or a provenance stage, given its withdrawals and disputes in `told`.
+    """List the problems to report for a batch of images, or for a step in making them (a stage).
 
-    ``stage_type`` is None for a batch. A withdrawal of the statement itself is listed first.
+    `told` says what has been withdrawn and whether the author's key is compromised. ``stage_type`` is None
+    for a batch. A withdrawal of the batch or stage itself is listed first.
     """
     cause = Cause.BATCH_WITHDRAWN
     if stage_type is not None:

@@ -1,7 +1,7 @@
 """Two file formats for auditors: a proof of a key's role, and a chain of headers for a light client.
 
 Both may come from anyone, so they are untrusted until checked, by :func:`verify_role_file` and by
-:mod:`.light` respectively.
+:mod:`.light_client` respectively.
 
 Source: ``docs/protocol.md``, sections "State proofs" and "Light clients".
 """
@@ -50,7 +50,10 @@ def _prefix(magic: bytes) -> bytes:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RoleFile:
-    """A role proof and the genesis of its network."""
+    """The contents of a file that proves when a key had a role, such as producer.
+
+    The file includes the genesis, which identifies the network.
+    """
 
     genesis: bytes
     proof: RoleProof
@@ -110,7 +113,10 @@ def verify_role_file(
 
 
 def _check_anchor_alone(anchor: SealedHeader, genesis: Genesis) -> None:
-    """Check a header without its chain: it must have a valid signature and proof of work, or be block 0."""
+    """Check as much of a proof's block header as is possible without the rest of the chain.
+
+    The header must have a valid signature and proof of work, unless it is the network's block 0.
+    """
     if anchor.height == 0:
         first, _ = genesis_block(genesis)
         if anchor.hash != first.hash:
@@ -158,7 +164,11 @@ def _frame(data: bytes, position: int, limit: int) -> tuple[bytes, int]:
 
 
 def encode_headers_file(genesis: Genesis, items: Iterable[ProvenHeader]) -> bytes:
-    """Return a headers file: magic bytes, version, then the genesis and the headers from block 1, length-prefixed."""
+    """Encode a file of block headers from which a light client can follow the chain offline.
+
+    The file starts with magic bytes and a version. The genesis follows, then the headers from block 1 on,
+    each prefixed with its length.
+    """
     encoded = genesis.encode()
     return (
         _prefix(HEADERS_MAGIC) + len(encoded).to_bytes(_LENGTH_BYTES, "big") + encoded + encode_frames(items)

@@ -33,7 +33,10 @@ class SavedHeaders:
     first_time_ms: int
     """Timestamp of block 1, from which difficulty is computed. If block 1 does not exist yet, that of block 0."""
     chainwork: int
-    """Cumulative work from the light client's starting block to the header at which it resumes."""
+    """Total proof of work of the chain up to the saved header from which the light client resumes.
+
+    It is counted from the block at which the client first started.
+    """
     headers: tuple[Header, ...]
     """Consecutive headers of the best chain, ending with the tip."""
 

@@ -14,7 +14,10 @@ from typing import Final
 from .revocation import Cause, Reason, Severity
 
 STALE_MS: Final = 3_600_000
-"""A node whose tip is older than this may have missed blocks, since even an idle network mines empty ones."""
+"""Age of a node's newest block at which the node is assumed to be out of date.
+
+Producers mine empty blocks when there is nothing to register, so an up-to-date node has a recent block.
+"""
 
 NAMED_DIGITS: Final = 16
 """Number of hex digits shown when a network id is abbreviated in a sentence."""
@@ -45,7 +48,7 @@ class Search:
     clock_trouble: str = ""
     """A description of what is wrong with the node's clock. Empty if nothing is."""
     unproven: str = ""
-    """Why the node could not prove a registration that it reported. Empty if that did not happen."""
+    """What went wrong if the node claimed that the image is registered, but gave no proof. Otherwise empty."""
 
     @property
     def where(self) -> str:

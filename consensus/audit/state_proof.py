@@ -1,7 +1,7 @@
 """Merkle proofs against a block's state root: the value under a state key, or the hash of an ancestor.
 
 A valid proof shows only what the block's producer committed to. Whether that block is on the real chain must
-be established separately, for example by the light client in :mod:`.light`.
+be established separately, for example by the light client in :mod:`.light_client`.
 
 Source: ``docs/protocol.md``, section "State proofs".
 """
@@ -45,9 +45,15 @@ MAX_HEADER_PROOF_BYTES: Final = 4_096
 _SUB_ROOT_OF: Final = {bucket: SUB_ROOTS.index(bucket.value) for bucket in TREES}
 _HISTORY: Final = SUB_ROOTS.index("history")
 ROLES_ROOT: Final = _SUB_ROOT_OF[Bucket.ROLES]
-"""Position of the Merkle root of all roles among the six sub-roots that are hashed into a state root."""
+"""Index of the roles' Merkle root in the list of six roots that make up a block's state root.
+
+That root commits to which keys have which roles, such as producer.
+"""
 INDEX_ROOT: Final = SUB_ROOTS.index("index")
-"""Position of the root of all registered pixel hashes among the six sub-roots that are hashed into a state root."""
+"""Index of the pixel hashes' root in the list of six roots that make up a block's state root.
+
+That root commits to the pixel hashes of all registered images.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,7 +65,7 @@ class EntryProof:
     proof: SparseProof
 
     def values(self) -> list[object]:
-        """Return the fields in wire order."""
+        """Return the fields as a list, in the order in which a proof file encodes them."""
         return [self.value, self.proof.encode()]
 
     @classmethod
@@ -85,9 +91,11 @@ def check_sub_roots(root: bytes, roots: tuple[bytes, ...], what: str = "the anch
 
 
 def check_entry(roots: tuple[bytes, ...], bucket: Bucket, key: bytes, proof: EntryProof) -> bytes | None:
-    """Verify `proof` and return the value under `key` in the state table `bucket`, or None if it is absent.
+    """Verify a Merkle proof about the chain state, and return the value that it proves.
 
-    `roots` are the six sub-roots of a block's state root. Raises ProofError if the proof is invalid.
+    This is the value under `key` in the table `bucket`, or None if the proof shows that the key is absent.
+    `roots` are the six Merkle roots that make up a block's state root. Raises ProofError if the proof is
+    invalid.
     """
     root = roots[_SUB_ROOT_OF[bucket]]
     if proof.value is None:
@@ -98,12 +106,19 @@ def check_entry(roots: tuple[bytes, ...], bucket: Bucket, key: bytes, proof: Ent
 
 
 def check_count(roots: tuple[bytes, ...], key: bytes, proof: EntryProof) -> int:
-    """Verify a proof of a withdrawal or attestation counter, and return its value. Raises ProofError."""
+    """Verify a proof of how many keys withdrew an image, or claim to have reproduced it, and return the number.
+
+    `key` is where the chain state stores that number. Raises ProofError if the proof is invalid.
+    """
     return int.from_bytes(check_entry(roots, Bucket.STAGES, key, proof) or b"", "big")
 
 
 def check_role_entry(roots: tuple[bytes, ...], role: Role, key: bytes, proof: EntryProof) -> RoleEntry:
-    """Verify a proof of a key's role, and return the role's history. Raises ProofError or DecodeError."""
+    """Verify a Merkle proof of the block heights at which `key` had `role`, and return those heights.
+
+    `roots` are the six Merkle roots that make up a block's state root. Raises ProofError or DecodeError if
+    the proof is invalid.
+    """
     value = check_entry(roots, Bucket.ROLES, role_key(role, key), proof)
     return RoleEntry(intervals=()) if value is None else RoleEntry.decode(value)
 
@@ -127,7 +142,10 @@ def read_path(value: Value, name: str) -> tuple[bytes, ...]:
 
 
 def read_sub_roots(value: Value) -> tuple[bytes, ...]:
-    """Split a decoded byte string into the six sub-roots of a state root. Raises DecodeError if it is malformed."""
+    """Split a proof's byte string into the six Merkle roots that make up a block's state root.
+
+    Raises DecodeError if `value` is not a byte string of the right length.
+    """
     packed = as_bytes(value, "sub-roots", size=SUB_ROOTS_BYTES)
     return split_fixed(packed, "sub-roots", size=HASH_BYTES, max_items=len(SUB_ROOTS))
 
@@ -146,7 +164,11 @@ def _read_sealed(value: Value) -> SealedHeader:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RoleProof:
-    """A proof of whether a key had a role. It covers all heights up to one block after its header `anchor`."""
+    """A proof of the block heights at which a key had a role, such as producer.
+
+    It is made from the state after the block `anchor`. Role changes take effect one block later, so it covers
+    all heights up to and including the next block.
+    """
 
     anchor: SealedHeader
     """Header of the block whose state root the proof refers to."""
@@ -175,8 +197,8 @@ class RoleProof:
         """Verify the proof and return whether the key had the role at block ``height``.
 
         Raises:
-            ProofError, DecodeError: the proof is invalid, or the height is more than one above the anchor
-                block.
+            ProofError, DecodeError: the proof is invalid, or too old. It covers heights only up to one block
+                after the one that it was made from.
         """
         known = self.anchor.height + 1
         if not 0 <= height <= known:
@@ -184,7 +206,7 @@ class RoleProof:
         return self.check().holds_at(height)
 
     def encode(self) -> bytes:
-        """Return canonical MessagePack."""
+        """Encode this proof of a key's role as canonical MessagePack."""
         values = [self.anchor.encode(), b"".join(self.sub_roots), self.role, self.key, self.entry.values()]
         return pack(values)
 
@@ -234,7 +256,7 @@ class HeaderProof:
         )
 
     def encode(self) -> bytes:
-        """Return canonical MessagePack."""
+        """Encode this proof that one header descends from another as canonical MessagePack."""
         roots, path = b"".join(self.sub_roots), b"".join(self.path)
         return pack([self.anchor.encode(), roots, self.header.encode(), path])
 

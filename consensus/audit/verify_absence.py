@@ -1,7 +1,8 @@
 """Verifies a proof that an image's pixels are not registered, and decides what it shows.
 
-Anyone can create an empty chain on which nothing is registered. The proof therefore counts only if one of the
-auditor's trust anchors (:class:`.judgement.Own`) covers its newest block.
+Anyone can create an empty chain on which nothing is registered. The proof therefore counts only if the
+auditor can confirm that its newest block is on the real chain, for example from its own block headers
+(:class:`.judgement.TrustAnchors`).
 
 Source: ``docs/proof-files.md``, section "Proof of absence".
 """
@@ -42,13 +43,13 @@ from .state_proof import INDEX_ROOT, check_ancestor, check_sub_roots
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JudgedAbsence:
-    """The result of verifying a proof of absence against the auditor's trust anchors."""
+    """The result of verifying a proof that an image is not registered."""
 
     result: Result
     """The outcome of verifying a proof that an image is not registered.
 
-    It is NOT_FOUND for a valid proof that a trust anchor covers, UNVOUCHED for a valid proof without one, and
-    FAILED for an invalid proof.
+    NOT_FOUND means that the proof is valid and comes from the real chain. UNVOUCHED means that it is valid,
+    but the auditor cannot confirm the chain. FAILED means that it is invalid.
     """
     headline: str
     """The result as one sentence for the user."""
@@ -65,9 +66,10 @@ class JudgedAbsence:
 
 
 def judge_absence(file: AbsenceFile, own: TrustAnchors, *, pixel_hash: bytes | None = None) -> JudgedAbsence:
-    """Verify a proof that an image is not registered, using the auditor's trust anchors `own`.
+    """Verify a proof that an image is not registered, and return the audit result.
 
-    If ``pixel_hash`` is given, the proof must be about that hash. A bad proof gives FAILED, not an exception.
+    `own` is what the auditor already trusts about the chain, such as its own block headers. If ``pixel_hash``
+    is given, the proof must be about that hash. A bad proof gives FAILED, not an exception.
     """
     anchor, seen = file.anchor, own.seen
     headers = own.headers if own.headers is not None and own.headers.at(anchor.height) is not None else None
@@ -101,7 +103,10 @@ def judge_absence(file: AbsenceFile, own: TrustAnchors, *, pixel_hash: bytes | N
 
 
 class _AbsenceChecks:
-    """The checks of one proof of absence. Each returns a status and a detail, or raises ConsensusError."""
+    """The steps of verifying a proof that an image is not registered.
+
+    Each `check_` method returns a status and a description, or raises ConsensusError.
+    """
 
     def __init__(self, file: AbsenceFile, own: TrustAnchors, pixel_hash: bytes | None) -> None:
         self.file = file

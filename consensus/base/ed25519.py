@@ -39,17 +39,21 @@ _POINT_BYTES: Final = 32
 
 
 def _small_order_encodings() -> frozenset[bytes]:
-    """Return all 14 encodings of the 8 points of small order: 8 canonical ones and 6 that are not.
+    """List every 32-byte encoding of the Ed25519 points of small order, so that they can be rejected.
 
-    The y coordinates are 1 (order 1), -1 (order 2), 0 (order 4, two points) and ±y8 (order 8, four points).
-    Not canonical: y = p and y = p + 1, and x = 0 with the sign bit set.
+    There are 8 such points. Their y coordinates are 1 (order 1), -1 (order 2), 0 (order 4, two points) and
+    ±y8 (order 8, four points). Besides the 8 canonical encodings there are 6 others: those with y = p or y =
+    p + 1, and those with x = 0 and the sign bit set.
     """
     ys = (0, 1, FIELD_PRIME - 1, _Y_OF_ORDER_8, FIELD_PRIME - _Y_OF_ORDER_8, FIELD_PRIME, FIELD_PRIME + 1)
     return frozenset((y | sign).to_bytes(_POINT_BYTES, "little") for y in ys for sign in (0, _SIGN_BIT))
 
 
 SMALL_ORDER_ENCODINGS: Final = _small_order_encodings()
-"""Encodings of small-order points, which are rejected both as public key A and as signature point R."""
+"""Byte strings that are never accepted as an Ed25519 public key, or as the point R of a signature.
+
+They encode curve points of small order, which Ed25519 libraries treat inconsistently.
+"""
 
 
 def _point_problem(encoding: bytes) -> str | None:
@@ -89,7 +93,11 @@ def check_public_key(key: bytes) -> None:
 
 @lru_cache(maxsize=4096)
 def has_prime_order(key: bytes) -> bool:
-    """Return whether a key is a canonical point of the prime-order subgroup, with no small-order component."""
+    """Return whether an Ed25519 public key is one whose signatures all libraries verify alike.
+
+    That is the case if it is the canonical encoding of a point in the curve's prime-order subgroup. Keys that
+    were generated normally always are.
+    """
     return _point_problem(key) is None and crypto_core_ed25519_is_valid_point(key)
 
 

@@ -23,9 +23,10 @@ MAX_DEPTH = 6
 """Deepest allowed nesting of arrays. The deepest structure in the protocol needs four levels."""
 
 VALUES_PER_ITEM = 16
-"""Factor that limits the total elements of all arrays in a decoded value, relative to the limit for one array.
+"""Limits the memory that decoding one MessagePack value can use.
 
-This bounds memory use: an empty array is one byte on the wire but 64 bytes in memory.
+All arrays in the value together may have this many times the elements allowed in a single array. The limit is
+needed because an empty array is one byte on the wire but 64 bytes in memory.
 """
 
 _FORBIDDEN_RANGES = ((0x00, 0x1F), (0x7F, 0x9F), (0x2028, 0x202E), (0x2066, 0x2069))
@@ -41,9 +42,10 @@ PACK_BUFFER_BYTES = 1_024
 """Initial buffer size for encoding. Allocating msgpack's default of 1 MiB costs more than encoding a small value."""
 
 QUICK_BYTES_MAX = 8_192
-"""Largest input that is first tried with the fast msgpack decoder.
+"""Inputs up to this size are first decoded with the fast msgpack library, before the slower strict decoder.
 
-That decoder allocates the claimed length of each array up front, which larger malicious inputs could abuse.
+The library allocates memory for the claimed length of each array up front, which an attacker could abuse with
+a larger input.
 """
 
 U8, U16, U32, U64 = 8, 16, 32, 64
@@ -98,9 +100,11 @@ _PLAIN = frozenset((int, bytes, bool, str, type(None)))
 
 
 def _unpack_quickly(data: bytes, max_items: int, max_depth: int) -> Value:
-    """Decode a small input with the msgpack library. Return None if in doubt, so that `_StrictDecoder` decides.
+    """Try to decode a small input with the msgpack library, which is faster than this module's own decoder.
 
-    The library always encodes the shortest form, so a value that re-encodes to the same bytes was canonical.
+    Return None if the input may be invalid, and the caller then uses `_StrictDecoder`. The result is encoded
+    again to check that the input was canonical: the library always writes the shortest form, so the bytes
+    must be the same.
     """
     try:
         value: Value = msgpack.unpackb(data, max_array_len=max_items, max_map_len=0, max_ext_len=0)

@@ -16,18 +16,17 @@ from .exit_codes import ExitCode, ReportedError
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rule:
-    """A named rule of the protocol, and how a node reacts when it is broken.
+    """A named rule of the protocol, and how a node reacts to a block or statement that breaks it.
 
-    `permanent` is False if the same object may become valid later, when time passes or a parent arrives.
+    `permanent` is False if the block or statement may become valid later, when time passes or a parent
+    arrives.
 
-    `punish` says whether the peer that sent the object is penalised. It is False for rules that an honest
-    peer can break in a race, such as a sequence number that has just been used or a statement that has just
-    expired.
+    `punish` says whether the peer that sent it is penalised. It is False for rules that an honest peer can
+    break through bad timing, for example by relaying a statement that has just expired.
 
-    `cacheable` says whether a block that breaks the rule may be remembered as invalid by its hash. It is
-    False for a bad signature or a mismatched body, which anyone can attach to a valid header. A statement
-    rejected outside a block is never remembered by its id, because sequences, references and roles change
-    with the chain.
+    `cacheable` says whether the node may remember the block's hash as invalid. It is False for a bad
+    signature or a mismatched body, which anyone can attach to a valid header. A statement that is rejected
+    outside a block is never remembered as invalid, because it may become valid as the chain changes.
     """
 
     code: str
@@ -86,7 +85,7 @@ _ALL: Final = (
 )
 
 RULES: Final[Mapping[str, Rule]] = MappingProxyType({rule.code: rule for rule in _ALL})
-"""Every rule by its code."""
+"""All rules that a block or statement must follow, keyed by the code shown in errors, such as `high-hash`."""
 
 
 class ConsensusError(ReportedError):

@@ -21,9 +21,16 @@ class ExitCode(IntEnum):
     OUTDATED = 6
     """The network has upgraded to a protocol version that this release does not support."""
     WITHDRAWN = 7
-    """The audited image is registered, but it or its model or training data was withdrawn, or its key is disputed."""
+    """The audited image is registered, but the registration no longer stands.
+
+    The image, its model or its training data was withdrawn, or its author's key was reported as compromised.
+    """
     UNVOUCHED = 8
-    """The audit is inconclusive: there is no trust anchor for the chain, or the node may not know all registrations."""
+    """The audit is inconclusive.
+
+    Either the proof could not be confirmed to come from the real chain, or the node that was asked may not
+    know all registrations.
+    """
     INTERNAL = 70
     """An internal error, which is a bug in facechain."""
     INTERRUPTED = 130

@@ -55,14 +55,18 @@ def append(nodes: Nodes, size: int, leaf_hash: bytes) -> int:
 
 
 def _peaks(size: int) -> list[tuple[int, int]]:
-    """Return (level, index) of the perfect subtrees that make up the tree, widest (leftmost) first."""
+    """Split a Merkle tree of `size` leaves into its largest complete subtrees, each with a power of two of leaves.
+
+    Return the (level, index) of each subtree's root, from left (largest) to right (smallest).
+    """
     return [(level, (size >> level) - 1) for level in reversed(range(size.bit_length())) if size >> level & 1]
 
 
 def _fold(nodes: Nodes, peaks: list[tuple[int, int]]) -> bytes:
-    """Return the Merkle root over `peaks`, the (level, index) of adjacent perfect subtrees, widest first.
+    """Combine adjacent complete subtrees of a Merkle tree into one root hash.
 
-    They are combined from the right, as in RFC 6962.
+    `peaks` has the (level, index) of each subtree's root, largest first, and `nodes` stores their hashes.
+    They are combined from right to left, as in RFC 6962.
     """
     computed = _node(nodes, *peaks[-1])
     for level, index in reversed(peaks[:-1]):

@@ -24,7 +24,10 @@ _CHANGE_FIELDS: Final = 4
 
 
 class Bucket(StrEnum):
-    """The key-value tables (buckets) of the chain state. Table `X_TREE` stores the sparse Merkle tree over table `X`."""
+    """The names of the key-value tables that make up the chain state.
+
+    A table whose name ends in `-tree` stores the sparse Merkle tree over the table without that suffix.
+    """
 
     ROLES = "roles"
     ROLES_TREE = "roles-tree"
@@ -72,7 +75,10 @@ class StateReader(Protocol):
 
 
 class Change(NamedTuple):
-    """The old and new value of one state key, where None means absent. It is a tuple because a block makes many."""
+    """A change to one key of the chain state: its old and its new value, where None means that the key is absent.
+
+    This is a named tuple, which is cheap to create, because one block can make many changes.
+    """
 
     bucket: Bucket
     key: bytes
@@ -82,7 +88,10 @@ class Change(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Delta:
-    """The state changes of one block, sorted by (bucket name, key). Each changed key appears exactly once."""
+    """All changes that one block makes to the chain state, sorted by table name and key.
+
+    Each changed key appears exactly once.
+    """
 
     changes: tuple[Change, ...]
 
@@ -99,7 +108,7 @@ class Delta:
         )
 
     def encode(self) -> bytes:
-        """Return canonical MessagePack: an array of [bucket str, key bin, old bin|nil, new bin|nil]."""
+        """Encode the state changes as a MessagePack array with one [table, key, old value, new value] per change."""
         return pack([[c.bucket, c.key, c.old, c.new] for c in self.changes])
 
     @classmethod
@@ -135,10 +144,13 @@ def _check_order(changes: tuple[Change, ...]) -> None:
 
 
 class Overlay:
-    """A layer of uncommitted changes on top of a state reader, which is never modified.
+    """Collects changes to the chain state in memory, without modifying the underlying state.
 
-    Reads see the changes first. Building the delta reads each changed key from the reader once more. An
-    overlay is itself a reader, so overlays can be stacked, and the upper one merged (`take`) or discarded.
+    Reads return the changed value if there is one, and otherwise the underlying value. One overlay can be put
+    on top of another to try out changes, which are then either merged into the lower one (`take`) or
+    discarded.
+
+    Listing the changes (`delta`) reads each changed key from the underlying state once more.
     """
 
     def __init__(self, reader: StateReader) -> None:
@@ -165,7 +177,11 @@ class Overlay:
         return BucketView(self, name)
 
     def apply(self, changes: Iterable[Change]) -> None:
-        """Write the `new` value of every change. Raises ValueError if the current value is not its `old` one."""
+        """Apply saved state changes to this overlay.
+
+        Each change records the value that it replaces. Raises ValueError if a key does not currently have
+        that value.
+        """
         for change in changes:
             if self.get(change.bucket, change.key) != change.old:
                 raise ValueError(
@@ -184,7 +200,7 @@ class Overlay:
                 yield bucket, key, new
 
     def take(self, upper: Overlay) -> None:
-        """Merge in the changes of an overlay that is stacked on this one."""
+        """Copy into this overlay the uncommitted changes of `upper`, another overlay that was built on top of it."""
         for bucket, entries in upper._changed.items():
             self._changed[bucket].update(entries)
 

@@ -1,7 +1,7 @@
 """Merkle trees over a list of leaves, with inclusion and consistency proofs, as in Certificate Transparency.
 
 The functions here take a list of leaf hashes and compute the tree from scratch. The stored tree that grows
-with the chain is in :mod:`.history`.
+with the chain is in :mod:`.history_tree`.
 
 Source: RFC 6962 section 2.1 (trees), RFC 9162 section 2.1 (the same trees, with verification algorithms).
 """
@@ -41,7 +41,7 @@ def _parents(level: Sequence[bytes]) -> list[bytes]:
 
 
 def root(leaf_hashes: Sequence[bytes]) -> bytes:
-    """Return the root over the leaf hashes in order: MTH of RFC 6962, computed level by level."""
+    """Return the Merkle root over a list of leaf hashes, as RFC 6962 defines it (the Merkle Tree Hash)."""
     if not leaf_hashes:
         return EMPTY_ROOT
     level = leaf_hashes
@@ -113,7 +113,11 @@ def consistency_proof(leaf_hashes: Sequence[bytes], old_size: int) -> tuple[byte
 
 
 def _subproof(leaves: Sequence[bytes], old_size: int, *, whole: bool) -> list[bytes]:
-    """Return SUBPROOF of RFC 6962. `whole` means that the subtree is the entire old tree, whose root is known."""
+    """Compute part of a proof that an older Merkle tree is a prefix of a newer one (SUBPROOF in RFC 6962).
+
+    `leaves` are those of one subtree, and the first `old_size` of them belong to the older tree. `whole` is
+    True if they make up the entire older tree, whose root the verifier already knows.
+    """
     size = len(leaves)
     if old_size == size:
         return [] if whole else [root(leaves)]
@@ -189,7 +193,10 @@ def check_consistency(
 def _fold_consistency(
     old_size: int, new_size: int, old_root: bytes, proof: Sequence[bytes]
 ) -> tuple[bytes, bytes]:
-    """Return the old and the new root that the proof leads to, for 0 < old size < new size."""
+    """Recompute the roots of an older and a newer Merkle tree from the proof that one is a prefix of the other.
+
+    Return (old root, new root). The sizes must satisfy 0 < `old_size` < `new_size`.
+    """
     # An old tree that is perfect is itself the first node of the path, so the proof leaves it out.
     path = list(proof) if old_size & (old_size - 1) else [old_root, *proof]
     if not path:

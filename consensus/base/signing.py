@@ -25,7 +25,11 @@ REMEMBERED_BYTES: Final = 256
 
 
 class Purpose(StrEnum):
-    """The domain separation label of a signature. It is part of the signed bytes and must not contain a slash."""
+    """What a signature is for, such as signing a statement or a block.
+
+    The label is part of the signed bytes, so a signature made for one purpose is invalid for any other. A
+    label must not contain a slash.
+    """
 
     STATEMENT = "statement"
     SEAL = "seal"
@@ -84,7 +88,11 @@ class _Key:
         return cls(Ed25519PrivateKey.from_private_bytes(seed))
 
     def sign(self, purpose: Purpose, network_id: bytes, *parts: bytes) -> bytes:
-        """Return the 64-byte signature; ValueError when this type of key does not sign for `purpose`."""
+        """Sign `parts` for one purpose on one network, and return the 64-byte signature.
+
+        Raises ValueError if this kind of key is not meant for `purpose`, as when a node key is asked to sign
+        a block.
+        """
         if purpose not in self.purposes:
             allowed = ", ".join(sorted(self.purposes))
             raise ValueError(f"{type(self).__name__}: expected a purpose of {allowed}, got {purpose.value}")

@@ -45,9 +45,11 @@ _BIT: Final = tuple(1 << (KEY_BITS - 1 - depth) for depth in range(KEY_BITS))
 
 
 class _Subtree(NamedTuple):
-    """A subtree after an update: its hash and, if it is a single leaf, that leaf's key ‖ value hash.
+    """The result of updating one subtree of a sparse Merkle tree.
 
-    An inner node has already been stored. A leaf has not, because it may still move up.
+    `hash` is the subtree's new hash. If the subtree is now a single leaf, `leaf` is that leaf's key followed
+    by the hash of its value. Such a leaf has not been stored yet, because it may still move up the tree. A
+    larger subtree has already been stored.
     """
 
     hash: bytes
@@ -58,7 +60,11 @@ _EMPTY_SUBTREE: Final = _Subtree(EMPTY, None)
 
 
 def node_key(depth: int, path: int) -> bytes:
-    """Return the storage key of a tree node. `path` is a 256-bit number that is zero after its first `depth` bits."""
+    """Return the database key under which a node of a sparse Merkle tree is stored.
+
+    The first `depth` bits of the 256-bit number `path` are the left (0) and right (1) turns from the root to
+    the node. Its other bits must be zero.
+    """
     return _DEPTH_BYTES[depth] + path.to_bytes(HASH_BYTES, "big")[: _PATH_BYTES[depth]]
 
 
@@ -121,10 +127,13 @@ class _TreeUpdate:
         self.value_hashes = value_hashes
 
     def change(self, depth: int, path: int, low: int, high: int, *, stored: bool = False) -> _Subtree:
-        """Apply the changes with index `low <= i < high` to the subtree at (depth, path), and return the result.
+        """Update one subtree of the stored Merkle tree, and return its new state.
 
-        Unless the result is an inner node, the caller must update what is stored at (depth, path) itself.
-        `stored` means that the parent node shows this subtree as non-empty.
+        `depth` and `path` locate the subtree. The changes that fall into it are those to
+        `self.keys[low:high]`. `stored` is True if the parent says that the subtree is not empty, so that it
+        must be found in storage.
+
+        If the subtree ends up empty or as a single leaf, the caller must update its storage entry.
         """
         node = _require(self.nodes, depth, path) if stored else _load(self.nodes, depth, path)
         if node is None or node[:1] == LEAF_PREFIX:
@@ -144,7 +153,10 @@ class _TreeUpdate:
         return self._collapse(depth, path, (old_left, left), (old_right, right))
 
     def _join(self, depth: int, path: int, left: _Subtree, right: _Subtree) -> _Subtree:
-        """Store an inner node, and any of its children that are leaves, whose position is now final."""
+        """Store the tree node that has the subtrees `left` and `right` as children, and return it.
+
+        A child that is a single leaf is stored too, because it can no longer move up the tree.
+        """
         if left.leaf is not None:
             self.nodes.put(node_key(depth + 1, path), LEAF_PREFIX + left.leaf)
         if right.leaf is not None:
@@ -176,14 +188,22 @@ class _TreeUpdate:
         return self._join(depth, path, left[1], right[1])
 
     def _settled(self, depth: int, path: int, side: _Subtree) -> _Subtree:
-        """Return the subtree `side` at (depth, path), reading its key and value hash from storage if it is one leaf."""
+        """Find out whether the subtree `side` is a single leaf, reading it from storage if necessary.
+
+        Return the subtree, with its `leaf` field filled in if it is one. `depth` and `path` locate it in the
+        tree.
+        """
         if side.leaf is not None:
             return side
         node = _require(self.nodes, depth, path)
         return _Subtree(side.hash, node[1:] if node[:1] == LEAF_PREFIX else None)
 
     def _rebuild(self, depth: int, path: int, low: int, high: int, old_leaf: bytes | None) -> _Subtree:
-        """Rebuild a subtree that is empty or has only `old_leaf`, applying the changes with index `low <= i < high`."""
+        """Apply changes to a subtree that was empty or had only the leaf `old_leaf`, by rebuilding it.
+
+        `depth` and `path` locate the subtree. The changes that fall into it are those to
+        `self.keys[low:high]`.
+        """
         entries = {}
         if old_leaf is not None:
             entries[old_leaf[:HASH_BYTES]] = old_leaf
@@ -225,7 +245,11 @@ class SparseProof:
     terminal: tuple[bytes, bytes] | None
 
     def encode(self) -> bytes:
-        """Return canonical MessagePack: [siblings concatenated bin, nil | key ‖ value hash bin]."""
+        """Encode the proof as a MessagePack array of two items.
+
+        The first is the sibling hashes, concatenated. The second is the key and value hash of the leaf at
+        which the path ends, or nil if it ends at no leaf.
+        """
         return pack([b"".join(self.siblings), None if self.terminal is None else b"".join(self.terminal)])
 
     @classmethod

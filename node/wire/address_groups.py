@@ -13,7 +13,10 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from typing import Final
 
 GROUP_BITS: Final = {4: 16, 6: 32}
-"""Prefix length that defines the network group of a public address, by IP version."""
+"""For each IP version, how many leading bits two public addresses must share to count as one network.
+
+The node limits its connections per network, because an attacker can easily get many addresses in one.
+"""
 
 _CACHED: Final = 8_192
 
@@ -56,7 +59,11 @@ def reach_of(host: str) -> Reach | None:
 
 @lru_cache(maxsize=_CACHED)
 def network_group(host: str) -> str:
-    """Return the /16 (IPv4) or /32 (IPv6) of a public address. Any other host is its own group."""
+    """Return the network that `host` belongs to, so that the node can limit its peers per network.
+
+    For a public IP address, this is its /16 (IPv4) or /32 (IPv6) range. Any other host is a network of its
+    own.
+    """
     if reach_of(host) is not Reach.PUBLIC:
         return canonical_host(host) or host
     address = ip_address(canonical_host(host) or host)
@@ -64,11 +71,11 @@ def network_group(host: str) -> str:
 
 
 def may_advertise(source: str, host: str) -> bool:
-    """Return whether to accept the address `host` when a peer at `source` advertises it.
+    """Return whether to accept the address `host` of another node when the peer at `source` announces it.
 
-    A peer may not advertise an address of narrower scope than its own, such as a private address from the
-    internet. Host names are accepted only from the operator, because their DNS owner could direct the node
-    anywhere.
+    A peer on the internet is not allowed to announce private or loopback addresses. A peer on a private
+    network is not allowed to announce loopback addresses. Host names are never accepted from peers, because
+    the owner of the DNS entry could direct this node anywhere.
     """
     near, far = reach_of(source), reach_of(host)
     return near is not None and far is not None and far >= near

@@ -1,7 +1,7 @@
-"""Fills reply messages with as many statements or image files as fit into one frame.
+"""Builds replies to peers that contain as many of the requested statements or image files as fit.
 
-Frames of statements are filled up to `CHUNK_BYTES`, which always leaves space for one statement of the
-largest size. Only the statement hashes of an unusually long body can make a frame larger.
+A reply with statements is filled up to 1.25 MiB (`CHUNK_BYTES`), which is enough for the largest possible
+statement. It can be larger only if it also lists the hashes of all statements in an unusually long block.
 """
 
 from __future__ import annotations
@@ -14,16 +14,17 @@ from .limits import CHUNK_BYTES, MAX_FILE_CHUNK_BYTES, MAX_INVENTORY
 from .messages import BodyChunk, Files, GetFiles, Statements
 
 _PREFIX_BYTES = 5
-"""Largest MessagePack length prefix of one item, and of the array around the items."""
+"""Bytes to reserve for the MessagePack length prefix of each statement in a reply, and of the list itself."""
 
 
 def cut_body_chunk(
     *, block_hash: bytes, leaves: Sequence[bytes], byte_count: int, statements: Sequence[bytes], start: int
 ) -> BodyChunk:
-    """Return the largest chunk of a block's body that starts at statement index `start` and fits in a frame.
+    """Build one reply to a peer that is downloading a block, with as many statements as fit into a message.
 
-    `statements` is the whole body. `leaves` has the hashes of all statements if `GetBody.with_leaves` asked
-    for them, and is otherwise empty. Raises ValueError if `start` is past the last statement.
+    `statements` are all statements of the block, and the reply begins with number `start`. `leaves` has the
+    hashes of all of them if the peer asked for those, and is otherwise empty. Raises ValueError if `start` is
+    past the last statement.
     """
     if start and start >= len(statements):
         raise ValueError(f"start: expected less than {len(statements)}, got {start}")
@@ -53,7 +54,10 @@ def cut_statements(statements: Sequence[bytes]) -> Statements:
 
 
 def _count_fitting(items: Sequence[bytes], start: int, budget_bytes: int) -> int:
-    """Return how many items from index `start` fit in `budget_bytes`, assuming the longest length prefixes."""
+    """Return how many of `items`, from position `start` on, fit into `budget_bytes` as a MessagePack array.
+
+    The count is cautious: it assumes that every item needs the longest length prefix.
+    """
     left = budget_bytes - _PREFIX_BYTES
     count = 0
     for position in range(start, len(items)):

@@ -52,10 +52,13 @@ def disconnect_frame(reason: str, detail: str = "") -> bytes:
 
 
 def frame_spec(frame: bytes) -> MessageSpec:
-    """Check a received frame's type and size without parsing it, and return the specification of its type.
+    """Identify the type of a message received from a peer, and check its size, without parsing it.
+
+    Return the limits and other rules for that type of message.
 
     Raises:
-        PeerFault: unknown-message or oversized-message.
+        PeerFault: the type is unknown (unknown-message), or the message is too large for it
+            (oversized-message).
     """
     spec = BY_NUMBER.get(frame[0]) if frame else None
     if spec is None:

@@ -39,7 +39,10 @@ PROBE_POLL_SECONDS: Final = 0.05
 """How often `PeerConnection.probe` checks whether the peer has sent anything."""
 
 SURELY_WAITED_SECONDS: Final = 0.0002
-"""If receiving a frame took at least this long, the receiving task must have let other asyncio tasks run."""
+"""A receive call that took at least this long is assumed to have let other asyncio tasks run.
+
+After a faster call, the connection yields to the event loop itself, so that a busy peer cannot starve them.
+"""
 
 _SEND_ERRORS: Final = (ConnectionError, aiohttp.ClientError)
 
@@ -79,9 +82,10 @@ class PeerConnection:
         self._queue: deque[bytes] = deque()
         self._queued_bytes = 0
         self._waited_seconds = 0.0
-        """Total time spent waiting for the peer's frames.
+        """Total time that this node has spent waiting for messages from the peer.
 
-        Ping timeouts are measured in it, so that this node's own delays never count against the peer.
+        Only this time counts towards a ping timeout. A peer is thus not blamed when this node is too busy to
+        read its answer.
         """
         self._waited_before_ping = 0.0
         self._listens_since: float | None = None
@@ -184,10 +188,10 @@ class PeerConnection:
             self._check_open()
 
     def offer(self, message: Message) -> bool:
-        """Queue a message if that is possible without waiting, and return whether it was queued.
+        """Send a message to the peer only if that needs no waiting, and return whether it was queued for sending.
 
-        It is not queued if other frames are waiting, its rate limit is reached, it is invalid, or the
-        connection has ended.
+        The message is dropped if the send queue is not empty, or if the rate limit for its type has been
+        reached. It is also dropped if it is invalid or the connection has ended.
         """
         if self._failure is not None or self._queued_bytes:
             return False
@@ -220,9 +224,9 @@ class PeerConnection:
             raise self._fail(self._slow_reader()) from None
 
     async def probe(self, seconds: float) -> None:
-        """Ping the peer, and drop the connection if no frame arrives within `seconds`.
+        """Test whether the peer is still there: ping it, and drop the connection if it sends nothing for `seconds`.
 
-        Only time during which this node is reading from the connection counts.
+        Time during which this node is not reading from the connection does not count.
         """
         try:
             if not self.session.awaits_pong:
@@ -376,7 +380,11 @@ class PeerConnection:
             self._socket.shutdown(socket.SHUT_RDWR)
 
     async def _end(self, failure: WireError) -> WireError:
-        """Close the connection because of `failure`, unless it is already closed. Return the first failure."""
+        """Close the connection because of `failure`, and wait until it is closed.
+
+        Return the error to raise. That is `failure`, unless an earlier error had already ended the
+        connection.
+        """
         if self._closing is None:
             in_order = self._failure is None
             self._failure = self._failure or failure.again()

@@ -17,7 +17,11 @@ class Deadline:
     __slots__ = ("_due", "_loop", "_on_due", "_seconds", "_timer")
 
     def __init__(self, seconds: float, on_due: Callable[[], None]) -> None:
-        """Call `on_due` once whenever `seconds` pass after a `begin` without another `begin` or `end`."""
+        """Create a countdown of `seconds` that calls `on_due` when it runs out.
+
+        The countdown does not run until `begin` starts it. Calling `begin` again restarts it, and `end` stops
+        it.
+        """
         self._seconds = seconds
         self._on_due = on_due
         self._loop = asyncio.get_running_loop()
@@ -31,7 +35,7 @@ class Deadline:
             self._timer = self._loop.call_at(self._due, self._on_timer)
 
     def end(self) -> None:
-        """Stop the countdown, leaving the timer in place for the next `begin`."""
+        """Stop the countdown. The asyncio timer behind it is not cancelled, so that the next `begin` can reuse it."""
         self._due = None
 
     def close(self) -> None:

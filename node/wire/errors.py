@@ -136,7 +136,10 @@ class SelfConnection(HandshakeError):
 
 
 class AlreadyConnected(HandshakeError):
-    """The peer claims the key of a node that is already connected, and a second connection would replace the first."""
+    """The handshake was stopped because this node is already connected to a peer with the same key.
+
+    Completing it would replace the existing connection.
+    """
 
     def __init__(self, *, node_key: bytes) -> None:
         super().__init__(DisconnectReason.DUPLICATE_CONNECTION, f"node {node_key.hex()} is already connected")

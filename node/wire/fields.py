@@ -55,7 +55,7 @@ class _Scalar:
 
 @dataclass(frozen=True, slots=True)
 class Uint(_Scalar):
-    """Unsigned integer of `bits` bits."""
+    """The type of a peer message field that holds an unsigned integer of `bits` bits."""
 
     bits: int
 
@@ -97,7 +97,11 @@ class Octets(_Scalar):
 
 @dataclass(frozen=True, slots=True)
 class Packed(_Scalar):
-    """Tuple of at most `items` byte strings of `size` bytes each, packed as one byte string."""
+    """The type of a peer message field that holds a tuple of equally long byte strings, such as hashes.
+
+    There are at most `items` of them, with `size` bytes each. They are sent concatenated into one byte
+    string.
+    """
 
     size: int
     items: int
@@ -118,7 +122,10 @@ class Packed(_Scalar):
 
 @dataclass(frozen=True, slots=True)
 class Blobs:
-    """Tuple of at most `items` byte strings of 1 to `size` bytes each, packed as an array."""
+    """The type of a peer message field that holds a tuple of byte strings of varying length, such as statements.
+
+    There are at most `items` of them, with 1 to `size` bytes each. They are sent as a MessagePack array.
+    """
 
     size: int
     items: int
@@ -173,7 +180,10 @@ class Flag(_Scalar):
 
 @dataclass(frozen=True, slots=True)
 class Choice(_Scalar):
-    """A member of the enumeration `values`, whose numbers must be below 128."""
+    """The type of a peer message field that holds one member of the enumeration `values`.
+
+    The members' numbers must be below 128, so that each is encoded as one byte.
+    """
 
     values: type[IntEnum]
 
@@ -193,7 +203,11 @@ class Choice(_Scalar):
 
 @dataclass(frozen=True, slots=True)
 class RowsField:
-    """Tuple of at most `items` values of the annotated dataclass `row`, packed as an array of arrays."""
+    """The type of a peer message field that holds a tuple of small records, such as node addresses.
+
+    There are at most `items` of them, each an instance of the dataclass `row`. Each is sent as an array of
+    its fields.
+    """
 
     row: type[Any]
     items: int
@@ -225,7 +239,10 @@ _FIELDS: dict[type[Any], tuple[tuple[str, FieldType], ...]] = {}
 
 
 def fields_of(cls: type[Any]) -> tuple[tuple[str, FieldType], ...]:
-    """Return (name, field type) for every field of an annotated dataclass, in wire order."""
+    """Return the name and wire type of each field of a message dataclass, in the order in which they are sent.
+
+    The wire type is read from the field's annotation, as in `Annotated[int, Uint(64)]`.
+    """
     if cls not in _FIELDS:
         hints = get_type_hints(cls, include_extras=True)
         _FIELDS[cls] = tuple(
@@ -235,12 +252,15 @@ def fields_of(cls: type[Any]) -> tuple[tuple[str, FieldType], ...]:
 
 
 def array_bytes(cls: type[Any]) -> int:
-    """Return the largest possible encoded size of an annotated dataclass."""
+    """Return the largest number of bytes that the fields of the message dataclass `cls` can take when encoded."""
     return 1 + sum(field.max_bytes for _, field in fields_of(cls))
 
 
 def put_fields(value: Any) -> list[object]:
-    """Convert an annotated dataclass to a list for encoding. Raises DecodeError if a field is invalid."""
+    """Convert a message dataclass to a list of its field values, ready to be encoded as MessagePack.
+
+    Raises DecodeError if a field has a value that the receiving peer would reject.
+    """
     items: list[object] = []
     for name, field in fields_of(type(value)):
         item = field.put(getattr(value, name))
@@ -251,7 +271,10 @@ def put_fields(value: Any) -> list[object]:
 
 
 def take_fields(cls: type[Any], value: object, name: str) -> Any:
-    """Build an annotated dataclass from a decoded array. Raises DecodeError if a field is invalid."""
+    """Build an instance of the message dataclass `cls` from `value`, the decoded MessagePack array of its fields.
+
+    Raises DecodeError if a field is invalid. `name` identifies the message in that error.
+    """
     fields = fields_of(cls)
     items = as_array(value, name, len(fields))
     return cls(

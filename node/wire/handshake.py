@@ -62,10 +62,10 @@ class LocalNode:
     services: Service = Service.BODIES | Service.RELAY
     versions: tuple[int, int] = PROTOCOL_VERSIONS
     avoids: Callable[[bytes], bool] = lambda _node_key: False
-    """Returns True for the key of a node that this node does not want another connection to.
+    """A function that is given a peer's public key, and returns True to refuse a second connection to that peer.
 
-    The handshake then stops before sending a Proof, so that the peer does not replace its existing
-    connection.
+    The handshake then stops before this node proves its identity. The peer therefore keeps the existing
+    connection instead of replacing it.
     """
 
 
@@ -214,7 +214,12 @@ class Handshake:
         return [HandshakeDone(result=result)]
 
     def _signed_parts(self, peer: Hello, certificate_hash: bytes) -> tuple[bytes, ...]:
-        """Return the fixed-size values that both sides sign, with the initiator's first in each pair."""
+        """Return the values that each node signs to prove its identity in the handshake.
+
+        They are both nodes' nonces and public keys, the hash of the TLS certificate, and the hashes of both
+        Hello messages. In each pair, the node that opened the connection comes first. All values have a fixed
+        size.
+        """
         hellos = (self._hello, peer) if self._role is HandshakeRole.INITIATOR else (peer, self._hello)
         initiator, responder = hellos
         return (
@@ -236,7 +241,7 @@ def _decode(frame: bytes) -> Message:
 
 
 def _agree(ours: tuple[int, int], theirs: tuple[int, int]) -> int:
-    """Return the highest version in both ranges."""
+    """Return the highest wire protocol version that both nodes support, given each one's (lowest, highest)."""
     version = min(ours[1], theirs[1])
     if version < max(ours[0], theirs[0]):
         raise VersionMismatch(expected=ours, got=theirs)

@@ -134,7 +134,10 @@ class ConnectionLimits:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Limit:
-    """The description of one limit in `LIMITS`. Its `scope` is "protocol" or "policy"."""
+    """One limit of the node's networking, such as a message size or a timeout, described for the documentation.
+
+    `scope` is "protocol" if all nodes must use the same value, and "policy" if each node can choose its own.
+    """
 
     name: str
     value: float

@@ -44,7 +44,10 @@ class Service(IntFlag):
 
     NONE = 0
     BODIES = 1
-    """The node serves the body of every block from the `pruned_below` height in its `Status` onwards."""
+    """The node offers full blocks for download, except old ones that it has pruned.
+
+    Its `Status` message says from which height on it has them.
+    """
     RELAY = 2
     """The node relays statements and blocks to its peers."""
 
@@ -55,7 +58,7 @@ class Missing(IntEnum):
     BODY = 0
     STATEMENT = 1
     LEAVES = 2
-    """The block whose statement hashes were requested with `GetLeaves` is unknown. Since wire version 3."""
+    """The peer asked for the hashes of a block's statements, but the block is unknown. Since wire version 3."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,7 +79,11 @@ class Hello:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Proof:
-    """The second handshake message: the hash of the TLS certificate that the sender saw, and its signature."""
+    """The second handshake message, with which the sender proves its identity.
+
+    It has the hash of the TLS certificate that the sender saw, and the sender's signature over that hash and
+    both nodes' first messages.
+    """
 
     certificate_hash: Hash
     signature: Annotated[bytes, Fixed(limits.SIGNATURE_BYTES)]
@@ -118,10 +125,10 @@ class Status:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SendAnnouncements:
-    """Chooses how the peer announces new blocks to the sender, like Bitcoin's `sendcmpct`.
+    """Tells a peer how to announce new blocks to this node, like Bitcoin's `sendcmpct`.
 
-    With `high_bandwidth`, announcements are sent at once and include the statement hashes. Without it, their
-    `leaves` field is empty.
+    If `high_bandwidth` is True, the peer announces each block at once and includes the hashes of its
+    statements. Otherwise it leaves those hashes out.
     """
 
     high_bandwidth: Annotated[bool, Flag()]
@@ -170,11 +177,13 @@ class GetBody:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BodyChunk:
-    """Consecutive statements of a block's body, starting at index `start`.
+    """Part of a block that a peer is downloading: consecutive statements, starting with number `start`.
 
-    If requested, `leaves` has the hashes of all statements of the body. The receiver checks them and
-    `byte_count` against the body root, and can then check each statement of this and later chunks on arrival.
-    A chunk has at least one statement, unless the hashes fill the frame.
+    If the peer asked for them, `leaves` has the hashes of all statements in the block. The peer checks these
+    hashes and `byte_count`, the statements' total size, against the block's header. It can then check each
+    statement as soon as it arrives.
+
+    A chunk has at least one statement, unless the hashes leave no space for one.
     """
 
     block_hash: Hash
@@ -194,10 +203,11 @@ class BodyChunk:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AnnounceBlock:
-    """Announces a new block with its statement hashes, so that the receiver can rebuild it from its mempool.
+    """Announces a new block with the hashes of its statements, so that a peer can rebuild it from its mempool.
 
-    `leaves` is empty if the body is empty (`byte_count` is 0). It is also empty if the peer did not ask for
-    high bandwidth or the hashes do not fit, and the peer then has to request them or the body.
+    The hashes, `leaves`, are left out if the peer did not ask for them in `SendAnnouncements`, or if they do
+    not fit. The peer must then request the hashes or the whole block. An empty block has no hashes either,
+    and is recognised by a `byte_count` of 0.
     """
 
     sealed_header: Annotated[bytes, Fixed(limits.SEALED_HEADER_BYTES)]
@@ -288,9 +298,10 @@ class ShareAddresses:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GetHeldFiles:
-    """Ask which image files of a block's public batches the peer has, from index `start`. Since wire version 4.
+    """Ask a peer which of the image files registered in a block it can provide. Since wire version 4.
 
-    The images of all public batches in the block are numbered from 0, in the order of their records.
+    Only the images of public batches count. They are numbered from 0 across the whole block, in the order in
+    which it lists them. The answer begins with image number `start`.
     """
 
     block_hash: Hash
@@ -299,7 +310,11 @@ class GetHeldFiles:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HeldFiles:
-    """The reply to GetHeldFiles: a bitmap with one bit per image, highest bit first. Omitted trailing bits are 0."""
+    """Tells a peer which of a block's image files the sender can provide, in reply to GetHeldFiles.
+
+    `held` is a bitmap with one bit per image, highest bit first, beginning with image number `start`. A set
+    bit means that the sender has the file. Bits beyond the end of the bitmap count as 0.
+    """
 
     block_hash: Hash
     start: U32
@@ -308,7 +323,10 @@ class HeldFiles:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GetFiles:
-    """Ask for image files by SHA-256. `start` is a byte offset into the first file. The reply is one Files."""
+    """Ask a peer for image files by their SHA-256. The reply is one Files message.
+
+    `start` is the number of bytes to skip in the first file, for continuing the download of a large one.
+    """
 
     files: Annotated[tuple[bytes, ...], Packed(limits.HASH_BYTES, limits.MAX_FILES_ASKED)]
     start: U32
@@ -316,10 +334,13 @@ class GetFiles:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Files:
-    """The reply to GetFiles: the requested files that the sender has and that fit, in order. It may be empty.
+    """The reply to GetFiles: as many of the requested image files as the sender has and can fit, in order.
 
-    If `size` is 0, `data` contains whole files, each prefixed with its length (`node.wire.length_prefixed_files`). A
-    larger file is sent alone and in parts: `data` is then one part, and `size` is the size of the whole file.
+    `files` lists their hashes, and may be empty. Normally `size` is 0, and `data` contains the whole files,
+    each prefixed with its length.
+
+    A file that is too large for one message is sent alone, over several replies. `data` is then one piece of
+    it, and `size` is the size of the whole file.
     """
 
     files: Annotated[tuple[bytes, ...], Packed(limits.HASH_BYTES, limits.MAX_FILES_ASKED)]
@@ -374,7 +395,7 @@ class MessageSpec:
     max_bytes: int
     """Size limit of the whole frame, including the type byte."""
     per_minute: int
-    """Maximum number of messages of this type accepted per minute on one connection. This is also the burst size."""
+    """Maximum number of messages of this type that a peer may send per minute. It may send them all at once."""
     replies: tuple[type[Message], ...]
     """The message types that can answer this one. Each request gets exactly one reply."""
     phase: Phase

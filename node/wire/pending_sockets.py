@@ -1,8 +1,8 @@
-"""Limits the inbound sockets that have not completed the handshake yet.
+"""Limits how many inbound sockets can be in the handshake at once, so that idle ones cannot lock peers out.
 
-Each network group may use only some of the slots. When all slots are taken, the oldest socket of the largest
-group is evicted for a newcomer from a smaller group. An attacker who opens idle sockets therefore cannot lock
-others out.
+Sockets are grouped by the address range that they come from, such as an IPv4 /16. One range may use only some
+of the slots. When all slots are taken, a newcomer from a range with few sockets replaces the oldest socket of
+the range with the most.
 """
 
 from __future__ import annotations
@@ -13,7 +13,10 @@ from .address_groups import network_group
 
 
 class PendingSockets:
-    """Allocates slots to inbound sockets that are still in the handshake. Each slot has a ticket number."""
+    """Limits how many inbound sockets can be in the handshake at once, in total and per address range.
+
+    Each admitted socket gets a ticket number, with which the caller later frees its slot.
+    """
 
     def __init__(self, *, total: int, per_source: int) -> None:
         """Allow at most `total` sockets in the handshake, and `per_source` from one address range (such as a /16)."""

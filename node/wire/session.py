@@ -37,7 +37,10 @@ from .messages import (
 _SECONDS_PER_MINUTE: Final = 60.0
 
 SHORTEST_WAIT_SECONDS: Final = 0.001
-"""Minimum rate-limit delay. A shorter one could be lost to floating-point rounding and cause a busy loop."""
+"""Shortest time that a sender waits when it has reached a rate limit.
+
+A shorter wait could be lost to floating-point rounding, and the sender would then retry in a busy loop.
+"""
 
 _ANSWERS: Final[Mapping[type[Message], tuple[type[Message], ...]]] = MappingProxyType(
     {reply: tuple(row.message for row in MESSAGES if reply in row.replies) for reply in REPLIES}
@@ -98,9 +101,9 @@ class Session:
         self.best_round_trip_seconds: float | None = None
         """The shortest round-trip time of any ping so far."""
         self.received_bytes: Counter[str] = Counter()
-        """Bytes of accepted frames by message name."""
+        """Total bytes of the valid messages received from the peer, keyed by the name of the message type."""
         self.sent_bytes: Counter[str] = Counter()
-        """Bytes of sent frames by message name."""
+        """Total bytes of the messages sent to the peer, keyed by the name of the message type."""
 
     @property
     def awaits_pong(self) -> bool:
@@ -112,10 +115,10 @@ class Session:
         return self._sends[message].seconds_until_next(now)
 
     def outgoing(self, message: Message, now: float) -> bytes:
-        """Encode a message that is about to be queued, and record it if it expects a reply.
+        """Encode a message for sending to the peer. If it is a request, remember that a reply is now expected.
 
-        Raises ValueError if it cannot be encoded, is a handshake message, or is too new for the negotiated
-        version.
+        Raises ValueError if the message cannot be encoded, belongs to the handshake, or does not exist in the
+        wire protocol version that the two nodes agreed on.
         """
         kind = type(message)
         if BY_TYPE[kind].phase is Phase.HANDSHAKE:

@@ -171,7 +171,11 @@ class Listener:
             total=limits.max_pending_inbound, per_source=limits.max_pending_per_source
         )
         self._admissions: dict[int, asyncio.Task[None]] = {}
-        """The task of each socket that is still in the handshake, keyed by the number of its `PendingSockets` slot."""
+        """The asyncio task that handles each inbound socket during its handshake, keyed by the socket's ticket number.
+
+        The number comes from `PendingSockets`, which uses it to say which socket to close when there are too
+        many.
+        """
         self._connections: set[PeerConnection] = set()
         self._socket: socket.socket | None = None
         self._server: web.Server | None = None
@@ -242,7 +246,10 @@ class Listener:
         server: web.Server,
         context: ssl.SSLContext,
     ) -> None:
-        """Start the handshake on a new socket, evicting another pending one if necessary, or close it if refused."""
+        """Start the handshake on a newly accepted socket, or close the socket if it is refused.
+
+        If too many sockets are already in the handshake, an older one may be closed to make space.
+        """
         ticket, victim = self._places.admit(host) if self._admits_host(host) else (None, None)
         if victim is not None:
             self._admissions[victim].cancel()
@@ -256,7 +263,11 @@ class Listener:
         task.add_done_callback(lambda _: self._on_admission_done(ticket, pending))
 
     def _on_admission_done(self, ticket: int, pending: _Pending) -> None:
-        """Free a pending socket's slot, and close the socket if its handshake never finished."""
+        """Clean up after an inbound socket's handshake has succeeded, failed or been cancelled.
+
+        The socket stops counting towards the limit on handshakes in progress. If the handshake never
+        finished, the socket is closed.
+        """
         self._places.release(ticket)
         del self._admissions[ticket]
         if pending.settled.is_set():
@@ -383,7 +394,7 @@ async def _upgrade(
 
 
 def _refuse_redirects() -> aiohttp.TraceConfig:
-    """Return a trace that stops aiohttp from following a peer's HTTP redirect to some other server."""
+    """Return an aiohttp hook (a `TraceConfig`) that stops a peer from redirecting this node to another server."""
 
     async def refuse(
         _session: aiohttp.ClientSession,
