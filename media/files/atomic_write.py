@@ -1,7 +1,7 @@
 """Writes files atomically, so that a crash leaves either the whole file or none of it.
 
-The content goes into an unnamed or temporary file first. `temporary` cleans up what a killed process leaves
-behind.
+The content goes into an unnamed or temporary file first. The `temporary` module removes the temporary files
+that a killed process leaves behind.
 """
 
 # ruff: noqa: PTH105, PTH120 - thousands of small images are written at once, and paths as objects would double the time
@@ -126,7 +126,7 @@ def sync_folder(folder: Path) -> None:
 
 @contextmanager
 def _errors_naming(path: Path) -> Iterator[None]:
-    """Re-raise an OSError about a temporary file with the destination `path` as its file name."""
+    """Make file errors name the destination `path`, instead of a temporary file that the user has never heard of."""
     try:
         yield
     except OSError as error:

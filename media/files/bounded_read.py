@@ -12,7 +12,10 @@ PIECE_BYTES: Final = 2**16
 
 
 def read_bounded(file: BinaryIO, max_bytes: int) -> bytes:
-    """Read at most `max_bytes` + 1 bytes from an open file, so that the caller can detect an oversized one."""
+    """Read an open file, but stop one byte past the size limit `max_bytes`.
+
+    A result longer than `max_bytes` shows the caller that the file is too large.
+    """
     first = min(os.fstat(file.fileno()).st_size, max_bytes) + 1
     data = file.read(first)
     if len(data) < first or len(data) > max_bytes:
@@ -22,7 +25,11 @@ def read_bounded(file: BinaryIO, max_bytes: int) -> bytes:
 
 
 def read_file(path: str, max_bytes: int) -> bytes:
-    """Read a file by path, like `read_bounded` but three times as fast for small files. May raise OSError."""
+    """Read the file at `path`, but stop soon after `max_bytes`. May raise OSError.
+
+    A result longer than `max_bytes` shows the caller that the file is too large. For small files, this is
+    three times as fast as `read_bounded`.
+    """
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         wanted_bytes = min(os.fstat(descriptor).st_size, max_bytes) + 1

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from zipfile import ZipInfo
 
 NUMBERING_FILE: Final = "facechain-watermarks.json"
-"""The name of the JSON file in which `facechain mark` records the number in each image's watermark."""
+"""The name of the JSON file in which `facechain mark` records which number it hid in each image's watermark."""
 SYSTEM_FILE_NAMES: Final = frozenset({"thumbs.db", "ehthumbs.db", "desktop.ini", "picasa.ini", "icon\r"})
 """Lower-case names of files that operating systems and image viewers leave in folders."""
 
@@ -52,10 +52,11 @@ _CODE_PAGES: Final = (
     ("gbk", _CHINESE_WORD),
     ("cp950", _CHINESE_WORD),
 )
-"""The (code page, pattern) candidates for zip member names that are not UTF-8, in the order they are tried.
+"""The Chinese and Japanese encodings to try, in order, for file names in a zip archive that are not UTF-8.
 
-A code page is chosen only if at least one decoded name matches its pattern. A wrong guess gives wrong
-characters, but never turns the second byte of a character into a backslash.
+Each comes with a pattern for real words of its language. An encoding is chosen only if at least one decoded
+name matches that pattern. A wrong guess gives wrong characters, but never turns the second byte of a
+character into a backslash.
 """
 
 
@@ -65,7 +66,10 @@ def is_system_file(path: str) -> bool:
 
 
 def system_prefix_of(path: str) -> str:
-    """Return the path up to its first hidden or system component, or "" if it has none."""
+    """Cut a path off after its first hidden or system file or folder: `a/.git/config` gives `a/.git`.
+
+    Return "" if the path has no such component.
+    """
     parts = path.split("/")
     for count, part in enumerate(parts, 1):
         is_hidden = part.startswith(".") and part not in {".", ".."}
@@ -104,7 +108,10 @@ def _has_utf8_flag(member: ZipInfo) -> bool:
 
 
 def _raw_name(member: ZipInfo) -> bytes:
-    """Recover the raw bytes of a name without the UTF-8 flag, which `zipfile` decoded as code page 437."""
+    """Return a zip member's name as the bytes stored in the archive, so that another encoding can be tried.
+
+    This undoes the work of `zipfile`, which decodes every name that is not flagged as UTF-8 as code page 437.
+    """
     return member.orig_filename.encode("cp437", "replace")
 
 
@@ -121,7 +128,10 @@ def _legacy_codec(names: list[bytes]) -> str:
 
 
 def _unicode_path(member: ZipInfo) -> str | None:
-    """Return the name in Info-ZIP's Unicode Path field (APPNOTE 4.6.9), or None if that is absent or stale."""
+    """Return the UTF-8 copy of a member's name that some zip tools store in an extra field (APPNOTE 4.6.9).
+
+    Return None if there is no such field, or if its checksum shows that the member has been renamed since.
+    """
     extra, at = member.extra, 0
     while at + 4 <= len(extra):
         kind, size = struct.unpack_from("<HH", extra, at)

@@ -56,7 +56,10 @@ class Source(Protocol):
         ...
 
     def head(self, name: str) -> bytes:
-        """Return a file's first `HEAD_BYTES`. Raise FileRejected if it is missing or damaged."""
+        """Return the first few bytes of a file, enough to identify its format.
+
+        Raise FileRejected if the file is missing or damaged.
+        """
         ...
 
     def describe(self, name: str) -> str:
@@ -77,9 +80,11 @@ class FolderSource:
     ) -> None:
         """List the files below `root`, except those in the subfolder `skip`.
 
-        With `follow_links`, links to files are followed, and `head` returns nothing for broken links and
-        special files, so that only their suffix can make them count as images. Links to folders are never
+        Symbolic links to files are followed only if `follow_links` is true. Links to folders are never
         followed.
+
+        With `follow_links`, broken links, pipes and devices look empty to `head`, which otherwise raises an
+        error. They then count as images only if their names have an image suffix.
         """
         self._root = root
         self._follow_links = follow_links
@@ -124,7 +129,10 @@ class FolderSource:
         return _link_error(self.describe(name), self._error)
 
     def _entries(self, folder: Path) -> Iterator[os.DirEntry[str]]:
-        """List a folder. An unreadable one is an error, or half a batch would be registered as if it were complete."""
+        """Yield the entries of one folder, and raise an error if the folder is unreadable.
+
+        Skipping it silently would let the user register only some of their images without noticing.
+        """
         try:
             with os.scandir(folder) as entries:
                 yield from entries
@@ -171,11 +179,13 @@ class ZipSource:
         lenient: bool = False,
         error: type[FileRejected] = FileRejected,
     ) -> None:
-        """List and check the members of a zip archive.
+        """List the files in a zip archive, and refuse the archive if one is unsafe or cannot be read.
 
-        Pass the archive's `size_bytes` if `path` is only a name for messages. With `lenient`, every member
-        that `zipfile` can read is accepted, whatever its name, type or compression. A repeated name gets a
-        number and a NUL as a prefix, which `path_of` removes.
+        Pass the archive's `size_bytes` if it is not a file on disk; `path` is then only a name for messages.
+
+        With `lenient`, every file that `zipfile` can read is accepted, whatever its name, type or
+        compression. Two files may then have the same name. The later one is listed with a number and a NUL
+        character before its name, which `path_of` removes.
         """
         self._lenient = lenient
         self.litter_count = 0
@@ -300,7 +310,10 @@ def check_count(path: Path, count: int, error: type[FileRejected]) -> None:
 
 
 def _link_error(what: str, error: type[FileRejected]) -> FileRejected:
-    """Return the error for a symbolic link. Following it could publish any file on this machine."""
+    """Return the error that refuses a symbolic link.
+
+    Links are refused because one could point at any file on this machine, which would then be published.
+    """
     return error(
         f"{what} is a symbolic link, which is not followed",
         advice="put a copy in its place, or name it by itself",

@@ -1,6 +1,7 @@
-"""Finds the images in files, folders and zip archives. Every command that takes such paths finds them here.
+"""Finds the images in the files, folders and zip archives that a user names on the command line.
 
-Bad input is never raised while searching. It becomes an entry whose `read` raises, so the other images are still handled.
+An unreadable path does not stop the search. It is listed like an image, and raises its error when it is read.
+The command can thus still handle the other images.
 """
 
 from __future__ import annotations
@@ -118,7 +119,11 @@ def each_image(
 
 
 def is_folder_or_archive(path: Path) -> bool:
-    """Return whether a path is a folder or a zip archive. The file's signature outranks its suffix."""
+    """Return whether a path is a folder or a zip archive.
+
+    A file's first bytes decide. The suffix `.zip` counts only if those bytes belong to neither an archive nor
+    an image.
+    """
     try:
         if not path.is_file():
             return path.is_dir()
@@ -138,8 +143,8 @@ def split_images(
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Split the file names of a folder or archive into (images, other files). Raise `error` if it has no image.
 
-    Both lists omit `NUMBERING_FILE` and the names in `beside`, which are companion files that the caller
-    reads itself.
+    Two kinds of file appear in neither list: the JSON file in which `facechain mark` records watermark
+    numbers, and the files named in `beside`, which the caller reads itself.
     """
     images: list[str] = []
     others: list[str] = []
@@ -153,7 +158,11 @@ def split_images(
 
 
 def is_image(source: Source, name: str) -> bool:
-    """Return whether a file has an image's suffix or signature. The suffix suffices, so damaged images get reported."""
+    """Return whether a file is an image, judging by its suffix or its first bytes.
+
+    An image suffix is enough by itself, so that a damaged image is reported as an error instead of being
+    skipped.
+    """
     try:
         return splitext(name)[1].lower() in IMAGE_SUFFIXES or format_of(source.head(name)) is not None
     except FileRejected:
@@ -161,7 +170,7 @@ def is_image(source: Source, name: str) -> bool:
 
 
 def join_names(names: Sequence[str]) -> str:
-    """Join names for a message, replacing all but the first `SHOWN_MAX` with "and N more"."""
+    """Join file names with commas for a message. A long list is cut short and ends with "and N more"."""
     rest = len(names) - SHOWN_MAX
     return ", ".join(names[:SHOWN_MAX]) + (f" and {rest:,} more" if rest > 0 else "")
 
@@ -177,7 +186,10 @@ def _refuse(error: FileRejected) -> NoReturn:
 
 
 def _shortened(name: str) -> str:
-    """Shorten an overlong name to `NAME_BYTES_MAX`, keeping its suffix and adding a digest so that it stays unique."""
+    """Shorten a file name that is too long for common file systems (over 255 bytes).
+
+    The suffix is kept. A hash of the full name is added, so that different names stay different.
+    """
     stored = name.encode(errors="surrogateescape")
     if len(stored) <= NAME_BYTES_MAX:
         return name

@@ -24,9 +24,10 @@ def unlock(descriptor: int) -> None:
 
 
 def acquire(path: Path, flags: int, *, wait: bool, mode: int = 0o600, forks_keep: bool = True) -> ExitStack:
-    """Open `path` with the `os.open` flags, and lock it exclusively. Leaving the returned context closes the file.
+    """Open a file or folder with the `os.open` flags `flags`, and lock it exclusively.
 
-    If `forks_keep` is true, a child process that was forked meanwhile still holds the lock after that.
+    Use the result in a `with` statement, whose end closes the file. A child process forked inside that block
+    inherits the lock. The child keeps it after the block ends, unless `forks_keep` is false.
     """
     with ExitStack() as stack:
         descriptor = os.open(path, flags, mode)

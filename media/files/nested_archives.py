@@ -25,9 +25,10 @@ from .zip_archive import (
 from .zip_bomb_limits import ADVICE, NestingBudget
 
 Location = tuple[tuple[FolderSource | ZipSource, str], ...]
-"""The place of a file in nested archives, as (folder or archive, name in it) pairs.
+"""The route to a file that may lie in a zip archive within other archives.
 
-The outermost archive comes first, and the file itself last.
+Each step is a pair (folder or archive, name of an entry in it). The outermost step comes first, and the last
+step names the file itself.
 """
 
 
@@ -40,10 +41,13 @@ def open_container(
     follow_links: bool = False,
     error: type[FileRejected] = FileRejected,
 ) -> Iterator[Source]:
-    """Open a folder or zip archive and all archives nested in it. Raise `error` on failure or beyond a limit.
+    """Open a folder or zip archive for reading, with any zip archives inside it shown as subfolders.
 
-    With `keep_broken`, a nested archive that cannot be opened is listed as a file that raises when it is
-    read. For `skip` and `follow_links`, see `FolderSource`.
+    Raise `error` if it cannot be read, or exceeds the limits that guard against zip bombs. With
+    `keep_broken`, a damaged inner archive does not fail the call: it is listed as a file, and reading that
+    file raises the error.
+
+    `skip` is a subfolder to leave out. `follow_links` allows symbolic links to files.
     """
     with ExitStack() as stack:
         opener = _ArchiveOpener(path, stack, keep_broken=keep_broken, error=error)
@@ -57,11 +61,14 @@ def open_container(
 def walk_container(
     path: Path, *, on_open: Callable[[FolderSource | ZipSource], object], error: type[FileRejected]
 ) -> Iterator[Location]:
-    """Yield the files of a folder or zip archive and of its nested archives, opening one archive at a time.
+    """Yield the location of every file in a folder or zip archive, including the files in nested archives.
 
-    Each file can be read only until the next is requested. Links to files are followed, and archives are read
-    leniently (see `ZipSource`). `on_open` receives the root and each archive. The digests of data sets depend on
-    the order: folders are sorted by path components, and archives as in `list_members`.
+    Archives are opened only as they are reached, so read each file before requesting the next. Links to files
+    are followed, and unusual archive members are accepted (see `lenient` in `ZipSource`). `on_open` is called
+    for `path` itself and for each nested archive.
+
+    The order must not change, because the hash of a training data set depends on it. Files in folders are
+    sorted by path components, and files in archives as in `list_members`.
     """
     with ExitStack() as stack:
         opener = _ArchiveOpener(path, stack, error=error, lenient=True)
@@ -70,7 +77,10 @@ def walk_container(
 
 
 class _ArchiveOpener:
-    """Opens the nested zip archives below one path, under shared size limits. The ExitStack `stack` closes them."""
+    """Opens the zip archives found inside one folder or archive, and limits their combined size.
+
+    The opened archives are closed when the caller's ExitStack `stack` is closed.
+    """
 
     def __init__(
         self,
@@ -164,7 +174,7 @@ class _ArchiveOpener:
         return self.expand(inner, depth + 1)
 
     def open_member(self, source: FolderSource | ZipSource, name: str) -> ZipSource:
-        """Open one of a source's files as an archive."""
+        """Open the file `name` inside the folder or archive `source` as a zip archive."""
         what = Path(source.describe(name))
         try:
             if isinstance(source, ZipSource):

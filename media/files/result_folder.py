@@ -1,7 +1,7 @@
 """Writes one output file per input image into a folder, for `facechain mark` and `facechain anonymize`.
 
-A file is never replaced. If an image's output name is taken, the caller checks whether that file came from the
-same image. If it did, the image counts as finished, so a command can be repeated or resumed. Otherwise it fails.
+An existing file is never replaced. If an earlier run made that file from the same input image, the image
+counts as finished, so a command can be repeated or resumed. Any other file of that name is an error.
 """
 
 from __future__ import annotations
@@ -20,7 +20,10 @@ from .image_finder import FoundImage
 from .locks import FOLDER_FLAGS, acquire
 
 RESULT_GROWTH_MAX: Final = 2
-"""An output file may be this many times `MAX_FILE_BYTES`, since it is re-encoded or gains a C2PA manifest."""
+"""When an existing output file is read back, it may be this many times as large as the size limit for input images.
+
+Outputs can outgrow their inputs, because they are re-encoded or gain signed metadata.
+"""
 
 
 class ResultFolder:
@@ -45,7 +48,7 @@ class ResultFolder:
             yield
 
     def has(self, name: str) -> bool:
-        """Return whether a name is taken, even by a broken link."""
+        """Return whether the output folder already has an entry called `name`, even if it is only a broken link."""
         return os.path.lexists(self.path / name)
 
     def create(self, image: FoundImage, data: bytes, durability: Durability = Durability.CONTENT) -> bool:
@@ -68,7 +71,7 @@ class ResultFolder:
         return True
 
     def is_taken_by_another(self, image: FoundImage) -> bool:
-        """Return whether this run has already used an image's output name for a different input."""
+        """Return whether another input image of this run has already taken the output file name that `image` needs."""
         return self._sources.get(image.output_name, image.name) != image.name
 
     def read_existing(self, image: FoundImage, is_result: Callable[[bytes], bool]) -> bytes:

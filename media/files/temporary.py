@@ -1,7 +1,8 @@
 """Creates temporary files and folders that get cleaned up even if their process is killed.
 
-The creating process holds a lock on each, which the kernel releases however the process ends. Before a
-process creates its first one in a folder, it removes the unlocked ones there.
+A process locks each temporary file that it creates, and the kernel releases the lock however the process
+ends. An unlocked temporary file is therefore abandoned. The next process that writes to the same folder
+removes it.
 """
 
 # ruff: noqa: PTH108, PTH208 - thousands of small images are written at once, and paths as objects would double the time
@@ -23,9 +24,9 @@ from .locks import lock
 
 _NAME: Final = re.compile(r"\.facechain-[0-9a-f]{16}\.tmp")
 _FOLDER_SUFFIX: Final = ".d"
-"""The suffix that turns a temporary file's name into that of a temporary folder.
+"""A temporary folder is named after a companion lock file, with this suffix added.
 
-The lock on the file stands for the folder too, because NFS cannot lock folders.
+The companion file is locked in place of the folder, because NFS cannot lock folders.
 """
 
 NEW_FILE: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
@@ -71,7 +72,8 @@ def is_temporary(path: str) -> bool:
 def remove_abandoned(parent: str) -> None:
     """Remove the temporary files that this user's killed processes left in a folder.
 
-    The call is cached, or writing many files would list their folder each time.
+    Repeated calls for the same folder do nothing. Otherwise, writing many files would list their folder once
+    per file.
     """
     with suppress(OSError):
         for name in filter(_NAME.fullmatch, os.listdir(parent)):

@@ -27,10 +27,13 @@ NESTED_MEMORY_BYTES: Final = 2**26
 """Nested archives are kept in memory up to this total size, and in an anonymous temporary file beyond it."""
 
 ARCHIVE_STARTS: Final = (b"PK\x03\x04", b"PK\x05\x06")
-"""The signatures that start a zip archive with members and an empty one."""
+"""The first four bytes of a zip archive: one value for an archive with files, and one for an empty archive."""
 
 ENTRY_BYTES: Final = 256
-"""A zip archive's central directory may use this many bytes for each permitted member, on average."""
+"""Limits the size of a zip archive's table of contents (its central directory).
+
+The table may take this many bytes, multiplied by the maximum number of files allowed in the archive.
+"""
 
 _ENTRY_START: Final = b"PK\x01\x02"
 _LOCAL_HEADER_BYTES: Final = 30
@@ -129,10 +132,10 @@ def _check_no_overlap(members: list[ZipInfo]) -> None:
 
 
 def list_members(archive: ZipFile) -> list[tuple[str, ZipInfo]]:
-    """Return (decoded path, member) for each member of an archive. A folder's path ends in `/`.
+    """Return (decoded path, member) for each member of a zip archive. A folder's path ends in `/`.
 
-    Members are sorted by `ZipInfo.filename`, not by the decoded path. Data set digests and the order of a
-    batch's records depend on this order.
+    Members are sorted by `ZipInfo.filename`, not by the decoded path. This order must not change: it
+    determines the hash of a training data set, and the order in which the archive's images are registered.
     """
     members = archive.infolist()
     return sorted(zip(member_paths(members), members, strict=True), key=lambda pair: pair[1].filename)
@@ -146,9 +149,10 @@ def open_member(archive: ZipFile, member: ZipInfo) -> Iterator[IO[bytes]]:
 
 
 def count_members(end: bytes) -> int:
-    """Return the member count declared in a zip archive's last `END_RECORD_BYTES`, or 0 if there is no end record.
+    """Return how many files a zip archive claims to contain, given the last bytes of the archive.
 
-    This lets the caller refuse a huge archive before `ZipFile` lists every member.
+    This lets the caller refuse a huge archive before `ZipFile` lists every file. The number comes from the
+    archive's end record; if `end` contains none, the result is 0.
     """
     at = end.rfind(b"PK\x05\x06")
     if at < 0 or len(end) < at + 22:

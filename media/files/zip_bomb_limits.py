@@ -15,18 +15,25 @@ from .zip_archive import MAX_NESTED_BYTES, ArchiveUnreadable, open_zip
 
 INNER_BYTES: Final = 2**27
 INNER_BYTES_RATIO: Final = 100
-"""Nested archives may total `INNER_BYTES` plus this many times the size of the archives on disk."""
+"""How many bytes of nested zip archives are allowed for each byte of the outer archives on disk.
+
+This comes on top of the fixed allowance `INNER_BYTES`.
+"""
 
 CONTENT_BYTES: Final = 2**29
 CONTENT_BYTES_RATIO: Final = 1_032
-"""Files in nested archives may unpack to `CONTENT_BYTES` plus this many times the outer archives' size on disk.
+"""How many bytes may be unpacked from nested zip archives for each byte of the outer archives on disk.
 
-The value is the best compression ratio that deflate can reach.
+This comes on top of the fixed allowance `CONTENT_BYTES`. The value is the best compression ratio that deflate
+can reach.
 """
 
 INNER_FILES: Final = 2**15
 DISK_BYTES_PER_FILE: Final = 16
-"""Nested archives may contain `INNER_FILES` files in total, plus one more per this many bytes of archive on disk."""
+"""For every this many bytes of outer archive on disk, the archives nested in it may contain one more file.
+
+This comes on top of the fixed allowance `INNER_FILES`.
+"""
 
 FILES_PER_ARCHIVE: Final = 8
 """Each nested archive counts as this many files towards the file limit, because opening it costs about as much."""
@@ -51,10 +58,10 @@ class NestingBudget:
         self._disk_bytes += size_bytes
 
     def reserve(self, sizes: Iterable[int]) -> None:
-        """Count nested archives, given by their sizes in bytes, towards the limits before any is unpacked.
+        """Count nested archives before they are unpacked, and raise an error if a limit is exceeded.
 
-        An archive larger than `MAX_NESTED_BYTES` is refused separately and never unpacked, so its size does
-        not count.
+        `sizes` has the size of each archive in bytes. The bytes of an archive over 4 GiB are not counted,
+        because it is refused elsewhere and never unpacked.
         """
         for size in sizes:
             self._inner_bytes += size if size <= MAX_NESTED_BYTES else 0
@@ -64,7 +71,7 @@ class NestingBudget:
         _check(self._files, self._files_max, "files in archives inside archives")
 
     def open_inner(self, file: IO[bytes], *, max_members: int) -> ZipFile:
-        """Open a nested archive with `open_zip`, and charge its files to the budget."""
+        """Open a zip archive that was found inside another, and count its files and their sizes towards the limits."""
         left = self._files_max - self._files
         try:
             archive = open_zip(file, max_members=min(left, max_members))

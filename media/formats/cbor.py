@@ -13,13 +13,13 @@ from ...consensus.base.errors import DecodeError
 
 DEPTH_MAX: Final = 32
 ANY_KEYS_BYTES_MAX: Final = 2**14
-"""CBOR input of more bytes than this may use only text and bytes as map keys.
+"""In CBOR input longer than this many bytes, map keys must be text or byte strings.
 
-Other keys can be crafted to cause hash collisions.
+An attacker could choose keys of other types so that their hashes collide, which makes decoding very slow.
 """
 
 SIMPLE: Final = {20: False, 21: True}
-"""CBOR's simple values for false and true."""
+"""Maps the numbers with which CBOR encodes false and true (its "simple values") to Python's booleans."""
 
 
 class _IgnoredTags(dict[int, Callable[[Any, bool], Any]]):
@@ -35,7 +35,7 @@ def read_cbor(data: bytes) -> Any:
 
 
 def read_cose(data: bytes) -> Any:
-    """Decode the first CBOR item and keep all map keys, because COSE headers have integer keys."""
+    """Decode the CBOR of a COSE signature. Unlike `read_cbor`, this keeps integer map keys, which COSE uses."""
     return _decode(data, None)
 
 

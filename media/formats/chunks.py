@@ -35,7 +35,10 @@ END_OF_IMAGE: Final = b"\xd9"
 
 _WITHOUT_LENGTH: Final = frozenset({b"\x01", b"\xd8", END_OF_IMAGE})
 _MARKER: Final = re.compile(rb"\xff[^\x00\xd0-\xd7\xff]")
-"""Matches any JPEG marker except a stuffed zero, a restart marker or a fill byte."""
+"""Finds the two-byte marker that starts the next segment of a JPEG file.
+
+It skips the other sequences that begin with 0xFF: escaped data bytes, restart markers and padding.
+"""
 
 
 class Chunk(NamedTuple):
@@ -67,9 +70,10 @@ def png_chunks(data: bytes) -> Iterator[Chunk]:
 
 
 def webp_chunks(data: bytes, start: int = WEBP_START) -> Iterator[Chunk]:
-    """Yield the top-level chunks of a WebP file or, given `start`, the chunks inside an animation frame.
+    """Yield the chunks of a WebP file. Bytes beyond the length stated in the file's header are ignored.
 
-    Bytes beyond the length stated in the RIFF header are ignored.
+    To get the chunks inside an animation frame, pass the frame's content as `data` and the offset of its
+    first chunk as `start`.
     """
     view, at = memoryview(data), start
     stop = min(len(data), 8 + int.from_bytes(data[4:8], "little")) if start == WEBP_START else len(data)

@@ -9,7 +9,7 @@ MAX_FILE_BYTES: Final = 192 * 2**20
 """Maximum size of an image file that is read."""
 
 BRAND_BYTES: Final = 64
-"""How many bytes of an ISO media file's `ftyp` box are searched for AVIF and HEIC brands."""
+"""How many bytes at the start of a file are searched for the four-letter codes ("brands") of AVIF and HEIC."""
 
 PNG_SIGNATURE: Final = b"\x89PNG\r\n\x1a\n"
 
@@ -62,7 +62,7 @@ PHOTOGRAPHS: Final = (PNG, WEBP, JPEG, BMP, TIFF, AVIF, HEIC)
 """The formats for full-colour still images: all except GIF."""
 
 SUFFIXES: Final = frozenset(suffix for item in PHOTOGRAPHS for suffix in item.suffixes)
-"""The file name suffixes of the formats in `PHOTOGRAPHS`."""
+"""The file name suffixes of all supported still-image formats except GIF."""
 
 FORMATS: Final = (*PHOTOGRAPHS, GIF)
 """All image formats that can be registered."""

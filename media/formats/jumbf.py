@@ -23,7 +23,10 @@ _LABEL_AT: Final = HEADER_BYTES + 17
 
 
 def boxes(content: bytes) -> Iterator[tuple[bytes, bytes]]:
-    """Yield (type, content) of consecutive boxes. Raise DecodeError unless they fill `content` exactly."""
+    """Split bytes into JUMBF boxes (length-prefixed records), and yield (type, content) for each.
+
+    Raise DecodeError if the last box is cut off or bytes are left over.
+    """
     end = 0
     for count, box in enumerate(media_boxes(content)):
         if count == BOXES_MAX:
@@ -37,7 +40,7 @@ def boxes(content: bytes) -> Iterator[tuple[bytes, bytes]]:
 
 
 def superboxes(content: bytes) -> Iterator[tuple[str, bytes]]:
-    """Yield (label, content) of each superbox in a sequence of boxes."""
+    """Yield (label, content) for each JUMBF superbox (a labelled box that holds other boxes) in `content`."""
     return ((label_of(inner), inner) for kind, inner in boxes(content) if kind == SUPERBOX)
 
 
@@ -55,7 +58,10 @@ def first_box(content: bytes, kind: bytes) -> bytes | None:
 
 
 def decompress(packed: bytes, bytes_max: int) -> bytes:
-    """Decompress a `brob` box. Raise DecodeError if it is damaged or expands beyond `bytes_max`."""
+    """Decompress the Brotli data of a compressed JUMBF box (type `brob`).
+
+    Raise DecodeError if the data is damaged or expands beyond `bytes_max` bytes.
+    """
     import brotli
 
     decompressor = brotli.Decompressor()

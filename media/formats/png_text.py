@@ -30,7 +30,7 @@ class PngText:
     value: bytes
     """The text as bytes, after decompression."""
     is_complete: bool
-    """False if `value` is truncated, because the chunk is damaged or `INFLATED_BYTES_MAX` was reached."""
+    """False if `value` is cut short, because the chunk is damaged or the file has too much compressed text."""
     chunk: Chunk
 
     @property
@@ -43,12 +43,18 @@ class PngText:
 
     @property
     def profile_type(self) -> str | None:
-        """The type of ImageMagick raw profile in this chunk (`xmp`, `exif`, `app1`, `iptc`), or None for plain text."""
+        """The kind of metadata (`xmp`, `exif`, `app1`, `iptc`) that ImageMagick stored in this chunk as hex digits.
+
+        ImageMagick calls such a chunk a "raw profile". For an ordinary text chunk, this is None.
+        """
         keyword = self.keyword.lower()
         return keyword.removeprefix(RAW_PROFILE) if keyword.startswith(RAW_PROFILE) else None
 
     def profile(self) -> bytes:
-        """Decode the hex of an ImageMagick raw profile, which follows a name line and a length line. Empty if damaged."""
+        """Return the binary metadata that ImageMagick stored in this text chunk as hex digits; empty if it is damaged.
+
+        The digits follow one line with the metadata's name and one with its length.
+        """
         digits = self.value[1:].split(b"\n", 2)[-1].translate(None, b" \t\r\n\0")
         try:
             return bytes.fromhex(digits.decode("ascii"))
@@ -75,9 +81,10 @@ def png_texts(data: bytes) -> Iterator[PngText]:
 
 
 def _inflate(packed: bytes, budget: int) -> tuple[bytes, bool, int]:
-    """Decompress a PNG text to at most `budget` bytes.
+    """Decompress the text of a PNG chunk, producing at most `budget` bytes.
 
-    Return (data, whether it is complete, number of bytes to count towards `INFLATED_BYTES_MAX`).
+    Return (text as bytes, whether it is complete, cost). The cost is the number of bytes to subtract from the
+    file's limit on decompressed text.
     """
     if budget <= 0:
         return b"", False, 0

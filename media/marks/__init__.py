@@ -27,7 +27,10 @@ _MODULES: Final = {
 
 
 def __getattr__(name: str) -> object:
-    """Import a name on first use, so that a node reads manifests without loading what marking needs."""
+    """Import a public name of this package only when it is first used.
+
+    A node only reads marks, and this spares it from loading the libraries that write them.
+    """
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return getattr(import_module(f".{_MODULES[name]}", __name__), name)

@@ -1,8 +1,11 @@
-"""Recognises results of `facechain anonymize`, which must not be treated as generated images.
+"""Recognises anonymised photographs, so that they are not marked and published as AI-generated images.
 
-A generated image is registered publicly with its perceptual hash, and the original photograph would match
-that hash. An unmarked result has no metadata, so it is recognised by the record in its folder. Its location
-counts rather than its hash, because a person may have covered a missed face by hand.
+Registering a generated image publishes its perceptual hash. For an anonymised photograph, the original
+photograph would match that hash.
+
+An unmarked output of `facechain anonymize` has no metadata. It is recognised by the file
+`anonymization.json`, which that command leaves in its output folder. The image's own hash is not checked,
+because a person may have covered a missed face by hand.
 """
 
 from __future__ import annotations

@@ -19,7 +19,10 @@ READABLE: Final = (PNG, JPEG, WEBP, TIFF, AVIF, HEIC, GIF)
 """The image formats from which the C2PA library can read a manifest."""
 
 NOWHERE: Final = "nowhere.invalid"
-"""The only host that the C2PA library may contact by default. The name never resolves (RFC 6761, section 6.4)."""
+"""A host name that never resolves (RFC 6761, section 6.4).
+
+Making it the C2PA library's only allowed host keeps the library off the network.
+"""
 
 _REMOTE: Final = "Remote: "
 """The prefix of the C2PA library's error for an image that only links to a remote manifest."""
@@ -27,7 +30,10 @@ _REMOTE: Final = "Remote: "
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class C2paStore:
-    """An image's manifest store as the C2PA library reports it, or the URL of a remote manifest."""
+    """The C2PA manifests (signed records of origin) in one image, as the C2PA library reports them.
+
+    If the image only links to a manifest on the web, this holds the link instead.
+    """
 
     content: dict[str, Any]
     """The C2PA library's JSON report; empty for a remote manifest."""
@@ -43,7 +49,10 @@ class C2paStore:
         return result
 
     def says(self, label: str) -> Iterator[dict[str, Any]]:
-        """Yield the data of the active manifest's assertions whose label starts with `label`, in any version."""
+        """Yield the content of each entry ("assertion") of the newest C2PA manifest whose label starts with `label`.
+
+        Matching the prefix also finds versioned labels, such as `c2pa.actions.v2` for `c2pa.actions`.
+        """
         for item in self.active.get("assertions") or ():
             if str(item.get("label")).startswith(label) and isinstance(item.get("data"), dict):
                 yield item["data"]
@@ -55,14 +64,22 @@ class C2paStore:
 
     @property
     def state(self) -> str:
-        """The validation state: `trusted`, `valid` (intact, but by an unknown signer), `invalid` or `elsewhere`."""
+        """The C2PA library's verdict on the image's manifest.
+
+        It is `trusted`, `valid` (intact, but by an unknown signer), `invalid`, or `elsewhere` (the image only
+        links to a manifest on the web).
+        """
         return (
             "elsewhere" if not self.content else str(self.content.get("validation_state", "invalid")).lower()
         )
 
 
 def open_context(*, roots: bytes = b"", time_stamp_url: str | None = None) -> Any:
-    """Return a C2PA library context that trusts the PEM `roots` and may contact only `time_stamp_url`."""
+    """Return the settings object with which the C2PA library reads and signs manifests.
+
+    The library trusts the certificate authorities in `roots` (PEM). It may contact the host of
+    `time_stamp_url`, and no other.
+    """
     import c2pa
 
     host = NOWHERE
@@ -95,7 +112,10 @@ def read_store(data: bytes, context: Any) -> C2paStore | None:
 
 
 def read_bare_store(store: bytes, context: Any) -> C2paStore:
-    """Read a manifest store that is detached from its image. Raise MarkError if it is too damaged to read."""
+    """Read C2PA manifests from their raw bytes, without the image that they were embedded in.
+
+    Raise MarkError if they are too damaged to read.
+    """
     result = _read("application/c2pa", store, context)
     if result is None:
         raise MarkError("the manifest store is empty")

@@ -50,7 +50,7 @@ class Encoding:
         return cls(format=image_format, quality=quality or DEFAULT_QUALITIES.get(image_format))
 
     def encode(self, image: Image.Image) -> bytes:
-        """Encode an image from `plain_image` as a file."""
+        """Return the bytes of an image file in this format and quality. The image must be RGB or RGBA."""
         profile = image.info.get("icc_profile")
         if self.format is PNG:
             return encode_png(image, icc_profile=profile)

@@ -1,6 +1,8 @@
-"""Describes the model that generated an image, both as a `training` stage on the chain and in a C2PA manifest.
+"""Describes the AI model that generated an image, both for the ledger and for the image's C2PA manifest.
 
-The name is the provider's claim, and is not verified.
+On the ledger, the model is recorded as the `training` step of the image's provenance. The model's name is
+whatever the user says it is, and is not verified.
+
 Source: C2PA technical specification 2.4, sections "Actions" (`softwareAgent`) and "AI Disclosure"; RFC 6920.
 """
 
@@ -19,10 +21,13 @@ from ..errors import MarkError
 
 VERSION_BYTES_MAX: Final = 64
 VERSION_DETAIL: Final = "model_version"
-"""The key of the model's version in the details of a `training` provenance stage."""
+"""The key under which a model's version is stored in the ledger statement that describes the model."""
 DISCLOSURE: Final = "c2pa.ai-disclosure"
 ANY_MODEL_TYPE: Final = "c2pa.types.model"
-"""The generic model type for the AI disclosure. C2PA's other types name file formats, which are unknown here."""
+"""The value for "an AI model of any type", used where a C2PA manifest names the model that made the image.
+
+C2PA's more specific values name the model's file format, which facechain does not know.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -61,7 +66,7 @@ class Model:
         return model_label(self.name, self.version)
 
     def stage(self) -> Stage:
-        """Return the `training` provenance stage that describes this model on the chain."""
+        """Return this model's description for the ledger: the `training` step (stage) of an image's provenance."""
         return Stage(
             stage_type=StageType.TRAINING,
             artifact=self.weights or bytes(HASH_BYTES),
@@ -75,7 +80,7 @@ class Model:
         return {"name": self.name} | ({} if self.version is None else {"version": self.version})
 
     def disclosure(self) -> dict[str, str]:
-        """Return the content of the assertion `c2pa.ai-disclosure`."""
+        """Return the C2PA manifest entry (`c2pa.ai-disclosure`) that names this model as the maker of an image."""
         content = {"modelType": ANY_MODEL_TYPE, "modelName": self.name}
         if self.weights is not None:
             digest = base64.urlsafe_b64encode(self.weights).rstrip(b"=").decode()
@@ -84,7 +89,7 @@ class Model:
 
 
 def version_in(stage: Stage) -> str | None:
-    """Return the model version in the details of a `training` provenance stage, or None if it states none."""
+    """Return the model's version from the ledger statement that describes the model, or None if it states none."""
     return dict(stage.details).get(VERSION_DETAIL)
 
 

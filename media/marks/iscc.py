@@ -1,7 +1,11 @@
-"""Computes an image's ISCC code (ISO 24138), the fingerprint that a C2PA manifest carries as its soft binding.
+"""Computes an image's ISCC code (ISO 24138), a standard fingerprint of its content.
+
+A C2PA manifest includes the code, so that the manifest can be found again after it was stripped from the
+file. C2PA calls this a soft binding.
 
 The values equal those of ISCC's own tools. The image is preprocessed here, because iscc-sdk would also
 install tools for video, audio and office documents; only the codes themselves come from a library.
+
 Source: IEP-0020 and IEP-0004 of the ISCC Foundation; the border trim of iscc-sdk 0.9.7.
 """
 
@@ -22,17 +26,21 @@ FINGERPRINT_SIDE: Final = 32
 SPECIFICATION: Final = "https://ieps.iscc.codes/iep-0020/"
 
 BORDER_TOLERANCE: Final = 16
-"""A pixel counts as border if each channel is within this many levels of the top left pixel."""
+"""When plain borders are trimmed off an image, how far a border pixel may differ from the top left pixel.
+
+The limit applies to each colour channel, on a scale of 0 to 255.
+"""
 BORDERS_MAX: Final = 16
 
 
 def describe_binding(
     pixels: Pixels, file: bytes | None, *, shown: Image.Image | None = None
 ) -> dict[str, Any]:
-    """Return the content of the ISCC soft binding assertion, without its `alg` field.
+    """Return the C2PA manifest entry ("soft binding") that holds an image's ISCC fingerprints.
 
-    `file` is the image file that will receive the manifest; without it, the binding has only the Image-Code.
-    `shown` is that file decoded to RGB, which saves decoding it again.
+    The caller adds the field `alg`, which names the algorithm. `file` is the image file that will receive the
+    manifest. Without it, only the pixels are fingerprinted, and not the file's bytes. `shown` is that file
+    decoded to RGB, which saves decoding it again.
     """
     from ... import __version__
 
@@ -51,7 +59,11 @@ def describe_binding(
 
 
 def soft_binding(file: bytes) -> bytes:
-    """Return a file's ISCC Image-Code, Data-Code and Instance-Code, joined. A featureless Image-Code is omitted."""
+    """Return the three ISCC fingerprints of an image file, concatenated.
+
+    They match similar-looking images (Image-Code), similar bytes (Data-Code) and identical bytes
+    (Instance-Code). The first is omitted if the image is too plain to be told from others.
+    """
     with open_with_pillow(file) as image:
         return _joined(_image_code(_as_displayed(image)), file)
 
@@ -68,7 +80,10 @@ def _joined(image_code: bytes, file: bytes) -> bytes:
 
 
 def fingerprint(pixels: Pixels) -> bytes:
-    """Return the ISCC Image-Code of upright pixels: a two-byte header and 256 bits."""
+    """Return an image's perceptual fingerprint in the ISCC standard (its Image-Code): a 2-byte header and 256 bits.
+
+    Any EXIF rotation must already have been applied to the pixels.
+    """
     return _image_code(Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb))
 
 

@@ -1,6 +1,9 @@
-"""Parses and scores ISCC soft bindings, which are sequences of units that each have a header and a body.
+"""Parses the ISCC fingerprints (ISO 24138) in a C2PA manifest, and scores how well two of them match.
 
-It needs no ISCC library, so every node can search by these units.
+A manifest stores several fingerprints in a row, in an entry called a soft binding. Each fingerprint is a
+"unit": a header that gives its type and length, followed by the hash bits. Parsing them needs no ISCC
+library, so every node can search by them.
+
 Source: IEP-0020 of the ISCC Foundation, "ISCC C2PA Conformance"; the headers are those of ISO 24138.
 """
 
@@ -12,7 +15,10 @@ from typing import Final
 IMAGE_CODE: Final = bytes([0x21, 0x07])
 DATA_CODE: Final = bytes([0x30, 0x07])
 INSTANCE_CODE: Final = bytes([0x40, 0x07])
-"""Headers of the 256-bit ISCC units: Image-Code (perceptual), Data-Code (similar bytes), Instance-Code (same bytes)."""
+"""The two header bytes of the 256-bit ISCC fingerprint that matches only identical files.
+
+The two constants above are the headers of those that match similar-looking images and similar bytes.
+"""
 
 UNIT_HEAD_BYTES: Final = 2
 BODY_BYTES: Final = 32
@@ -21,18 +27,24 @@ SEGMENT_ONES_MIN: Final = 8
 
 _HEAD_BYTES_MAX: Final = 8
 _FIELDS: Final = (("0", 4, 0), ("10", 8, 8), ("110", 12, 72), ("1110", 16, 584))
-"""The variable-length encodings of an ISCC header field, as (prefix bits, size in bits, smallest value)."""
+"""The four ways in which a number can be encoded in the header of an ISCC fingerprint, shortest first.
+
+Each is (leading bits that identify it, total size in bits, smallest number that it encodes).
+"""
 _MAIN_TYPE_MAX: Final = 4
 _LENGTH_MAX: Final = 7
 
 
 def read_units(value: bytes) -> tuple[bytes, ...]:
-    """Return the 256-bit units in a soft binding, with their headers. Parsing stops at the first damaged unit."""
+    """Split a concatenation of ISCC fingerprints, and return those of 256 bits, each with its header.
+
+    Parsing stops at the first damaged fingerprint.
+    """
     return tuple(head + body for head, body in _units(value) if len(body) == BODY_BYTES)
 
 
 def read_image_codes(value: bytes) -> tuple[bytes, ...]:
-    """Return the 32-byte body of each Image-Code in a soft binding."""
+    """Return the perceptual image hashes (32 bytes each, without header) in a concatenation of ISCC fingerprints."""
     return tuple(unit[UNIT_HEAD_BYTES:] for unit in read_units(value) if unit.startswith(IMAGE_CODE))
 
 
@@ -42,16 +54,20 @@ def is_searchable(unit: bytes) -> bool:
 
 
 def is_featureless(unit: bytes) -> bool:
-    """Return whether a unit is the Image-Code of a flat colour, a gradient or stripes. Such codes all collide."""
+    """Return whether an ISCC fingerprint is the perceptual hash of an image that is too plain to identify.
+
+    Flat colours, gradients and stripes all get nearly the same hash, so a match would mean nothing.
+    """
     starts = range(UNIT_HEAD_BYTES, len(unit), SEGMENT_BYTES)
     ones = (int.from_bytes(unit[start : start + SEGMENT_BYTES], "big").bit_count() for start in starts)
     return unit.startswith(IMAGE_CODE) and any(count < SEGMENT_ONES_MIN for count in ones)
 
 
 def score_of(unit: bytes, distance: int) -> int:
-    """Convert the Hamming distance between two ISCC codes of the same type as `unit` into a score from 0 to 100.
+    """Convert the number of bits in which two ISCC fingerprints differ into a similarity score from 0 to 100.
 
-    Only an Instance-Code, which identifies the exact file, scores 100.
+    `unit` is one of the two fingerprints, and supplies their type. The score 100 is reserved for the type
+    that identifies the exact file (Instance-Code).
     """
     bits = 8 * BODY_BYTES
     return 100 if unit.startswith(INSTANCE_CODE) else min(99, 100 * (bits - distance) // bits)

@@ -1,4 +1,4 @@
-"""Creates a `Marker` from the PEM files of a certificate chain and its private key."""
+"""Loads a signing certificate and its key from PEM files, and creates the `Marker` that signs images with them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ FILE_BYTES_MAX: Final = 2**20
 
 
 def read_pem(path: Path) -> bytes:
-    """Read a PEM file, up to `FILE_BYTES_MAX`."""
+    """Read a certificate or key file in PEM format. Anything beyond the first MiB is ignored."""
     with path.open("rb") as file:
         return file.read(FILE_BYTES_MAX)
 

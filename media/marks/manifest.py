@@ -32,23 +32,26 @@ SPEC_VERSION: Final = "2.4.0"
 EARLIER: Final = "earlier"
 UNMARKED: Final = "unmarked_file"
 PERCEPTUAL_HASH_KEY: Final = "look"
-"""The key of the perceptual hash in the registration assertion."""
+"""The JSON key for the image's perceptual hash in the entry that facechain adds to a C2PA manifest."""
 SEED: Final = "watermark_seed"
-"""The key of the watermark's random seed in the C2PA assertion that facechain adds to a manifest.
+"""The JSON key, in facechain's entry of a C2PA manifest, for the random seed of the image's watermark code.
 
-This seed is public, so it is never the seed from which a model generated images.
+The manifest makes this seed public, so it must never be the seed from which a model generated images.
 """
 CONTENT: Final = "content"
-"""The key in facechain's C2PA registration assertion that declares the image a photograph with replaced faces."""
+"""The JSON key, in facechain's entry of a C2PA manifest, that declares the image a photograph with replaced faces."""
 MODEL: Final = "model"
 MODEL_VERSION: Final = "model_version"
 GENERATOR: Final = "generator"
-"""The key of the SHA-256 of the model's weights in the registration assertion."""
+"""The JSON key for the SHA-256 of the model's weights in the entry that facechain adds to a C2PA manifest."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Origin:
-    """The network, author and model that a `Marker` names in the C2PA manifests that it signs. None is verified."""
+    """Who made an image and with which model, to be written into its C2PA manifest.
+
+    It also names the network on which the image will be registered. None of these values is verified.
+    """
 
     network: bytes | None = None
     author: bytes | None = None
@@ -67,11 +70,11 @@ class Origin:
 def describe_registration(
     data: bytes, pixels: Pixels, origin: Origin, hidden: Mapping[str, bytes]
 ) -> dict[str, str]:
-    """Return the content of the manifest's registration assertion, by which the image is found on the chain.
+    """Return the entry that facechain adds to a C2PA manifest, so that the image can be looked up on the ledger.
 
-    `data` is the unmarked file, and `pixels` are the pixels that will be registered. `hidden` maps
-    `WATERMARK` or `TRUSTMARKED` to the watermark code, and `SEED` to its seed. All values except the model's
-    name and version are hex.
+    `data` is the unmarked file, and `pixels` are the pixels that will be registered. `hidden` holds extra
+    fields: the code in the image's watermark, and the seed from which that code was derived. All values in
+    the result are hex, except for the model's name and version and the note that faces were replaced.
     """
     model = origin.model
     values = {
@@ -99,11 +102,14 @@ def define_manifest(
     source: str = TRAINED,
     shown: Image | None = None,
 ) -> dict[str, Any]:
-    """Return a manifest definition for the C2PA library's builder.
+    """Return the content of a new, unsigned C2PA manifest, in the form that the C2PA library's builder takes.
 
-    With `has_earlier`, the caller must add the file's existing manifest as the ingredient `EARLIER`. `file`
-    is the image file that will receive the manifest, `shown` is that file decoded to RGB if available, and
-    `source` is the URI of its Digital Source Type.
+    `registration` is facechain's own entry, from `describe_registration`. `source` is the URI of the IPTC
+    term for how the image was made. `file` is the image file that will receive the manifest, and `shown` is
+    that file decoded to RGB, if available.
+
+    `has_earlier` says that the file already has a manifest. The caller must then add that manifest to the
+    builder as an input ("ingredient") labelled "earlier".
     """
     from ... import __version__
 
@@ -135,7 +141,10 @@ def define_manifest(
 
 
 def model_in(registration: Mapping[str, str]) -> Model | None:
-    """Return the model named in a registration assertion. Bad input raises MarkError, TypeError or ValueError."""
+    """Return the AI model named in facechain's entry of a C2PA manifest, or None if it names none.
+
+    A malformed entry raises MarkError, TypeError or ValueError.
+    """
     if MODEL not in registration:
         return None
     weights = bytes.fromhex(registration[GENERATOR]) if GENERATOR in registration else None
@@ -143,7 +152,11 @@ def model_in(registration: Mapping[str, str]) -> Model | None:
 
 
 def _bindings(fingerprint: dict[str, Any], registration: Mapping[str, str]) -> Iterator[dict[str, Any]]:
-    """Yield the soft binding assertions. A TrustMark's value is text, as Adobe's tools write and read it."""
+    """Yield the entries ("soft bindings") by which a C2PA manifest can be found after it was stripped from its image.
+
+    One holds the image's fingerprint; it is omitted for anonymised photographs. Another holds the code of an
+    Adobe TrustMark watermark, if there is one. That code is written as text, as Adobe's tools expect.
+    """
     if CONTENT not in registration:
         yield {"alg": FINGERPRINT, **fingerprint}
     if TRUSTMARKED in registration:

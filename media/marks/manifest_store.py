@@ -1,8 +1,10 @@
-"""Locates and parses the C2PA manifest store in an image file, without the C2PA library.
+"""Finds and parses the signed C2PA metadata in an image file, without the C2PA library.
 
-It knows where each image format embeds the store, and extracts what is needed of every submitted file: the
-newest manifest's label, source types and soft bindings. No signature is verified, so the results are
+A file keeps all its manifests (signed records of origin) in one block, the manifest store. This module knows
+where each image format embeds that block. From the newest manifest, it extracts the label, how the image was
+made, and the fingerprints and watermark codes ("soft bindings"). No signature is verified, so the results are
 untrusted.
+
 Source: C2PA technical specification 2.2, sections "Embedding manifests into various file formats" and
 "JUMBF".
 """
@@ -34,7 +36,7 @@ from ..metadata.tiff import C2PA_TAG, Tiff
 from .iscc_units import read_image_codes
 
 FINGERPRINT: Final = "io.iscc.v0"
-"""The identifier of ISCC (ISO 24138) in C2PA's list of soft binding algorithms."""
+"""The name by which a C2PA manifest identifies the image fingerprint algorithm ISCC (ISO 24138)."""
 
 ASSERTION_BYTES_MAX: Final = 2**18
 """Maximum bytes of assertions decoded from one C2PA manifest. Decoded CBOR can take 64 times its size in memory."""
@@ -45,7 +47,7 @@ INFLATED_BYTES_MAX: Final = 2**24
 
 STORE_BOXES_MAX: Final = 20_000
 STORE_TEXT_BYTES_MAX: Final = 2**21
-"""Limit on the total size of the CBOR and JSON boxes in one store. Thumbnails do not count."""
+"""Limit on the total bytes of CBOR and JSON in all C2PA manifests of one file. Thumbnails do not count."""
 NESTING_MAX: Final = 8
 
 STORE_LABEL: Final = "c2pa"
@@ -70,18 +72,18 @@ _GIF_BLOCKS_MAX: Final = 2**18
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Manifest:
-    """The unverified label, source types and soft bindings of a file's newest C2PA manifest."""
+    """An unverified summary of a file's newest C2PA manifest: its label, how the image was made, and its fingerprints."""
 
     id: str
     """The manifest's label, by which it can be requested from a node."""
     sources: tuple[str, ...] = ()
-    """The URIs of the IPTC Digital Source Types that its actions state."""
+    """How the image was made according to the manifest, as URIs from IPTC's Digital Source Type vocabulary."""
     bindings: tuple[tuple[str, bytes], ...] = ()
-    """(algorithm, value) of each soft binding."""
+    """The image fingerprints and watermark codes that the manifest lists, each as (algorithm name, value)."""
 
     @property
     def image_codes(self) -> tuple[bytes, ...]:
-        """The 32-byte ISCC Image-Codes (perceptual fingerprints) among the soft bindings."""
+        """The perceptual hashes of the image that the manifest lists, in the ISCC standard (32 bytes each)."""
         values = (value for algorithm, value in self.bindings if algorithm == FINGERPRINT)
         return tuple(code for value in values for code in read_image_codes(value))
 
@@ -95,7 +97,10 @@ def find_store(data: bytes) -> bytes | None:
 
 
 def embedded_stores(data: bytes) -> Iterator[bytes]:
-    """Yield the bytes wherever the file's format embeds a manifest store, even if damaged. May raise DecodeError."""
+    """Yield each block of C2PA manifests that is embedded in an image file, as raw bytes. May raise DecodeError.
+
+    Unlike `find_store`, this also yields damaged blocks, so that the caller can report the damage.
+    """
     found = format_of(data)
     if found in _STORE_FINDERS:
         yield from _STORE_FINDERS[found](data)
@@ -129,10 +134,12 @@ def read_manifest(store: bytes) -> Manifest:
 
 
 def split_store(store: bytes) -> dict[str, bytes]:
-    """Return the content of each manifest by its label, decompressed and the newest last.
+    """Split a file's block of C2PA manifests into a dict from each manifest's label to its decompressed bytes.
+
+    The newest manifest comes last.
 
     Raises:
-        DecodeError: the store is damaged or beyond a limit.
+        DecodeError: the block is damaged, or has too many or too large manifests.
     """
     manifests = _manifests(store)
     if len(manifests) > MANIFESTS_MAX:
@@ -156,16 +163,19 @@ def store_with_newest_manifest(store: bytes) -> bytes:
 
 
 def store_of(store: bytes, manifest: bytes) -> bytes:
-    """Build a C2PA manifest store that contains only `manifest`, reusing the JUMBF description box of `store`."""
+    """Wrap a single C2PA manifest in a container ("manifest store") of its own, so that it can be read alone.
+
+    The container's header is copied from the existing container `store`.
+    """
     description = media_box(*next(jumbf.boxes(_inside(store))))
     return media_box(jumbf.SUPERBOX, description + media_box(jumbf.SUPERBOX, manifest))
 
 
 def read_assertions(manifest: bytes, labels: tuple[str, ...]) -> Iterator[tuple[str, dict[str, Any]]]:
-    """Yield label and content of a manifest's assertions whose label starts with one of `labels`.
+    """Yield (label, content) for each entry ("assertion") of a C2PA manifest whose label starts with one of `labels`.
 
     Raises:
-        DecodeError: one is damaged, or they exceed `ASSERTION_BYTES_MAX` together.
+        DecodeError: a matching entry is damaged, or the matching entries exceed 256 KiB in total.
     """
     budget = ASSERTION_BYTES_MAX
     stores = (content for part, content in jumbf.superboxes(manifest) if part == "c2pa.assertions")
@@ -197,7 +207,10 @@ def _read_json(data: bytes) -> Any:
 
 
 def _value(value: object) -> bytes:
-    """Return a soft binding's value as bytes. The C2PA library may write it as a list of numbers or as text."""
+    """Convert a fingerprint or watermark code from a C2PA manifest to bytes.
+
+    The C2PA library may have written it as bytes, as a list of numbers or as text.
+    """
     if isinstance(value, list) and all(isinstance(item, int) and 0 <= item < 256 for item in value):
         return bytes(value)
     if isinstance(value, str):
@@ -255,7 +268,10 @@ def _in_png(data: bytes) -> Iterator[bytes]:
 
 
 def _in_jpeg(data: bytes) -> Iterator[bytes]:
-    """Reassemble the stores in a JPEG's APP11 segments. Each part repeats the box header (ISO/IEC 19566-5, annex D)."""
+    """Yield the blocks of C2PA manifests in a JPEG, each joined from the APP11 segments over which it is split.
+
+    Every segment repeats the block's header, which is kept only once (ISO/IEC 19566-5, annex D).
+    """
     boxes: dict[bytes, list[memoryview]] = {}
     for segment in jpeg_segments(data):
         if segment.name == START_OF_SCAN:
@@ -271,7 +287,10 @@ def _in_webp(data: bytes) -> Iterator[bytes]:
 
 
 def _in_tiff(data: bytes) -> Iterator[bytes]:
-    """Yield the C2PA tag of each TIFF directory. The C2PA library may put it in a final directory without an image."""
+    """Yield the blocks of C2PA manifests in a TIFF file.
+
+    Every page's table of tags is searched, because the C2PA library may add a last table that has no image.
+    """
     tiff = Tiff.of(data)
     if tiff is not None:
         yield from (tiff.value(page.fields[TIFF_TAG]) for page in tiff.pages() if TIFF_TAG in page.fields)
@@ -294,7 +313,7 @@ def _in_gif(data: bytes) -> Iterator[bytes]:
 
 
 def _in_media(data: bytes) -> Iterator[bytes]:
-    """Yield the store in each C2PA box of an AVIF or HEIC file, skipping the version, purpose and offset fields."""
+    """Yield the blocks of C2PA manifests in an AVIF or HEIC file, without the header fields that precede them."""
     for box in media_boxes(data):
         rest = box.content[_MEDIA_HEAD:]
         if (

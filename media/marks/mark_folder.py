@@ -1,6 +1,7 @@
-"""Writes marked copies of images into an output folder, and assigns their watermark numbers.
+"""Writes copies of images, marked as AI-generated, into an output folder.
 
-Several processes may write to one folder. They lock the folder to allocate numbers and to put a finished copy
+If the copies get watermarks, each is assigned a serial number from which its watermark code is derived.
+Several processes may write to one folder. They lock the folder to assign numbers and to put a finished copy
 in place.
 """
 
@@ -119,13 +120,13 @@ class _MarkedFolder(ResultFolder):
         self._marker = marker
         self._has_watermarks = watermark
         self._numbers: dict[str, tuple[bytes, int]] = {}
-        """The watermark seed and number reserved for each output name that is not yet written."""
+        """For each output file not yet written, the (seed, serial number) that determine its watermark code."""
 
     def reserve_numbers(self, names: Sequence[str]) -> None:
-        """Allocate a watermark number for each output file name that does not exist yet.
+        """Assign a serial number, which determines the watermark code, to each output file that does not exist yet.
 
-        A name that had a number before gets a new one, because an image with the old number may have been
-        delivered.
+        If a file was written earlier and has since been removed, its name gets a new number. The earlier file
+        may have been given to someone, and two images must not share a code.
         """
         wanted = [name for name in names if self._has_watermarks and not self.has(name)]
         if not wanted:

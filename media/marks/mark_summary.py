@@ -22,10 +22,13 @@ from .manifest_store import ACTIONS, REGISTRATION, SOFT_BINDING, maps_in
 
 
 def read_marks(data: bytes, *, roots: bytes = b"", trust: TrustLists = NO_TRUST) -> dict[str, Any] | None:
-    """Return an image's marks as JSON, or None if it has none. The PEM `roots` are added to `trust.signers`.
+    """Return a summary of the metadata that says how an image was made, as JSON; None if there is no such metadata.
 
-    `manifest` summarises the C2PA manifest, and `source_field` is IPTC's Digital Source Type; either may be
-    None. `labels` names the generators that left unsigned metadata.
+    In the result, `manifest` summarises the signed C2PA manifest, and `source_field` is the unsigned XMP
+    field for how the image was made; either may be None. `labels` names the generators that left unsigned
+    metadata.
+
+    `roots` holds certificate authorities (PEM) to trust in addition to those in `trust`.
 
     Raises:
         MarkError: the file is not an image, or its manifest is too damaged to read.
@@ -102,7 +105,11 @@ def _summary(facts: ManifestFacts, store: C2paStore) -> dict[str, Any]:
 
 
 def _state(facts: ManifestFacts) -> str:
-    """Classify a manifest as `trusted`, `valid` (intact, but the signer is not trusted), `invalid` or `elsewhere`."""
+    """Sum up the checks of a C2PA manifest in one word.
+
+    The word is `trusted`, `valid` (intact, but the signer is not trusted), `invalid`, or `elsewhere` (the
+    image only links to a manifest on the web).
+    """
     step = facts.active
     if step is None:
         return "elsewhere"

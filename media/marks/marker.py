@@ -55,9 +55,10 @@ class MarkOptions:
     """The user's choices that apply to every image that a marker signs."""
 
     source_type: SourceType | None = None
-    """How the image is declared to have been made. `COMPOSITE` also permits marking photographs.
+    """Whether to declare the images wholly generated or partly generated (`COMPOSITE`).
 
-    None declares it generated, unless its metadata already states a more specific synthetic type.
+    Camera photographs can be marked only as partly generated. With None, an image is declared wholly
+    generated, unless its own metadata describes its synthetic origin more precisely.
     """
     remove_prompts: bool = False
 
@@ -75,7 +76,11 @@ class MarkedImageData:
 
     @classmethod
     def of(cls, data: bytes, notes: tuple[str, ...], pixels: Pixels, registration: dict[str, str]) -> Self:
-        """Build a `MarkedImageData`, reusing the hex hashes in `registration`, the assertion written to its C2PA manifest."""
+        """Bundle a marked file with its pixels and hashes.
+
+        To avoid computing the hashes again, they are taken from `registration`, the entry that facechain
+        wrote into the file's C2PA manifest.
+        """
         look = (
             bytes.fromhex(registration[PERCEPTUAL_HASH_KEY])
             if PERCEPTUAL_HASH_KEY in registration
@@ -158,9 +163,10 @@ class Marker:
     def mark_image(
         self, image: Image, encoding: Encoding, watermark: bytes | None = None, *, seed: bytes | None = None
     ) -> MarkedImageData:
-        """Encode and mark an in-memory image from `plain_image`. The other arguments and the errors are as in `mark`.
+        """Encode an in-memory RGB or RGBA image as a file, and mark that file as AI-generated.
 
-        An opaque image is encoded only once, after its watermark is embedded.
+        `watermark`, `seed` and the errors are as in `mark`. An opaque image with the built-in watermark is
+        encoded only once, after the watermark is embedded.
         """
         if image.mode != "RGB" or self._watermarks is not BUILT_IN_WATERMARKS:
             return self.mark_file(encoding.encode(image), watermark, seed=seed)
@@ -189,7 +195,11 @@ class Marker:
         return self.using(origin, MarkOptions(source_type=SourceType.COMPOSITE))
 
     def has_made(self, marked: bytes, data: bytes, watermark: bytes | None = None) -> bool:
-        """Return whether `marked` is what this marker would make of `data`, ignoring the time and the signature."""
+        """Return whether the file `marked` is a copy of the image file `data` that this marker has already marked.
+
+        The signer, options and watermark code must all agree. The time of signing and the signature's bytes
+        may differ.
+        """
         try:
             store = read_store(marked, self._context)
         except MarkError:
@@ -203,7 +213,10 @@ class Marker:
         )
 
     def watermark_of(self, marked: bytes) -> bytes | None:
-        """Return the 8-byte watermark code stated in a file's manifest, or None if it has none of this marker's kind."""
+        """Return the 8-byte watermark code that a marked file's C2PA manifest states. The pixels are not examined.
+
+        Return None if the manifest states no code for the kind of watermark that this marker uses.
+        """
         try:
             store = read_store(marked, self._context)
             return (
@@ -227,11 +240,13 @@ class Marker:
     def _sign(
         self, definition: dict[str, Any], image_format: Format, data: bytes, *, parent: bytes | None
     ) -> bytes:
-        """Sign a manifest and embed it in `data`, with the manifest of the file `parent` as its ingredient.
+        """Sign a C2PA manifest and return the image file `data` with the manifest embedded.
 
-        A JPEG with a gain map has an MPF index of lengths. The manifest changes those lengths, and the
-        signature covers the index. Such a file is signed again with the corrected index from the previous
-        attempt.
+        If `parent` is given, the new manifest names that file as the image's earlier version.
+
+        Some JPEGs contain further images, such as an HDR gain map, and an index of their lengths. Embedding
+        the manifest makes that index wrong, but it cannot be corrected afterwards without breaking the
+        signature. Such a file is signed again, with the index corrected beforehand.
         """
         import c2pa
 
@@ -259,10 +274,11 @@ class Marker:
         return describe_registration(data, pixels, self._origin, hidden)
 
     def _is_own_manifest(self, store: C2paStore, registration: dict[str, str], *, is_marked: bool) -> bool:
-        """Return whether the active manifest is by this signer and contains every entry of `registration`.
+        """Return whether a file's newest C2PA manifest was signed by this marker and has the expected content.
 
-        `is_marked` means that `registration` was computed from the marked file, so the unmarked file's hash
-        is not compared.
+        `registration` holds the fields, such as hashes, that facechain's entry in the manifest must have. One
+        of them is the hash of the file before marking. Pass `is_marked` if only the marked file was
+        available, so that this hash is not compared.
         """
         signature = store.active.get("signature_info", {})
         expected = dict(registration)

@@ -35,9 +35,9 @@ from .facts.generator_labels import NOVELAI, is_prompt_field, read_labels
 from .manifest_store import find_store
 
 EMBEDDED_IMAGES_MAX: Final = 16
-"""Maximum number of images embedded in one JPEG from which prompts are removed.
+"""Prompts are removed from at most this many images embedded in one JPEG, such as thumbnails.
 
-A prompt in any further image makes `check_gone` fail.
+If a removed prompt also occurs in a further one, the final check for leftover prompts rejects the file.
 """
 DISTINCTIVE_TEXT_BYTES: Final = 24
 """After a prompt of at least this many bytes is removed, the file is searched for remaining copies of it.
@@ -46,7 +46,10 @@ Shorter texts could match by chance.
 """
 
 HIDDEN_NAMES: Final = (b"stealth_pnginfo", b"stealth_pngcomp", b"stealth_rgbinfo", b"stealth_rgbcomp")
-"""Signatures of "stealth pnginfo", text hidden column by column in the lowest bits of the alpha or RGB samples."""
+"""The byte strings that start a prompt hidden in an image's pixels by the "stealth pnginfo" technique.
+
+That technique stores text, column by column, in the lowest bits of the alpha or RGB values.
+"""
 HIDDEN_HEAD_BITS: Final = 8 * (15 + 4)
 
 _JPEG_START: Final = re.compile(rb"\xff\xd8\xff[\xe0-\xef\xfe]")
@@ -62,7 +65,10 @@ class PromptRemoval:
         self._removed: set[bytes] = set()
 
     def remove(self) -> EditedFile:
-        """Return the file without its prompts, or unchanged if it has none. For manifests, see `is_in_manifests`.
+        """Return the file without its prompts, or unchanged if it has none.
+
+        Signed C2PA manifests are not edited. Use `is_in_manifests` to find out whether they may contain a
+        prompt.
 
         Raises:
             MarkError: the file has text that cannot be read completely, or is a GIF with a prompt in its
@@ -132,7 +138,10 @@ class PromptRemoval:
         return xmp.without(block.content, prompts)
 
     def _from_embedded_images(self, data: bytes) -> bytes:
-        """Remove prompts from the JPEGs embedded in a JPEG. Each keeps its length, because offsets point past it."""
+        """Remove prompts from the smaller JPEGs, such as thumbnails, that are embedded in a JPEG file.
+
+        Each is padded back to its original length, so that the offsets stored in the file stay correct.
+        """
         for start in [found.start() for found in islice(_JPEG_START.finditer(data, 1), EMBEDDED_IMAGES_MAX)]:
             image = data[start : start + first_image_end(data[start:])]
             if format_of(image) is JPEG and len(clean := self._from_metadata(image)) <= len(image):
@@ -167,7 +176,11 @@ class _WithoutHiddenText:
     """A pixel edit that overwrites the lowest bits in which a prompt is hidden."""
 
     def apply(self, samples: Samples) -> Samples:
-        """Erase the hidden text from a frame, restoring fully opaque and fully transparent pixels."""
+        """Overwrite the lowest bits of the pixels in which a prompt is hidden.
+
+        Each bit is set so that the values 0 and 255 are restored, which keeps transparent and opaque pixels
+        as they were.
+        """
         found = _find_hidden(Frame.of(samples))
         if found is not None:
             channels, columns = found

@@ -22,7 +22,10 @@ _PREFIX: Final = re.compile(
 
 
 def term_of(address: str) -> str:
-    """Strip IPTC's URI or QCode prefix from a source type, leaving a short name such as `digitalCapture`."""
+    """Shorten an IPTC term for how an image was made to a bare name such as `digitalCapture`.
+
+    The term may be given as a full URI, or with the prefix `digsrctype:`.
+    """
     return _PREFIX.sub("", address.strip())
 
 

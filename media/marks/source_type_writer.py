@@ -1,7 +1,8 @@
-"""Chooses the IPTC Digital Source Type for a mark, and writes it to XMP for programs that do not read C2PA.
+"""Chooses the standard IPTC term that declares an image AI-generated, and writes it into the image's XMP metadata.
 
-An image whose metadata states a conflicting origin is refused. A more specific type already in the file is
-kept.
+The XMP field, called Digital Source Type, serves programs that do not read C2PA manifests. An image whose
+metadata claims a conflicting origin, such as a camera, is refused. If the file already has a more specific
+term for a synthetic image, that term is kept.
 """
 
 from __future__ import annotations
@@ -38,9 +39,10 @@ class SourceType(StrEnum):
 
 
 def choose_source(data: bytes, declared: SourceType | None = None) -> str:
-    """Return the URI of the IPTC Digital Source Type with which to mark an image file.
+    """Choose the IPTC term with which to declare an image file wholly or partly AI-generated, and return its URI.
 
-    It is the most specific synthetic type that the file states or the user `declared`; by default `TRAINED`.
+    The most specific term that the file states or the user `declared` wins. The default is
+    `trainedAlgorithmicMedia`, which means wholly generated.
 
     Raises:
         MarkError: the file says that a camera took it, and the user did not declare a composite. Also raised
@@ -116,6 +118,6 @@ def _check_declared(place: str, origin: Origin, term: str, declared: SourceType 
 
 
 def _without_others(packet: bytes, term: str) -> bytes:
-    """Remove from an XMP packet each source type field that is empty or differs from `term`."""
+    """Remove from XMP metadata every statement of how the image was made, except those that say exactly `term`."""
     fields = (item for item in xmp.properties(packet) if item.name == FIELD)
     return xmp.without(packet, (item for item in fields if set(map(term_of, item.values)) != {term}))

@@ -31,14 +31,20 @@ WEBP_HAS_ALPHA: Final = 0x10
 
 
 def main_packet(data: bytes) -> MetadataBlock | None:
-    """Return a file's first XMP packet, ignoring JPEG's extended XMP."""
+    """Return the first block of XMP metadata in an image file, or None.
+
+    The overflow segments in which a JPEG stores XMP that is too long ("extended XMP") are ignored.
+    """
     return next(
         (item for item in find_blocks(data) if item.kind is MetadataKind.XMP and not item.is_extension), None
     )
 
 
 def put_packet(data: bytes, packet: bytes) -> bytes:
-    """Replace a file's main XMP packet, or insert one if it has none and its format is in `PLACES`.
+    """Return an image file with its XMP metadata replaced by `packet`.
+
+    A PNG, JPEG, WebP or TIFF without XMP has the packet inserted. Any other file without XMP is returned
+    unchanged.
 
     Raises:
         PacketTooLarge: the packet does not fit into the file.
@@ -90,7 +96,11 @@ def _webp_canvas(name: bytes, pixels: bytes) -> bytes:
 
 
 def _in_tiff(data: bytes, packet: bytes) -> bytes:
-    """Append the XMP packet and a new first directory to a TIFF. The old directory stays in the file, unreferenced."""
+    """Add XMP metadata to a TIFF file without moving any existing data.
+
+    The XMP is appended, followed by a new table of tags for the first page. The old table stays in the file,
+    unused.
+    """
     tiff = Tiff.of(data)
     if tiff is None:
         return data
@@ -105,4 +115,4 @@ def _in_tiff(data: bytes, packet: bytes) -> bytes:
 PLACES: Final[Mapping[Format, Callable[[bytes, bytes], bytes]]] = MappingProxyType(
     {PNG: _in_png, JPEG: _in_jpeg, WEBP: _in_webp, TIFF: _in_tiff}
 )
-"""The function that inserts a first XMP packet, for each format that supports this."""
+"""Maps each image format to the function that adds XMP metadata to a file that has none yet."""

@@ -40,9 +40,10 @@ KEYPOINT_SIDES: Final = (192, 640)
 
 REFERENCE_KEYPOINTS: Final = 800
 IMAGE_KEYPOINTS: Final = 4_000
-"""Maximum number of SIFT keypoints in the image being checked.
+"""Maximum number of SIFT keypoints (distinctive spots used for alignment) to find in the image being checked.
 
-It exceeds `REFERENCE_KEYPOINTS`, because text added to a copy takes up the strongest keypoints.
+The limit is higher than for the registered image, because a copy may have added text, which attracts the
+strongest keypoints.
 """
 
 KEYPOINT_MATCHES_MIN: Final = 5
@@ -50,7 +51,11 @@ NEAREST_RATIO: Final = 0.8
 """Lowe's ratio test: a keypoint's best match must be nearer than this fraction of the second best's distance."""
 
 REFINING_SIDES: Final = {32: 10, 96: 6, 224: 3}
-"""Maps each side length in pixels at which an alignment is refined to its maximum number of Gauss-Newton steps."""
+"""The resolutions at which the alignment of two images is refined, from coarse to fine.
+
+Each key is a side length in pixels. Its value is the maximum number of correction steps (Gauss-Newton) at
+that size.
+"""
 
 DISTINCT_FROM: Final = 0.004
 SETTLED_PIXELS: Final = 0.05
@@ -108,7 +113,10 @@ def _refined(image: WorkingCopy, reference: WorkingCopy, placement: Placement, s
 
 
 def _orientations(luma: Array, box: tuple[int, int, int, int]) -> Iterator[tuple[Array, Placement]]:
-    """Yield a thumbnail of `box` in all eight rotations and reflections, each with its transform into the image."""
+    """Yield thumbnails of the area `box` of a greyscale image, in all eight rotations and reflections.
+
+    Each comes with the affine transform that maps positions in the thumbnail back to the image.
+    """
     (top, bottom, left, right), (height, width) = box, luma.shape
     part = luma[top:bottom, left:right]
     view = resized(part, 2 * CROP_SEARCH_SIDE / max(part.shape)).astype(np.float32)
@@ -124,17 +132,21 @@ def _orientations(luma: Array, box: tuple[int, int, int, int]) -> Iterator[tuple
 
 
 def _detail(luma: Array, width: int, height: int) -> Array:
-    """Return a band-pass filtered thumbnail. Unrelated images often share their low frequencies."""
+    """Return a thumbnail that keeps only an image's edges and shapes (a band-pass filter), for use in alignment.
+
+    Broad light and dark areas are removed, because unrelated images often have those in common.
+    """
     small = resized_to(luma, width, height).astype(np.float32)
     detail: Array = blurred(small, 0.8) - blurred(small, 4)
     return detail
 
 
 def _as_a_whole(views: list[tuple[Array, Placement]], reference: Array) -> Iterator[Placement]:
-    """Yield the transform that aligns the image with the whole, uncropped reference image, if one fits.
+    """Try to align the checked image with the reference image, assuming that it was not cropped.
 
-    `views` has a (thumbnail, transform) pair for each rotation and reflection of the image. The one that
-    correlates best with the reference is chosen, provided that it reaches `CORRELATION_MIN`.
+    `views` has a (thumbnail, transform) pair for each rotation and reflection of the checked image. Yield the
+    transform of the thumbnail that correlates best with the reference, or nothing if even that one correlates
+    poorly.
     """
     wanted = _detail(reference, THUMBNAIL_SIDE, THUMBNAIL_SIDE)
     scores = [
@@ -167,7 +179,12 @@ def _as_a_crop(views: list[tuple[Array, Placement]], reference: Array) -> Iterat
 
 
 def _keypoints(luma: Array, count: int) -> tuple[Array, Array | None, Placement]:
-    """Return SIFT keypoints, their descriptors, and the matrix from unit coordinates to keypoint coordinates."""
+    """Find up to about `count` distinctive spots (SIFT keypoints) in a greyscale image, for aligning it with another.
+
+    Return (positions, descriptors, matrix). The descriptors are None if too few spots were found. The
+    positions are in pixels of a rescaled copy; the matrix converts coordinates that run from 0 to 1 into
+    those pixels.
+    """
     side = max(luma.shape)
     scaled = resized(luma, float(np.clip(side, *KEYPOINT_SIDES)) / side)
     detector = cv2.SIFT.create(nfeatures=count, contrastThreshold=0.01)
@@ -178,7 +195,10 @@ def _keypoints(luma: Array, count: int) -> tuple[Array, Array | None, Placement]
 
 
 def _by_keypoints(image: Array, reference: Array) -> Iterator[Placement]:
-    """Yield the placements that RANSAC fits to matching keypoints, for the reference and its mirror image."""
+    """Yield affine transforms that align the reference with the image, found by matching distinctive spots in both.
+
+    The reference is tried as it is and mirrored. RANSAC discards the wrong matches.
+    """
     targets, described, to_image = _keypoints(image, IMAGE_KEYPOINTS)
     if described is None:
         return
@@ -225,7 +245,7 @@ def _step(overlay: AlignedImages) -> Array:
 
 
 def _steepness(luma: Array) -> Array:
-    """Return the local mean of the squared gradient."""
+    """Return how sharply the brightness changes around each pixel: the local mean of the squared gradient."""
     down, across = np.gradient(luma)
     return blurred(down**2 + across**2, 1.5)
 

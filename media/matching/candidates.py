@@ -1,4 +1,7 @@
-"""Chooses the best match among the candidates of a perceptual hash search, for both the client and the node."""
+"""Picks the registered image that best matches a checked image, among several with a similar perceptual hash.
+
+Both the client and the node use this module.
+"""
 
 from __future__ import annotations
 
@@ -39,14 +42,14 @@ C = TypeVar("C", bound=Compared)
 
 
 async def choose_best_match(nominated: Iterable[N], examine: Callable[[N], Awaitable[C | None]]) -> C | None:
-    """Return the best match among the results of a perceptual hash search, or None if none matches.
+    """Pick the registered image that best matches the image being checked, or return None if none matches.
 
-    `nominated` is sorted by Hamming distance. `examine` compares one candidate's pixels with the checked
-    image, or returns None to discard it.
+    `nominated` lists the registered images with a similar perceptual hash, closest first. `examine` compares
+    one of them with the checked image, pixel by pixel, or returns None to discard it.
 
-    The oldest identical candidate wins, so that nobody can claim the copies of an image by registering one of
-    them. Next comes the candidate with the smallest changed area. Candidates that could not be compared come
-    last, by Hamming distance.
+    Among the candidates that show the same image, the earliest registered wins. Nobody can thus claim an
+    image by registering a copy of it. Failing that, the candidate with the smallest edited area wins.
+    Candidates whose pixels are unavailable come last, closest hash first.
     """
     distinct: dict[bytes, N] = {}
     for item in nominated:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from .working_copy import Placement, WorkingCopy
 
 SCREENED_SIDE_PIXELS: Final = 96
-"""Longer side, in pixels, for a cheap first comparison that rejects most wrong alignments."""
+"""Two images are first compared cheaply at this size (longer side, in pixels), to reject most wrong alignments."""
 
 COMPARED_SIDE_PIXELS: Final = 448
 """Longer side, in pixels, to which larger images are reduced for the full comparison."""
@@ -30,9 +30,10 @@ SHOWN_SHARE_MIN: Final = 0.15
 
 MISMATCH_MAX: Final = 0.22
 MISMATCH_PER_CHANGED_SHARE: Final = 0.35
-"""How much `MISMATCH_MAX`, the tolerated difference in fine detail, drops per fraction of area that changed.
+"""Tightens the test for an edited copy as its edited area grows.
 
-The less area is unchanged, the better it must agree, because small parts of unrelated faces are similar.
+The tolerated difference in fine detail (`MISMATCH_MAX`) is reduced by this value times the edited fraction of
+the image. A small unedited area must agree more closely, because small parts of unrelated faces are similar.
 """
 
 CHANGED_SHARE_MAX: Final = 0.5
@@ -134,10 +135,10 @@ def _compare(image: Pixels, reference: Pixels) -> Comparison:
 
 
 def open_reference(data: bytes, *, file_hash: bytes, pixel_hash: bytes) -> Pixels | None:
-    """Decode a registered image's file. Return None if it does not have the registered hashes.
+    """Decode the file of a registered image, so that another image can be compared with it.
 
-    Decoders of lossy formats may differ in the last bits of a pixel, so for those only the file hash is
-    checked.
+    Return None if the file does not match the hashes on the ledger. For lossy formats only the file's hash is
+    checked, because different decoders may give slightly different pixels.
     """
     if images.file_hash(data) != file_hash:
         return None
@@ -160,7 +161,10 @@ def compare_file(
 
 
 def _differences(image: WorkingCopy, reference: WorkingCopy, placement: Placement) -> Differences | None:
-    """Return the differences between two aligned images; None if they are too large for one to be a copy."""
+    """Compare two images under the alignment `placement`, and return where they differ.
+
+    Return None if the images overlap too little or differ too much for one to be a copy of the other.
+    """
     from .differences import find_differences
     from .working_copy import SharedGrid
 

@@ -21,10 +21,13 @@ WINDOW: Final = 1.6
 
 LUMA_TOLERANCE: Final = 8.0
 CHROMA_TOLERANCE: Final = 14.0
-"""The colour difference, in 8-bit levels, that is tolerated in a flat area."""
+"""How far the colours of two images may differ in a smooth area, on a scale of 0 to 255, without counting as an edit."""
 
 CONTRAST_TOLERANCE: Final = 0.45
-"""Fraction of the local contrast that is added to the tolerance, since compression and scaling distort edges most."""
+"""Near edges, two images may differ more without counting as edited, since compression distorts edges most.
+
+The extra tolerance is this fraction of the local contrast.
+"""
 
 TEXTURE_MIN: Final = 1.0
 """Lowest local contrast, in 8-bit levels, at which an area counts as textured."""
@@ -35,10 +38,13 @@ NOISE_LEVELS: Final = 1.5
 """Amplitude, in 8-bit levels, below which detail is lost in any re-encoding."""
 
 TONE_KNEES: Final = (-0.7, -0.25, 0.25, 0.6)
-"""The knots of the piecewise linear tone curve that is fitted to each channel; black is -1 and white is 1."""
+"""The brightness levels at which the curve that models a copy's recolouring may bend; black is -1 and white is 1.
+
+The curve is piecewise linear, and is fitted to each colour channel.
+"""
 
 SHARPNESS_SIGMAS: Final = (0.5, 1.5, 2.5)
-"""Sigmas of the Gaussian blurs whose fitted combination models any softening or sharpening."""
+"""The widths (sigma, in pixels) of the Gaussian blurs that are mixed to imitate a blurred or sharpened copy."""
 
 FITTED_PIXELS: Final = 2_048
 TO_LUMA_CHROMA: Final = np.array(
@@ -107,14 +113,19 @@ class _Area:
         return found
 
     def contrast(self, luma: Array) -> Array:
-        """Return the local variance."""
+        """Return the variance of the brightness around each pixel, ignoring pixels outside the mask."""
         centred = luma - 128
         found: Array = np.maximum(0, self.mean(centred**2, WINDOW) - self.mean(centred, WINDOW) ** 2)
         return found
 
 
 def _recoloured(reference: Array, image: Array, area: _Area, contrast: Array) -> Array:
-    """Return the smoothed reference, adjusted by a robust fit to the image's tone curves, colours and sharpness."""
+    """Return what the reference image would look like with the colours and sharpness of `image`.
+
+    This keeps a global change, such as a colour filter, from counting as an edit. The fit gives little weight
+    to areas that disagree, so a local edit does not distort it. The result is slightly blurred, as `image`
+    must already be.
+    """
     colours = reference / 128 - 1
     bends = (np.maximum(0, colours - knee) for knee in TONE_KNEES)
     tones = [area.mean(item, SMOOTHING) for item in (colours, *bends)]
@@ -140,9 +151,10 @@ def _recoloured(reference: Array, image: Array, area: _Area, contrast: Array) ->
 
 
 def _regions(excess: Array) -> Array:
-    """Return the mask of changed areas, given each pixel's difference relative to its tolerance (`excess`).
+    """Return a boolean mask of the areas in which two images differ.
 
-    A connected area above 0.5 counts as changed if it exceeds 1 anywhere. Small gaps are closed.
+    `excess` is each pixel's difference divided by the tolerated difference. An area counts if any of its
+    pixels exceeds 1, and extends over the connected pixels above 0.5. Small gaps are closed.
     """
     _, labels = cv2.connectedComponents((excess > 0.5).astype(np.uint8))
     changed = np.isin(labels, np.unique(labels[excess > 1])).astype(np.uint8)

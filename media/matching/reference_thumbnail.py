@@ -1,6 +1,7 @@
-"""Creates thumbnails ("references") of unpublished images, and compares other images with them.
+"""Creates thumbnails of images that are registered but kept private, and compares other images with them.
 
-The author's node uses them to confirm matches without having the images themselves.
+The ledger has only the hashes of such an image. A thumbnail (called a "reference") lets the author's own node
+confirm a suspected copy without storing the full image.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from .comparison import Comparison, ComparisonOutcome, compare
 
 REFERENCE_SIDE_PIXELS: Final = 256
 REFERENCE_BYTES_MAX: Final = 2**17
-"""Maximum size of an unpublished image's JPEG thumbnail. Even pure noise compresses to half of this."""
+"""Maximum size in bytes of the JPEG thumbnail kept for a private image. Even pure noise compresses to half of this."""
 _QUALITY: Final = 85
 
 
@@ -30,10 +31,10 @@ def make_reference(pixels: Pixels) -> bytes:
 
 
 def compare_with_reference(image: Pixels, reference: bytes) -> Comparison | None:
-    """Compare an image with the thumbnail of an unpublished one. Return None if the thumbnail is damaged.
+    """Compare an image with the thumbnail of a registered image that its author keeps private.
 
-    The result omits where and how much they differ. Otherwise an attacker who has part of the image could
-    reconstruct the rest by trial and error.
+    Return None if the thumbnail is damaged. The result omits where and how much the images differ. Otherwise
+    an attacker who has part of the private image could reconstruct the rest by trial and error.
     """
     try:
         found = compare(image, decode_image(reference))

@@ -1,4 +1,7 @@
-"""Computes the rectangles in which an image differs from a reference, in the unit coordinates (0 to 1) of each."""
+"""Computes the rectangles in which a copy differs from the original (reference) image.
+
+Coordinates run from 0 to 1 across each image, so they do not depend on its resolution.
+"""
 
 from __future__ import annotations
 
@@ -14,13 +17,20 @@ ADDED_SHARE_MIN: Final = 0.08
 """Content added around a copy of an image is ignored if it covers less than this fraction of the total area."""
 
 PLAIN_SHARE_MIN: Final = 0.5
-"""The area around a copied image is a plain frame or page if this fraction of it has its two commonest tones."""
+"""Decides whether the area around a copied image is just a plain frame or page, and not added content.
+
+It is plain if at least this fraction of its pixels has one of its two most common shades of grey.
+"""
 
 TONE_LEVELS: Final = 9
 
 
 def changed_areas(changed: Array, placement: Placement) -> Iterator[tuple[Array, Array]]:
-    """Yield the bounding corners of each connected area of the `changed` mask, in the image and in the reference."""
+    """Yield a bounding rectangle for each connected area in which a copy differs from the original image.
+
+    `changed` is the mask of differing pixels. Each result is a pair: the rectangle's corners in the copy, and
+    its corners in the original.
+    """
     height, width = changed.shape
     for left, top, across, down, _ in cv2.connectedComponentsWithStats(changed.astype(np.uint8))[2][
         1:
@@ -30,9 +40,11 @@ def changed_areas(changed: Array, placement: Placement) -> Iterator[tuple[Array,
 
 
 def added_areas(image: WorkingCopy, placement: Placement) -> Iterator[tuple[Array, Array]]:
-    """Yield the strips in which the image extends beyond the reference, unless they are a plain frame or page.
+    """Yield the margins in which an image has content beyond the edges of the original (reference) image.
 
-    This keeps a photograph from counting as identical to a registered image that is only a part of it.
+    Each is a pair: the margin's corners in the image, and in the original's coordinates. A plain frame or
+    page is ignored. Reporting these margins keeps a photograph from counting as identical to a registered
+    image that is only a part of it.
     """
     luma = image.luma
     placed = placement @ _corners(0, 0, 1, 1)
@@ -50,7 +62,10 @@ def added_areas(image: WorkingCopy, placement: Placement) -> Iterator[tuple[Arra
 
 
 def bounds(corners: Array, size: tuple[int, int]) -> tuple[int, int, int, int]:
-    """Return the pixel bounding box (left, top, right, bottom) of unit-coordinate corners in an image of `size`."""
+    """Convert corner points whose coordinates run from 0 to 1 into a box (left, top, right, bottom) in pixels.
+
+    `size` is the image's (width, height).
+    """
     points = np.rint(corners[:2].clip(0, 1).T * size).astype(int)
     (left, top), (right, bottom) = points.min(axis=0).tolist(), points.max(axis=0).tolist()
     return left, top, right, bottom

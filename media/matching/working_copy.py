@@ -26,7 +26,7 @@ GRID_SIDE_MIN: Final = 8
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WorkingCopy:
-    """An image of at most `WORKING_SIDE_PIXELS` a side, with 8 bits a sample."""
+    """An image prepared for comparison: 8-bit RGB and greyscale arrays of at most 1,280 pixels a side."""
 
     rgb: Array
     luma: Array
@@ -74,13 +74,19 @@ def blurred(samples: Array, sigma: float) -> Array:
 
 
 def to_pixels(samples: Array) -> Placement:
-    """Return the matrix from unit coordinates to the array's pixel coordinates; the first pixel's centre is (0, 0)."""
+    """Return the matrix that converts coordinates from 0 to 1 into pixel positions in the image array `samples`.
+
+    The centre of the top left pixel is at (0, 0).
+    """
     height, width = samples.shape[:2]
     return np.array([[width, 0, -0.5], [0, height, -0.5], [0, 0, 1]], np.float64)
 
 
 def extent(placement: Placement, image_size: Array) -> Array:
-    """Return the width and height, in pixels, that the reference image has once `placement` maps it into the copy."""
+    """Return how wide and high the original image appears inside a copy of it, in the copy's pixels.
+
+    `placement` is the affine transform from the original to the copy, and `image_size` is the copy's size.
+    """
     lengths: Array = np.linalg.norm(placement[:2, :2] * image_size[:, None], axis=0)
     return lengths
 
@@ -100,7 +106,10 @@ class SharedGrid:
         self._image = resized_to(image, *reduced).astype(np.float32)
 
     def overlay(self, placement: Placement) -> AlignedImages:
-        """Warp the image onto the reference's grid according to `placement`."""
+        """Shift, scale and rotate the checked image so that it lies over the reference image, and return the two.
+
+        `placement` is the affine transform from the reference to the checked image.
+        """
         matrix = (to_pixels(self._image) @ placement @ np.linalg.inv(to_pixels(self._reference)))[:2]
         height, width = self._reference.shape[:2]
         inverse = cv2.WARP_INVERSE_MAP

@@ -40,7 +40,7 @@ BLOCKS_MAX: Final = 1_024
 """Maximum number of metadata blocks read from one file."""
 
 _DIGEST_END: Final = len(JPEG_EXTENDED_XMP) + 32
-"""The offset at which the 32-digit MD5 ends in a JPEG's extended XMP segment."""
+"""The offset just past the MD5 (32 hex digits) in the header of a JPEG segment that holds overflow XMP metadata."""
 _PART_BYTES: Final = 65_400
 
 
@@ -99,10 +99,13 @@ def find_packets(data: bytes) -> list[bytes]:
 
 
 def edit_blocks(data: bytes, kind: MetadataKind, edit: Callable[[MetadataBlock], bytes]) -> bytes:
-    """Replace the content of each block of one kind with `edit(block)`. Empty text removes the block.
+    """Return an image file in which each metadata block of the given kind has the new content `edit(block)`.
 
-    A truncated block can only be removed. Changing extended XMP also changes the main packet, so extensions
-    are edited in a second pass.
+    Empty content removes the block. A block that could not be read completely can be removed, but not
+    changed.
+
+    A JPEG's overflow ("extended") XMP is edited in a second pass, because changing it also changes its
+    checksum in the main XMP block.
     """
     for is_extension in (False, True) if kind is MetadataKind.XMP else (False,):
         splices: list[Splice] = []
@@ -116,10 +119,12 @@ def edit_blocks(data: bytes, kind: MetadataKind, edit: Callable[[MetadataBlock],
 
 
 def apply_splices(data: bytes, splices: Sequence[Splice]) -> bytes:
-    """Apply splices to a file, and update the RIFF length of a WebP or the MPF index of a JPEG.
+    """Replace byte ranges of an image file, and correct the lengths that the file stores about itself.
+
+    Those are the total length in a WebP's header, and the index of further images (MPF) in a JPEG.
 
     Raises:
-        MarkError: two splices overlap, which happens when blocks share their bytes.
+        MarkError: two ranges overlap, which happens when metadata blocks share their bytes.
     """
     if not splices:
         return data
@@ -153,15 +158,19 @@ def jpeg_packet(packet: bytes) -> bytes:
 
 
 def _chunk_replacer(chunk: Chunk, frame: Callable[[bytes], bytes]) -> Callable[[bytes], Sequence[Splice]]:
-    """Return a `MetadataBlock.replace` function that replaces a chunk's content, or deletes the chunk if given none.
+    """Return a function that gives the byte edits for replacing one chunk of an image file with new content.
 
-    `frame` wraps the new content in the chunk's header and checksum.
+    Empty content deletes the chunk. `frame` wraps the new content in the chunk's header and checksum.
     """
     return lambda content: [Splice(chunk.start, chunk.end, frame(content) if content else b"")]
 
 
 def _exif(chunk: Chunk, content: bytes, frame: Callable[[bytes], bytes]) -> MetadataBlock:
-    """Return an EXIF block without its "Exif" prefix, which JPEG requires and some writers add to other formats too."""
+    """Wrap the EXIF data found in a file's chunk as a `MetadataBlock`.
+
+    A leading "Exif" prefix is left out of the content, and restored when the block is rewritten. JPEG
+    requires that prefix, and some programs add it in other formats too.
+    """
     name = content[: len(EXIF_NAME)] if content.startswith(EXIF_NAME[:-1]) else b""
     replace = _chunk_replacer(chunk, lambda new: frame(name + new))
     return MetadataBlock(kind=MetadataKind.EXIF, content=content[len(name) :], replace=replace)
@@ -247,7 +256,10 @@ def _in_jpeg(data: bytes) -> Iterator[MetadataBlock]:
 
 
 def _replace_extension(data: bytes, digest: bytes, parts: Sequence[Chunk], packet: bytes) -> list[Splice]:
-    """Return the splices that replace a JPEG's extended XMP and update its digest in the main packet."""
+    """Return the byte edits that replace a JPEG's extended XMP, the metadata that overflows its main XMP segment.
+
+    The main segment refers to the extended XMP by its MD5, so that value is updated too.
+    """
     new = hashlib.md5(packet, usedforsecurity=False).hexdigest().upper().encode()
     head = JPEG_EXTENDED_XMP + new + struct.pack(">I", len(packet))
     segments = b"".join(
@@ -306,9 +318,9 @@ def _in_media(data: bytes) -> Iterator[MetadataBlock]:
 
 
 def _replace_item(data: bytes, item: HeifItem, head: bytes, content: bytes) -> list[Splice]:
-    """Return the byte edits that replace the content of an AVIF or HEIC item with `head + content`.
+    """Return the byte edits that replace one metadata block of an AVIF or HEIC file with `head + content`.
 
-    Content that no longer fits in place is moved to a new box at the end of the file.
+    New data that does not fit into the old place is appended to the end of the file.
     """
     content, splices = head + content, []
     if len(content) <= sum(extent.length.value for extent in item.extents):

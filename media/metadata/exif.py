@@ -1,6 +1,8 @@
-"""Reads and removes the text fields of EXIF.
+"""Reads and removes the text fields of EXIF metadata.
 
-A field is blanked in place, so that no offset changes and a maker note stays valid.
+A removed field is overwritten with zeros instead of being cut out. Nothing else moves, so offsets stay valid,
+including those in the camera maker's private data (the maker note).
+
 Source: EXIF 2.32, sections 4.6.4 and 4.6.5.
 """
 
@@ -40,7 +42,10 @@ NAMES: Final[Mapping[int, str]] = MappingProxyType(
 """The names of EXIF text fields by tag. Other fields are named by their tag in hex, such as `0x010c`."""
 
 TEXT_BYTES_MAX: Final = 2**24
-"""Limit on the total text read from one EXIF block, since all fields may point to the same bytes."""
+"""Limit on the total bytes of text read from one EXIF block.
+
+Without it, a malicious file could make all its fields point to the same long text.
+"""
 
 
 def exif_texts(data: bytes) -> Iterator[tuple[str, str]]:

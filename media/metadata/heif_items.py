@@ -13,7 +13,10 @@ from typing import Final, NamedTuple
 from ..formats.chunks import Chunk, media_boxes
 
 ITEMS_MAX: Final = 4_096
-"""Maximum number of items read from one AVIF or HEIC file. The same limit applies to their byte ranges."""
+"""Maximum number of images and metadata blocks ("items") read from one AVIF or HEIC file.
+
+The total number of byte ranges in which they are stored has the same limit.
+"""
 
 
 class Number(NamedTuple):
@@ -50,11 +53,15 @@ class HeifItem:
     is_xmp: bool
     extents: tuple[Extent, ...]
     is_in_file: bool
-    """True if the item's offsets count from the start of the file, and not from the `idat` box."""
+    """True if the item's offsets count from the start of the file; False if from its data box (`idat`)."""
 
 
 def inner_boxes(data: bytes, *path: bytes) -> Iterator[Chunk]:
-    """Yield the children of the box at `path`, a sequence of nested box types. Too many boxes raise DecodeError."""
+    """Yield the boxes (nested records) directly inside one box of an AVIF or HEIC file.
+
+    `path` gives the types of the boxes that lead to it, outermost first. Raise DecodeError if the file has
+    too many boxes.
+    """
     start, end = 0, len(data)
     for name in path:
         box = next(
@@ -90,7 +97,11 @@ def find_items(data: bytes) -> Iterator[HeifItem]:
 def _item_locations(
     data: bytes, box: Chunk, own_data: int
 ) -> Iterator[tuple[int, tuple[tuple[Extent, ...], bool]]]:
-    """Parse the `iloc` box, yielding (item id, (extents, whether offsets count from the start of the file))."""
+    """Parse the table (`iloc` box) that says where each image or metadata block of an AVIF or HEIC file is stored.
+
+    Yield (item id, (byte ranges, whether their offsets count from the start of the file)). `own_data` is the
+    position from which the other offsets count.
+    """
     at, budget = box.end - len(box.content), ITEMS_MAX
 
     def take(size: int) -> Number:

@@ -31,7 +31,12 @@ def first_image_end(data: bytes) -> int:
 
 
 def repair_mpf_index(changed: bytes, original: bytes) -> bytes:
-    """Correct the MPF index of an edited JPEG, which must still have the index and appended images of `original`."""
+    """Return the edited JPEG `changed` with correct offsets for its further images, such as a gain map.
+
+    The offsets are stored in the file's multi-image (MPF) index, and editing the main image makes
+    them wrong. `original` is the file before the edit. The edit must have left the index and the further
+    images unchanged.
+    """
     new, old = find_index(changed), find_index(original)
     if new is None or old is None:
         return changed
@@ -49,7 +54,10 @@ def repair_mpf_index(changed: bytes, original: bytes) -> bytes:
 
 
 def with_index_of(data: bytes, other: bytes) -> bytes:
-    """Return `data` with the MPF index segment of the JPEG `other`. Both segments must have the same length."""
+    """Return the JPEG `data` with its index of further images (MPF segment) replaced by that of the JPEG `other`.
+
+    Both indexes must have the same length.
+    """
     own, wanted = find_index(data), find_index(other)
     if own is None or wanted is None:
         return data

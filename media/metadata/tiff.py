@@ -79,7 +79,7 @@ class Directory:
 
     @property
     def is_manifest_only(self) -> bool:
-        """Whether the directory holds only a C2PA manifest and no image, as the last one of a multi-page TIFF may."""
+        """Whether this TIFF directory holds only a signed C2PA manifest, and is therefore not a page with an image."""
         return self.fields.keys() == {C2PA_TAG}
 
 
@@ -162,7 +162,11 @@ class Tiff:
         return Directory(at=at, end=end + word, fields=fields, following=self.number(end, word))
 
     def pages(self) -> Iterator[Directory]:
-        """Yield the linked list of top-level directories, stopping if it loops."""
+        """Yield the table of tags (directory) of each page of the TIFF, in order.
+
+        Each directory points to the next. If a damaged file points back to an earlier one, the iteration
+        stops.
+        """
         at, seen = self.number(self.word_bytes, self.word_bytes), {0}
         while at not in seen and at < len(self.data) and len(seen) <= DIRECTORIES_MAX:
             seen.add(at)

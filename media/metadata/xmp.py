@@ -103,7 +103,11 @@ def as_utf8(packet: bytes) -> bytes:
 
 
 def _scan(packet: bytes) -> Iterator[Property | None]:
-    """Yield each property, and None for each tag or attribute that is not one, so that the caller can bound the work."""
+    """Scan XMP metadata and yield its top-level properties.
+
+    For each other XML tag or attribute, None is yielded. The caller can thus limit the work on a malicious
+    file by counting the results.
+    """
     root = _RDF.search(packet)
     rdf, at = (b"rdf", 0) if root is None else (root[1], root.start())
     while (tag := _TAG.search(packet, at)) is not None:

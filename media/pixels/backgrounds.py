@@ -1,6 +1,7 @@
-"""Helps to match copies of transparent images that were flattened onto a colour other than white.
+"""Helps to recognise copies of a transparent image in which the transparency was replaced by a solid colour.
 
-Transparent images are registered as if they lay on white.
+The perceptual hash of a transparent image is computed on a white background, so a copy on any other colour
+needs special handling.
 """
 
 from __future__ import annotations
@@ -31,9 +32,10 @@ def black_as_white(samples: Samples) -> Samples | None:
 
 
 def on_background_of(transparent: Pixels, other: Pixels) -> Pixels | None:
-    """Flatten a transparent image onto the median edge colour of the opaque image `other`.
+    """Return the image `transparent` drawn on the background colour of the opaque image `other`, for comparing them.
 
-    Return None if the first image is opaque, if `other` has transparency, or if that colour is white.
+    That colour is the median of the pixels on the edge of `other`. Return None if there is nothing to gain:
+    the first image is opaque, `other` has transparency, or the colour is white.
     """
     import numpy as np
 

@@ -37,7 +37,10 @@ __all__ = [
 ]
 
 AS_STORED: Final = frozenset({PNG, WEBP, GIF})
-"""The formats that are registered as stored, ignoring EXIF orientation. Other formats are rotated upright first."""
+"""The formats whose pixels are hashed as the file stores them, ignoring any rotation that its EXIF asks for.
+
+Images in other formats are rotated upright first.
+"""
 
 LARGE_PIXELS: Final = 2**24
 """Decoding an image with more pixels than this takes more than about 120 MB."""
@@ -69,11 +72,13 @@ def decoding() -> Iterator[None]:
 
 
 def read_frames(data: bytes) -> Iterator[Frame]:
-    """Yield an image's frames, oriented as they are registered. Each is valid only until the next is requested.
+    """Yield the frames of an image file, with the EXIF rotation applied unless the file is a PNG, WebP or GIF.
+
+    Use each frame before requesting the next, which may overwrite it.
 
     Raises:
-        ImageRejected: the file is not an image, is damaged, or exceeds a limit. Limits are checked before the
-            first frame.
+        ImageRejected: the file is not an image, is damaged, or exceeds a size limit. Limits are checked
+            before the first frame.
     """
     with decoding():
         image_format = check_container(data)
@@ -93,7 +98,10 @@ def check_image(data: bytes) -> None:
 
 
 def is_large(data: bytes) -> bool:
-    """Return whether a file's header shows an image that is within the limits but has more than `LARGE_PIXELS`."""
+    """Return whether an image needs much memory to decode (over 16.8 million pixels), judging by its header alone.
+
+    A file that is damaged or beyond the size limits gives False.
+    """
     try:
         with decoding():
             image_format = check_container(data)
@@ -121,9 +129,11 @@ def stored_orientation(data: bytes) -> Transpose | None:
 
 
 def first_frame_as_shown(data: bytes) -> Frame:
-    """Decode the first frame upright, accepting also a raw file's preview and sample depths that cannot be registered.
+    """Decode an image file's first frame as a viewer would show it, with the EXIF rotation applied.
 
-    Call it inside `decoding`.
+    This also accepts some files that cannot be registered, such as a camera's raw file (its preview is used)
+    or a TIFF with an unusual bit depth. Call it inside `with decoding():`, which converts the decoder's
+    errors.
     """
     if check_container(data) is PNG:
         return turned(next(png_frames(data)), stored_orientation(data))
@@ -155,7 +165,10 @@ def _other_frames(data: bytes, image_format: Format) -> Iterator[Frame]:
 
 
 def _frame_numbers(image: ImageFile, image_format: Format) -> list[int]:
-    """Return the frame numbers to decode. A JPEG has one: its further views and gain maps are not frames."""
+    """Return the numbers of the frames to decode in an open image, after checking the limits for animations.
+
+    A JPEG always counts as one frame. Further images in it, such as an HDR gain map, are ignored.
+    """
     count = 1 if image_format is JPEG else getattr(image, "n_frames", 1)
     check_animation(count, count * image.width * image.height)
     return list(range(count))

@@ -25,7 +25,7 @@ SHARE_MIN: Final = 1 / 32
 """An image inside a border or screenshot needs sides of at least this fraction of the outer image's longer side."""
 
 SAMPLES_A_SIDE: Final = 512
-"""A large screenshot or bordered image is first searched in a subsampled copy of about this many pixels a side."""
+"""A large screenshot is reduced to about this many pixels a side before an image is searched for in it."""
 
 TONES: Final = 16
 """The number of histogram bins per channel for finding the most common colour."""
@@ -38,7 +38,10 @@ SPECKS: Final = 0.01
 
 
 def find_inner_images(samples: NDArray[np.uint8]) -> tuple[Box, ...]:
-    """Return candidate rectangles of an inner image in an RGB array: at most one for each likely background colour."""
+    """Find where an image may lie inside a border or a screenshot, given as an RGB array.
+
+    Up to two guesses are made for the background colour, and each gives at most one rectangle.
+    """
     step = max(1, max(samples.shape[:2]) // SAMPLES_A_SIDE)
     coarse = samples[::step, ::step]
     found: dict[Box, None] = {}
@@ -63,7 +66,7 @@ def _backgrounds(samples: NDArray[np.uint8]) -> Iterator[NDArray[np.int16]]:
 
 
 def _most_common(colours: NDArray[np.uint8]) -> NDArray[np.int16]:
-    """Return the mean colour of the fullest histogram bin."""
+    """Return the most common colour among RGB pixels. Similar colours count as one, and are averaged."""
     import numpy as np
 
     red, green, blue = (colours // (256 // TONES)).astype(np.intp).T

@@ -157,7 +157,11 @@ def _check_jpeg(data: bytes) -> None:
 
 
 def _check_gif(data: bytes) -> None:
-    """Check a GIF's frame count and size (GIF89a, sections 18 to 23). A frame can enlarge the decoder's canvas."""
+    """Raise ImageRejected if a GIF has too many frames or is too large (GIF89a, sections 18 to 23).
+
+    Every frame is checked, because a decoder enlarges the image for a frame that exceeds the size in the
+    header.
+    """
     header = data[:13].ljust(13, b"\x00")
     width, height, flags = struct.unpack_from("<HHB", header, 6)
     position, frames, is_in_data = len(header) + _colour_table_bytes(flags), 0, False

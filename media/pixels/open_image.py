@@ -66,7 +66,7 @@ def open_with_pillow(data: bytes, *, any_size: bool = False) -> ImageFile:
     `any_size` lifts Pillow's limit on pixels, for a caller that reads only metadata.
 
     Raises:
-        PictureUnreadable: the file is not an image, is damaged, or needs a plugin that is not installed.
+        ImageUnreadable: the file is not an image, is damaged, or needs a plugin that is not installed.
     """
     from PIL import Image
 
@@ -96,7 +96,7 @@ def open_with_pillow(data: bytes, *, any_size: bool = False) -> ImageFile:
 
 
 def _find_decoder(wanted: Format) -> None:
-    """Load the Pillow plugin that a format needs, if any. Raise PictureUnreadable if it is not installed."""
+    """Load the Pillow plugin that a format needs, if any. Raise ImageUnreadable if it is not installed."""
     from PIL import Image, features
 
     if not wanted.package or (wanted is AVIF and "avif" in features.modules and features.check("avif")):
@@ -162,9 +162,10 @@ def is_negative(picture: Image) -> bool:
 
 
 def eight_bits(picture: ImageFile, data: bytes) -> Image | None:
-    """Return an image with 8 bits per sample, or None if reducing it to 8 bits would lose information.
+    """Return an image with 8 bits per channel, or None if reducing it to 8 bits would lose information.
 
-    Programs that store 8 bits in 16 repeat the byte or append a zero.
+    A 16-bit image loses nothing if it was widened from 8 bits. Its low bytes are then all zero, or all equal
+    to the high bytes.
     """
     import numpy as np
 
@@ -191,7 +192,11 @@ def _tiff_bits(picture: ImageFile) -> int:
 
 
 def _png_low_bytes(data: bytes) -> Image | None:
-    """Decode the low bytes of a 16-bit colour PNG, by having Pillow read it with the opposite byte order."""
+    """Return the low 8 bits of each value in a 16-bit colour PNG, as an image; None if the PNG is not RGB or RGBA.
+
+    Pillow keeps only the high byte of each value, so it is made to read the file with the opposite byte
+    order.
+    """
     picture = open_with_pillow(data)
     tile = picture.tile[0]
     if tile.args not in {"RGB;16B", "RGBA;16B"}:

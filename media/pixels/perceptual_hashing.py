@@ -45,10 +45,16 @@ docs/matching.md, section "Distances of the perceptual hash").
 """
 
 MATCH_PAIRS_MEASURED = 1_999_000
-"""The number of pairs of different generated faces that were compared. None was within `MATCH_DISTANCE`."""
+"""How many pairs of different generated faces were compared to measure false matches of the perceptual hash.
+
+None of those pairs matched.
+"""
 
 MATCH_FALSE_RATE_BOUND = 3 / MATCH_PAIRS_MEASURED
-"""A 95% upper bound (rule of three) on the rate at which two different faces are within `MATCH_DISTANCE`."""
+"""An upper bound, with 95% confidence, on the chance that the perceptual hashes of two different faces match.
+
+No false match was observed, so the bound is 3 divided by the number of pairs tested (the "rule of three").
+"""
 
 LUMA_WEIGHTS = (299, 587, 114)
 """The ITU-R BT.601 luma weights of red, green and blue, in thousandths."""
@@ -90,9 +96,10 @@ def _hash_group(images: NDArray[np.uint8]) -> list[bytes]:
 
 
 def is_distinctive(look: bytes) -> bool:
-    """Return False for the perceptual hash of a flat or striped image, which would match any other such image.
+    """Return whether a perceptual hash has enough information to search by.
 
-    Normally half of the 256 frequencies are above their median. If almost none is, most of them are zero.
+    A normal hash has half of its 256 bits set. The hash of a flat or striped image has almost none set, and
+    would match any other such image.
     """
     return int.from_bytes(look, "big").bit_count() > MATCH_DISTANCE
 
@@ -103,7 +110,7 @@ def hamming(left: bytes, right: bytes) -> int:
 
 
 def _cells(images: NDArray[np.uint8]) -> NDArray[np.int32]:
-    """Average each image's luma down to a grid, giving shape (n, GRID, GRID)."""
+    """Reduce each of n RGB images to a 32 x 32 grid of mean brightness values, the first step of the perceptual hash."""
     import numpy as np
 
     height, width = images.shape[1:3]
@@ -136,7 +143,10 @@ def _luma(images: NDArray[np.uint8 | np.uint32]) -> NDArray[np.uint32]:
 
 @lru_cache(maxsize=4)
 def _averaging(size: int) -> Any:
-    """Return the (GRID, size) matrix of how much of each sample lies in each cell, in units of 1/GRID."""
+    """Return the matrix of weights that shrinks a row or column of `size` pixels to the hash's 32 grid cells.
+
+    Entry (cell, pixel) says how much of that pixel lies in that cell, in 32nds of a pixel.
+    """
     import numpy as np
 
     cell_starts = np.arange(GRID)[:, None] * size
@@ -147,7 +157,10 @@ def _averaging(size: int) -> Any:
 
 @cache
 def cosines() -> Any:
-    """Return the integer DCT-II matrix of shape (BLOCK, GRID) for frequencies 1 to BLOCK, omitting the constant row."""
+    """Return the 16 x 32 integer matrix of the discrete cosine transform (DCT-II) that the perceptual hash uses.
+
+    Its rows are the frequencies 1 to 16. Frequency 0, the mean brightness, is left out.
+    """
     import numpy as np
 
     rows = [

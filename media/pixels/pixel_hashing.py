@@ -90,7 +90,10 @@ class Pixels:
     """The first frame flattened onto white: ``3 * width * height`` bytes, row by row."""
     media_type: str
     samples_hash: bytes | None = None
-    """The pixel hash of an image with transparency, 16 bits or several frames, which `rgb` does not fully describe."""
+    """The precomputed pixel hash of an image that has transparency, 16-bit values or several frames; otherwise None.
+
+    The hash of such an image cannot be computed from `rgb`, which holds only one opaque 8-bit frame.
+    """
     alpha: bytes | None = None
     """The first frame's alpha channel, one byte per pixel; None if it is opaque."""
 
@@ -158,10 +161,11 @@ def is_lossy(data: bytes) -> bool:
 
 
 def is_known_by_file(data: bytes) -> bool:
-    """Return whether a file's registered pixel hash may differ from the computed one, so its file hash must decide.
+    """Return whether an image must be identified by the hash of its file, because its pixel hash is not reproducible.
 
-    That is true of lossy formats, and of a grey PNG of 2 or 4 bits with a colour key, which release a9bab1c
-    treated as opaque.
+    That is true of lossy formats, for which decoders give slightly different pixels. It is also true of a
+    2-bit or 4-bit grey PNG with a transparent colour, because release a9bab1c hashed those as if they were
+    opaque.
     """
     if data.startswith(PNG_SIGNATURE) and data[PNG_DEPTH_AT : PNG_DEPTH_AT + 2] in {b"\2\0", b"\4\0"}:
         return any(chunk.name == b"tRNS" for chunk in png_chunks(data))
@@ -219,7 +223,10 @@ def _is_eight_bit(frame: Frame) -> bool:
 
 
 def _has_deep_alpha(samples: Samples) -> bool:
-    """Return whether a 16-bit alpha channel uses its low byte, other than for full opacity (0xFFFF)."""
+    """Return whether a 16-bit alpha channel has more than 8 bits of real precision.
+
+    It has if any value other than full opacity (0xFFFF) has a low byte that is not zero.
+    """
     alpha = samples[..., 3]
     return bool(((alpha & 0xFF != 0) & (alpha != 0xFFFF)).any())
 

@@ -70,7 +70,11 @@ def has_only_pixels(data: bytes) -> bool:
 
 
 def _filtered(data: bytes) -> tuple[int, int, bytes] | None:
-    """Return (width, height, decompressed filtered rows) of a small 8-bit RGB PNG, or None for any other file."""
+    """Decompress the pixel data of a small 8-bit RGB PNG, and return (width, height, data).
+
+    PNG's row filters are not undone yet. Return None for any other file, or one that is damaged or has
+    metadata.
+    """
     if len(data) < _SHORTEST or data[:16] != _START or data[24:29] != _RGB_8_BIT or not data.endswith(_END):
         return None
     width, height = struct.unpack_from(">II", data, 16)
@@ -98,11 +102,14 @@ def _crc_of(chunk: bytes) -> bytes:
 
 
 def _unfilter(filtered: NDArray[np.uint8]) -> NDArray[np.uint8]:
-    """Undo the PNG filters in an array of shape (images, height, 1 + 3 * width).
+    """Restore the pixels of many equally sized PNGs at once, by undoing their row filters.
 
-    A sample is predicted from its left, upper and upper-left neighbours, so one step can restore a whole
-    diagonal of all images. `slant[2 + x + y, 1 + y]` holds the pixels of column x and row y. The zeros around
-    them are what the specification predicts from outside an image.
+    The input has the shape (images, height, 1 + 3 * width); each row starts with its filter type.
+
+    A filter predicts a pixel from its left, upper and upper-left neighbours, so one step can restore a whole
+    diagonal of all images. The array `slant` stores the images by diagonal: `slant[2 + x + y, 1 + y]` holds
+    the pixels of column x and row y. The zeros around them stand for the pixels outside an image, as the
+    specification requires.
     """
     import numpy as np
 
@@ -135,11 +142,13 @@ def _unfilter(filtered: NDArray[np.uint8]) -> NDArray[np.uint8]:
 
 
 def _paeth(left: NDArray[np.uint8], up: NDArray[np.uint8], corner: NDArray[np.uint8]) -> NDArray[np.uint8]:
-    """Return the PNG Paeth predictor: whichever of the three neighbours is nearest to left + up - corner.
+    """Return PNG's Paeth predictor: whichever of a pixel's three neighbours is nearest to left + up - corner.
 
-    Once the corner is clamped between the other two, that sum is as far from the lower one as the corner is
-    from the higher one, and vice versa, so 8 bits suffice. Selecting by masks takes a tenth of the time of
-    `numpy.where`.
+    That sum could overflow 8 bits, so it is never computed. Instead, `corner` is clamped between the smaller
+    and the larger of `left` and `up`. The sum's distance from the smaller then equals the corner's distance
+    from the larger, and vice versa.
+
+    Selecting by bit masks takes a tenth of the time of `numpy.where`.
     """
     import numpy as np
 

@@ -1,8 +1,10 @@
 """Decodes the frames of a PNG or animated PNG.
 
-Pillow decodes each frame from a rebuilt file that holds only its pixels, so compressed text and profiles are
-never inflated. Colour keys and frame compositing are done here, because Pillow does not scale the key of
-low-depth grey, and ignores the canvas's alpha and 16-bit samples when it blends.
+Each frame is given to Pillow as a minimal PNG that holds only its pixels, so compressed metadata is never
+unpacked. Two steps are done here because Pillow gets them wrong. One is making a declared colour transparent,
+which fails for grey of fewer than 8 bits. The other is drawing each frame over the previous ones, where
+Pillow ignores their alpha and 16-bit precision.
+
 Source: Portable Network Graphics (PNG) Specification, third edition, sections 11.3.1.1 (tRNS) and 11.3.6
 (animation).
 """
@@ -24,7 +26,10 @@ if TYPE_CHECKING:
     from PIL.ImageFile import ImageFile
 
 _KEY_SAMPLES: Final = {0: 1, 2: 3}
-"""The number of samples in a tRNS colour key, by PNG colour type: 1 for grey and 3 for RGB."""
+"""How many values make up the one colour that a PNG declares transparent (tRNS chunk), by PNG colour type.
+
+Grey (type 0) needs one value, and RGB (type 2) three.
+"""
 _CLEAR, _RESTORE = 1, 2
 """The APNG dispose_op values that clear a frame's region and restore its previous content."""
 _END: Final = png_chunk(b"IEND", b"")
@@ -32,7 +37,10 @@ _END: Final = png_chunk(b"IEND", b"")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _FrameData:
-    """One PNG frame's compressed pixels and fcTL fields. An image that is not part of an animation has no duration."""
+    """One undecoded PNG frame: its compressed pixels, position, duration and how it combines with earlier frames.
+
+    An image that is not part of an animation has no duration.
+    """
 
     width: int
     height: int
@@ -45,7 +53,10 @@ class _FrameData:
 
 
 def png_frames(data: bytes) -> Iterator[Frame]:
-    """Yield the frames of a PNG that passed `check_container`. A default image outside the animation comes first."""
+    """Yield the decoded frames of a PNG whose size limits `check_container` has already checked.
+
+    If an animated PNG has a separate still image for viewers that cannot animate, that image comes first.
+    """
     width, height = struct.unpack_from(">II", data, 16)
     if png_chunk(b"IHDR", data[16:29]) != data[len(PNG_SIGNATURE) : PNG_HEADER_BYTES]:
         raise ImageRejected("image-damaged", expected="a PNG header", got="one with a wrong checksum")

@@ -38,10 +38,11 @@ if TYPE_CHECKING:
     from .pixel_hashing import Pixels
 
 TRANSFORM_DISTANCE: Final = 40
-"""The greatest Hamming distance at which a transformed query's hash counts as a match.
+"""The most bits in which two perceptual hashes may differ and still match, when an edit such as a crop was undone.
 
-It is stricter than `MATCH_DISTANCE`, so that all transforms together match no more unrelated images than the
-untransformed hash alone (tests/bench/bench_readings.py).
+Many such edits are tried, and each is another chance for a false match. The limit is therefore stricter than
+the usual `MATCH_DISTANCE`, so that all tries together match no more unrelated images than the unedited image
+alone (tests/bench/bench_readings.py).
 """
 
 CUT_SHARES: Final = (0.015, 0.04)
@@ -83,10 +84,11 @@ class QueryHash:
 
 
 def query_hashes(pixels: Pixels, *, shown: bytes | None = None) -> tuple[QueryHash, ...]:
-    """Return an image's perceptual hash under each query transform, the untransformed one first.
+    """Return the perceptual hashes with which to search for an image: its own, and those with common edits undone.
 
-    Hashes of featureless images are omitted. `shown` is the hash with the EXIF orientation applied, if that
-    differs.
+    The image's own hash comes first. The edits include mirroring, rotating, cropping and adding a border.
+    Hashes that are too plain to search by are omitted. `shown` is the image's hash with its EXIF rotation
+    applied, if that differs.
     """
     import numpy as np
 
@@ -130,7 +132,7 @@ def _transformed_spectra(samples: NDArray[np.uint8]) -> Iterator[tuple[QueryTran
 
 
 def _hashes(spectra: NDArray[np.float32]) -> list[bytes]:
-    """Return the perceptual hashes of spectra of shape (n, BLOCK, BLOCK)."""
+    """Turn each block of 16 x 16 DCT coefficients into a perceptual hash, with a 1 for values above the median."""
     import numpy as np
 
     low = spectra.reshape(len(spectra), BLOCK * BLOCK)
@@ -168,10 +170,11 @@ def _spectra(luma: NDArray[np.float32], shares: tuple[float, ...]) -> NDArray[np
 
 @lru_cache(maxsize=64)
 def _padded_dct(size: int, shares: tuple[float, ...]) -> Any:
-    """Return the stacked matrices from samples to DCT frequencies, one for each pair of crop fractions (start, end).
+    """Return the DCT matrices for hashing a cropped image as if the cropped-off margins were still there.
 
-    The fractions refer to the uncropped side. The missing part is filled by repeating the first or last
-    sample.
+    Each matrix maps a row or column of `size` pixels to 16 frequencies. There is one matrix for each pair of
+    values from `shares`: the fractions of the original length that were cut off at the start and at the end.
+    The missing pixels are filled in by repeating the first or last one. The matrices are stacked vertically.
     """
     import numpy as np
 
@@ -189,7 +192,10 @@ def _padded_dct(size: int, shares: tuple[float, ...]) -> Any:
 
 @cache
 def _mirror_signs() -> Any:
-    """Return the signs by which mirroring multiplies a row of DCT frequencies: the odd ones are negated."""
+    """Return the factors (+1 or -1) that turn an image's DCT coefficients into those of its mirror image.
+
+    Mirroring negates the odd horizontal frequencies.
+    """
     import numpy as np
 
     return np.where(np.arange(1, BLOCK + 1) % 2, -1, 1).astype(np.float32)[None, :]

@@ -125,7 +125,11 @@ def _deep_grey(picture: ImageFile, bits: int) -> Frame:
 
 
 def _deep_colour(picture: ImageFile, reopen: Callable[[], ImageFile], layout: str) -> Frame:
-    """Decode 16-bit colour. Pillow keeps only high bytes, so decode again in the other byte order for the low ones."""
+    """Decode an image with 16 bits per colour channel at full precision.
+
+    Pillow keeps only the high byte of each value. The low bytes are obtained by decoding the image a second
+    time with the opposite byte order.
+    """
     import numpy as np
 
     if layout == "LA;16B":  # 16-bit grey and alpha fit into the four bytes of one RGBA pixel

@@ -23,7 +23,7 @@ HIGH_DEPTH: Final = 0x40
 SUBSAMPLING: Final[Mapping[int, str]] = MappingProxyType(
     {0x00: "4:4:4", 0x08: "4:2:2", 0x0C: "4:2:0", 0x1C: "4:0:0"}
 )
-"""The chroma subsampling for each value of the monochrome and subsampling bits in the `av1C` box."""
+"""Maps the flag bits in an AVIF's codec settings (`av1C` box) to Pillow's name for that chroma subsampling."""
 
 LOSSES: Final[Mapping[bytes, str]] = MappingProxyType(
     {
@@ -37,7 +37,7 @@ LOSSES: Final[Mapping[bytes, str]] = MappingProxyType(
         b"udes": "Its user description was removed.",
     }
 )
-"""The note for the user on each AVIF item, reference or property that Pillow does not write."""
+"""The AVIF features that are lost in re-encoding, by four-letter code, each with the note that tells the user."""
 
 
 def reencode_avif(data: bytes, edit: Edit) -> EditedFile:
@@ -84,7 +84,10 @@ def _parts(data: bytes) -> Iterator[bytes]:
 
 
 def _with_colours(fresh: bytes, original: bytes) -> bytes:
-    """Copy the original's colour primaries and transfer function into the new file, for which Pillow states sRGB's."""
+    """Copy the colour space (primaries and transfer function) of the original AVIF into the re-encoded file `fresh`.
+
+    Pillow labels the files that it writes as sRGB, whatever the original was.
+    """
     old = next((box for box in _properties(original) if box.name == b"colr" and box.begins(b"nclx")), None)
     if old is None or len(old.content) < 8:
         return fresh

@@ -27,11 +27,14 @@ from .pixel_edits import (
 )
 
 STEPS: Final = ((255, 0), (12, 3), (8, 5), (4, 7), (2, 14))
-"""Ever finer quantisation settings to try, as (largest step allowed, highest frequency to which that applies).
+"""The JPEG quality settings to try in turn until a watermark survives re-encoding.
 
-The first keeps the file's own tables. A JPEG's coefficients lie in the middle of their quantisation steps, so
-the same tables undo any change of less than half a step. A watermark is in the low luma frequencies, so only
-their steps are refined.
+Each is (largest quantisation step allowed, highest frequency to which that limit applies). The first keeps
+the file's own quantisation tables.
+
+Those tables may erase the watermark, because they round any change of less than half a step back to the
+original value. The watermark lies in the low frequencies of the brightness, so only their steps are made
+finer.
 """
 
 ADOBE: Final = b"Adobe"
@@ -110,7 +113,10 @@ def _is_metadata(segment: Chunk) -> bool:
 
 
 def _kept(data: bytes, *, is_cmyk: bool) -> Iterator[bytes]:
-    """Yield comments and application segments, but not those of the C2PA manifest, which signing writes again."""
+    """Yield the metadata segments of a JPEG that are copied into the re-encoded file.
+
+    The C2PA manifest is left out, because signing the new file writes it again.
+    """
     manifests = set()
     for segment in filter(_is_metadata, jpeg_segments(data)):
         whole = data[segment.start : segment.end]

@@ -1,7 +1,8 @@
-"""Provides what the re-encoders of all formats share: the `Edit` interface, orientation and the choice of quality.
+"""Provides shared helpers for writing an image file again after its pixels were edited, as by a watermark.
 
-An edit sees each frame upright. The file keeps its stored orientation, so its EXIF, XMP, thumbnail and gain
-map stay correct.
+It defines the `Edit` interface, handles EXIF rotation, and chooses the quality for lossy formats. Each frame
+is turned upright for the edit and turned back afterwards, so the file's EXIF, XMP, thumbnail and gain map
+stay correct.
 """
 
 from __future__ import annotations
@@ -28,7 +29,10 @@ QUALITIES: Final = range(20, 101, 5)
 QUALITY_RAISED: Final = "It was encoded at a higher quality than the original, which the watermark needs."
 
 INK_GAIN_MAX: Final = 4
-"""Maximum factor by which a change to one CMYK ink is amplified where heavy other inks would hide it."""
+"""When a CMYK image is edited, a change to one ink is amplified by at most this factor.
+
+Amplifying is needed in dark areas, where the other inks would hide the change.
+"""
 
 _INVERSES: Final = {Transpose.ROTATE_90: Transpose.ROTATE_270, Transpose.ROTATE_270: Transpose.ROTATE_90}
 
@@ -64,7 +68,10 @@ def as_stored(samples: Samples, turn: Transpose | None) -> Samples:
 
 
 def with_changed_boxes(frames: Iterable[Samples]) -> Iterator[tuple[Samples, Box]]:
-    """Yield each frame with the bounding box of its changes from the previous one. Boxes start at even coordinates."""
+    """Yield each frame of an animation with the rectangle in which it differs from the previous frame.
+
+    The rectangle's left and top coordinates are even, as WebP requires.
+    """
     before = None
     for samples in frames:
         box = (0, 0, samples.shape[1], samples.shape[0])
@@ -91,7 +98,11 @@ def channels_of(samples: Samples, *, is_grey: bool, has_alpha: bool) -> Samples:
 
 
 def inks_for(inks: Samples, rgb: Samples) -> Samples:
-    """Adjust CMYK `inks` so that Pillow converts them to about `rgb`. Black changes only where C, M and Y cannot."""
+    """Apply an edit that was made in RGB to a CMYK image, and return the new CMYK values.
+
+    `inks` is the original CMYK array, and `rgb` is how the result should look. Black ink changes only where
+    cyan, magenta and yellow cannot make the change.
+    """
     found = np.empty_like(inks)
     for row, (old, wanted) in enumerate(zip(inks, rgb, strict=True)):
         clear = 1 - old.astype(np.float32) / 255
@@ -119,10 +130,10 @@ def encoded(image: Image.Image, decoder: str, **options: Any) -> bytes:
 def first_sturdy(
     settings: Sequence[Setting], encode: Callable[[Setting], bytes], edit: Edit, turn: Transpose | None
 ) -> Setting:
-    """Return the first encoder setting under which a pixel edit, such as a watermark, is `Survival.STURDY`.
+    """Return the first encoder setting under which a pixel edit, such as a watermark, survives with a safety margin.
 
-    If there is none, return the setting that preserves the edit best. `encode` returns a file of the first
-    frame in its stored orientation, without metadata. `turn` makes that frame upright.
+    If there is none, return the setting that preserves the edit best. `encode` takes a setting and returns a
+    trial file of the first frame, without metadata. `turn` is the rotation that makes that frame upright.
     """
     results = []
     for setting in settings:

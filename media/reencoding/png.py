@@ -27,12 +27,15 @@ GREY, RGB, PALETTE, ALPHA = 0, 2, 3, 4
 COPIED_CHUNKS: Final = frozenset(
     b"IEND PLTE acTL bKGD cHRM cICP cLLI gAMA gdAT gmAP iCCP mDCV pCAL sBIT sCAL sPLT sRGB sTER tIME".split()
 )
-"""PNG chunks that are flagged unsafe to copy, but remain valid after a faint change to the pixels."""
+"""The PNG chunks that are copied unchanged after a faint edit to the pixels, such as a watermark.
+
+The PNG standard says to drop these chunks when pixels change, but they stay valid after so small an edit.
+"""
 REPLACED: Final = frozenset({b"IHDR", b"IDAT", b"fcTL", b"fdAT", b"tRNS", b"hIST", b"iDOT", b"caBX"})
 """The chunks that are not copied: those about the old pixel data, and the C2PA manifest, which signing rewrites."""
 
 SAFE_TO_COPY: Final = 0x20
-"""PNG's safe-to-copy bit, in the last letter of a chunk's name."""
+"""The bit in the last letter of a PNG chunk's name that says the chunk stays valid when the pixels are edited."""
 FILTER_UP: Final = 2
 SAMPLED_FROM_ROWS: Final = 256
 SAMPLE_BANDS: Final = 4
@@ -139,7 +142,11 @@ def _background(by_name: dict[bytes, bytes], layout: _Layout) -> bytes:
 def _pixel_chunks(
     frames: Iterator[Samples], controls: Sequence[Chunk], layout: _Layout, *, has_default: bool
 ) -> Iterator[bytes]:
-    """Yield the chunks of the default image and of each animation frame. A frame stores only its changed region."""
+    """Yield the chunks that hold the pixels of a re-encoded PNG.
+
+    With `has_default`, the first frame is a still image that is not part of any animation. Each animation
+    frame stores only the region that differs from the previous frame.
+    """
     stored = (channels_of(frame, is_grey=layout.is_grey, has_alpha=layout.has_alpha) for frame in frames)
     if has_default:
         yield png_chunk(b"IDAT", _compressed(next(stored)))
@@ -177,7 +184,11 @@ def encode_png(image: Image.Image, **options: Any) -> bytes:
 
 
 def _compressed(channels: Samples) -> bytes:
-    """Filter and compress pixels into IDAT data. Pillow chooses better filters, but cannot write 16-bit colour."""
+    """Compress an array of pixels into the content of a PNG's IDAT chunk.
+
+    Pillow is used for 8-bit images, since it compresses better. It cannot write 16-bit colour, so that is
+    done here.
+    """
     if channels.dtype == np.uint8:
         file = encode_png(image_of(channels))
         return b"".join(chunk.content for chunk in png_chunks(file) if chunk.name == b"IDAT")

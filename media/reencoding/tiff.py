@@ -97,7 +97,10 @@ def _notes(tiff: Tiff, page: Directory, channels: int) -> Iterator[str]:
 
 
 def _channels(data: bytes, page: int, samples: Samples, photometric: int) -> tuple[Samples, int]:
-    """Return the upright channels to store for a page, and their PhotometricInterpretation value."""
+    """Convert the edited pixels of a TIFF page to the colour model in which they will be stored: grey, RGB or CMYK.
+
+    Return the pixels and TIFF's code for that model (the tag PhotometricInterpretation).
+    """
     if photometric == CMYK:
         picture = open_checked(data)
         picture.seek(page)

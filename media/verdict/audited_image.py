@@ -26,12 +26,15 @@ class AuditedImage:
     note: str | None
     """Why the image has no pixel hash; None if it has one."""
     is_lossy: bool = False
-    """Whether other decoders or earlier releases may produce different pixels, so the file hash is searched too."""
+    """Whether to search for the image by its file's hash too, because its pixel hash may not be reproducible.
+
+    Other decoders, or earlier releases of facechain, may get slightly different pixels from such a file.
+    """
     pixels: Pixels | None = field(default=None, repr=False, compare=False)
     data: bytes = field(default=b"", repr=False, compare=False)
     """The image file's bytes. They are empty in the copy that `without_pixels` returns."""
     shown: bytes | None = None
-    """The perceptual hash of the image as displayed, if viewers may rotate its stored pixels."""
+    """The perceptual hash of a PNG or WebP after the rotation that its EXIF asks for; otherwise None."""
 
     @property
     def digest(self) -> bytes:
@@ -40,15 +43,16 @@ class AuditedImage:
 
     @property
     def subject(self) -> Subject:
-        """The hashes that a registration's evidence must match."""
+        """The image's pixel hash and file hash, in the form needed to verify a proof that it was registered."""
         from ...consensus.audit.evidence_verification import Subject
 
         return Subject(pixel_hash=self.pixel_hash, file_hash=self.file_hash)
 
     def readings(self) -> tuple[QueryHash, ...]:
-        """Return the perceptual hashes to search for: the image's own, and those of its query transforms.
+        """Return the perceptual hashes with which to search for this image.
 
-        An image without structure, such as a flat one, yields none.
+        They are its own hash, and the hashes with common edits such as mirroring or cropping undone. An image
+        without structure, such as a flat colour, has none.
         """
         from ..pixels.perceptual_hashing import is_distinctive
         from ..pixels.query_transforms import QueryHash, QueryTransform, query_hashes
@@ -83,10 +87,10 @@ class AuditedImage:
         return _manifests(self.data)
 
     def has_manifest_of(self, reference: bytes | None, registered_hash: bytes) -> bool:
-        """Return whether this file contains the newest C2PA manifest of a registered file.
+        """Return whether this image file carries a registered file's C2PA manifest, as a copy of it would.
 
-        `reference` is that file's content. The result is False if it is None or its SHA-256 is not
-        `registered_hash`.
+        `reference` is the registered file's content. The labels of the manifests are compared. The result is
+        False if `reference` is None or its SHA-256 is not `registered_hash`.
         """
         from ..pixels.pixel_hashing import file_hash
 

@@ -14,7 +14,10 @@ from .results import SignalResult
 
 
 def hear_marks(data: bytes, *, roots: bytes = b"") -> tuple[SignalResult, SignalResult]:
-    """Return the detection signals for a file's C2PA manifest and for its unsigned metadata."""
+    """Check whether a file's metadata says that it is AI-generated.
+
+    Return two results: one for its signed C2PA manifest, and one for its unsigned metadata.
+    """
     file = read_facts(data, trust=TrustLists(signers=roots))
     return check_manifest(file.manifest), check_metadata(file)
 
@@ -32,9 +35,10 @@ def hear_unchecked(data: bytes) -> SignalResult:
 
 
 def hear_manifest(state: str, *, signer: str, sources: Sequence[str]) -> SignalResult:
-    """Return the detection signal for a C2PA manifest in the given validation state.
+    """Return what a C2PA manifest shows about whether an image is AI-generated, given only a summary of the manifest.
 
-    `state` is `trusted`, `valid`, `invalid`, `unchecked`, `elsewhere` or `damaged`.
+    `state` is `trusted`, `valid`, `invalid`, `unchecked`, `elsewhere` (only linked to) or `damaged`.
+    `sources` are the manifest's IPTC terms for how the image was made.
     """
     if state not in {"trusted", "valid", "invalid", "unchecked"}:
         return check_manifest(ManifestFacts(presence=Presence(state or "none")))

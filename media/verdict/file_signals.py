@@ -36,7 +36,10 @@ _CERTIFICATES: Final = {
 
 
 def check_manifest(manifest: ManifestFacts) -> SignalResult:
-    """Return the manifest signal: the origin that the C2PA manifests state, with a confidence from their signatures."""
+    """Return what a file's signed C2PA manifests say about whether the image is AI-generated.
+
+    The result's confidence depends on whether the signatures are valid and the signers trusted.
+    """
     active, step = manifest.active, manifest.origin_step
     if active is None:
         text = _WITHOUT_MANIFEST.get(manifest.presence, _NONE)
@@ -70,7 +73,11 @@ def check_manifest(manifest: ManifestFacts) -> SignalResult:
 
 
 def check_metadata(file: FileFacts) -> SignalResult:
-    """Return the metadata signal, from the IPTC source type and the labels of generator tools. Neither is signed."""
+    """Return what a file's unsigned metadata says about whether the image is AI-generated.
+
+    That covers the XMP field for how the image was made, and fields left by generators such as ComfyUI.
+    Anyone can write those, so the confidence is low.
+    """
     source, tools = file.source_field, listed([label.tool for label in file.labels])
     if not source and not tools:
         return SignalResult(layer=Signal.FIELD, finding=Finding.NOT_FOUND, text=_NONE)
@@ -97,7 +104,10 @@ def check_metadata(file: FileFacts) -> SignalResult:
 
 
 def _without_origin(manifest: ManifestFacts, active: Step) -> SignalResult:
-    """Return the signal for a manifest that states no origin. A broken signature is still reported."""
+    """Return the result of the manifest check when the C2PA manifest does not say how the image was made.
+
+    The result still warns if the image was changed after signing.
+    """
     who, caveat = _signer(active), _caveat(manifest)
     text = f"{who} signed it without saying how it was made; {caveat or 'it is unchanged since'}"
     changed = f"was changed after {who} signed it{on_date(active.time)}"

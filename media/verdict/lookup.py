@@ -97,9 +97,10 @@ class Lookup:
     """The result of searching a registry for an image."""
 
     judgement: Judgement
-    """The audit result for the checked image's registrations.
+    """The result of verifying the ledger's registrations of the checked image.
 
-    If the image only copies or resembles a registered one (`match`), this is the result for that one.
+    If the image is only a copy or look-alike of a registered one, this is about that registered image, which
+    is in `match`.
     """
     match: Candidate | None = None
     """The registered image that this one copies or resembles. None if it is registered itself or matches nothing."""
@@ -110,7 +111,10 @@ class Lookup:
 
     @property
     def provenance(self) -> Provenance | None:
-        """The verified provenance of the primary registration; None if there is none."""
+        """The verified record of who registered the image, when, and how it was made; None if there is none.
+
+        If the image was registered several times, this is the registration that the verdict is based on.
+        """
         return None if self.judgement.primary is None else self.judgement.primary.story
 
     def match_json(self) -> dict[str, Any] | None:
@@ -134,11 +138,17 @@ class Lookup:
 
 
 class Registry(Protocol):
-    """Access to a chain's registrations, bound to the one image that is being looked up."""
+    """The operations needed to look up one particular image among the images registered on the ledger.
+
+    An instance is created for that image, so the methods do not take it as an argument.
+    """
 
     @property
     def network_id(self) -> bytes | None:
-        """The id of the network that the caller trusts; None if there is none, or a node searches its own chain."""
+        """The id of the network in which the caller expects the image to be registered.
+
+        It is None if the caller trusts no particular network, or if a node is searching its own chain.
+        """
         ...
 
     async def judge_exact(self) -> Judgement:
@@ -146,7 +156,7 @@ class Registry(Protocol):
         ...
 
     async def judge_original(self, candidate: Candidate) -> Judgement:
-        """Audit the registrations of a candidate original."""
+        """Fetch and verify the registrations of `candidate`, a registered image that the checked one may be a copy of."""
         ...
 
     async def read_watermark(self) -> Watermark | None:
@@ -207,10 +217,11 @@ async def look_up(registry: Registry, *, always_read_watermark: bool = False) ->
 async def _closest_named(
     registry: Registry, named: Sequence[Candidate], similar: Candidate | None
 ) -> Candidate | None:
-    """Return the candidate in `named`, the images registered under one watermark code, that matches the pixels best.
+    """Among the images registered under the checked image's watermark code, return the one that looks most like it.
 
-    There can be several, because anyone can reuse a code. `similar` is the result of the perceptual hash
-    search, whose comparison is reused. Return None if `named` is empty.
+    `named` lists those images, and None is returned if it is empty. There can be several, because anyone can
+    reuse a code. `similar` is the image that the perceptual hash search found; passing it saves comparing
+    that image again.
     """
     oldest: dict[bytes, Candidate] = {}
     for item in named:
@@ -250,7 +261,11 @@ def _rank(candidate: Candidate) -> tuple[bool, ...]:
 
 
 def _is_proven(candidate: Candidate, original: Judgement) -> bool:
-    """Return whether `original`, the audit of a candidate's registrations, proves that its exact file is registered."""
+    """Return whether the file of a matching image is really registered on the ledger.
+
+    `original` is the result of verifying that image's registrations. The verification must not have failed,
+    and one registration must have the candidate's file hash.
+    """
     files = {claim.story.record.file_hash for claim in original.claims if claim.story is not None}
     return original.result is not Result.FAILED and candidate.file_hash in files
 

@@ -1,4 +1,8 @@
-"""Turns a registry lookup into the three signals that depend on it: watermark, exact match and visual match."""
+"""Turns the search for an image on the ledger into results for the user, one for each of three checks.
+
+The checks ask whether the image's watermark belongs to a registered image, whether its exact pixels are
+registered, and whether it looks like a registered image.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +35,7 @@ _NO_ANCHOR: Final = "; you have no trust anchor for that registry"
 
 
 def check_registry(lookup: Lookup) -> tuple[SignalResult, SignalResult]:
-    """Return the exact-match signal and the visual-match signal for a lookup."""
+    """Turn the search for an image on the ledger into the results of two checks: exact match and visual match."""
     judgement, match, provenance = lookup.judgement, lookup.match, lookup.provenance
     pixels, visual = registry_results(judgement.result, judgement.headline, is_alike=match is not None)
     if provenance is None:
@@ -56,7 +60,11 @@ def check_registry(lookup: Lookup) -> tuple[SignalResult, SignalResult]:
 
 
 def check_watermark(lookup: Lookup) -> SignalResult:
-    """Return the watermark signal. A watermark counts only if it refers to the registration that was matched."""
+    """Return what an image's watermark shows about whether the image is AI-generated.
+
+    Watermarks can be copied. One whose code belongs to a registered image therefore counts only if the
+    checked image was matched to that same image.
+    """
     watermark, named, match, provenance = lookup.watermark, lookup.named, lookup.match, lookup.provenance
     if watermark is None or named is None:
         return unregistered_watermark(watermark)
@@ -81,9 +89,10 @@ def unregistered_watermark(watermark: Watermark | None) -> SignalResult:
 
 
 def watermark_result(code: bytes | None, registration: str = "", *, is_exact: bool = False) -> SignalResult:
-    """Return the signal for a watermark code. `registration` describes the registration that it refers to.
+    """Return the result of the watermark check, given the code that was read from the image, or None.
 
-    `is_exact` means that the registered pixels are identical to the image's.
+    `registration` is a phrase for the user that says where that code is registered; it is empty if the code
+    is unknown. `is_exact` means that the image's pixels are identical to the registered ones.
     """
     if code is None:
         text = "none found; small images have none, and heavy edits remove it"
@@ -104,7 +113,10 @@ def watermark_result(code: bytes | None, registration: str = "", *, is_exact: bo
 
 
 def unknown_trustmark(code: bytes) -> SignalResult:
-    """Return the signal for a TrustMark that refers to no registration. It proves nothing: photographs have them too."""
+    """Return the watermark check's result for an Adobe TrustMark watermark whose code is not on the ledger.
+
+    Such a watermark does not show that an image is AI-generated, because photographs carry them too.
+    """
     text = (
         f"a TrustMark ({code.hex()}) that names no registration known here; photographs have such marks, too"
     )
@@ -112,9 +124,10 @@ def unknown_trustmark(code: bytes) -> SignalResult:
 
 
 def registry_results(result: Result, headline: str, *, is_alike: bool) -> tuple[SignalResult, SignalResult]:
-    """Convert an audit result into the exact-match and visual-match signals.
+    """Turn the outcome of verifying an image's registration into the results of two checks: exact and visual match.
 
-    `is_alike` means that the audit found a visual match and not the image itself.
+    `is_alike` means that the registration is that of a similar-looking image, and not of the checked image
+    itself.
     """
     finding = _FINDINGS[result]
     if is_alike:
@@ -149,10 +162,10 @@ def registry_skipped(why: str) -> tuple[SignalResult, SignalResult]:
 
 
 def _of_another_image(named: Candidate, *, is_alone: bool) -> SignalResult:
-    """Return the watermark check's result when the watermark refers to another image, `named`.
+    """Return the watermark check's result when the watermark's code belongs to a different registered image, `named`.
 
-    `is_alone` means that no registered image matched at all, so the result also supplies the verdict's
-    headline.
+    `is_alone` means that the checked image matched no registered image at all. The result then also supplies
+    the verdict's headline.
     """
     carries = "carries the watermark of another image"
     if named.outcome is ComparisonOutcome.DIFFERENT:
@@ -169,9 +182,10 @@ def _of_another_image(named: Candidate, *, is_alone: bool) -> SignalResult:
 def _about_match(
     found: SignalResult, lookup: Lookup, match: Candidate, provenance: Provenance
 ) -> SignalResult:
-    """Return `found`, the result of the check that matched a registered image, with the wording for users added.
+    """Add the sentences for the user to `found`, the result of a check that matched a registered image.
 
-    That is a headline and a note, and whether a pixel comparison confirmed the match.
+    The sentences say who registered that image, and whether comparing the pixels confirmed that the checked
+    image is a copy.
     """
     if (
         not (match.is_confirmed or lookup.visual.is_complete)
@@ -233,7 +247,10 @@ def _was_registered(lookup: Lookup, provenance: Provenance) -> str:
 
 
 def _objections_to_other(lookup: Lookup, provenance: Provenance) -> str:
-    """Return a clause for the verdict that lists the audit problems of a merely similar image's registration."""
+    """Return the end of a sentence about a similar registered image, naming any problems with its registration.
+
+    An example is that the registration was withdrawn. The result is "" if there are none.
+    """
     if _is_valid(lookup):
         return _caveats(lookup)
     return f"; that one was registered as {provenance.claimed_as}, but {_objections(lookup)}{_anchor(lookup)}"

@@ -34,13 +34,17 @@ class Finding(StrEnum):
     """The result of one signal, or of the whole check."""
 
     WITHDRAWN = "withdrawn"
-    """Registered as AI-generated, but the image or what it was made with was withdrawn, or its key is disputed."""
+    """The image was registered as AI-generated, but that claim no longer stands.
+
+    Either the registration or a step in making the image was withdrawn, or the signing key was revoked as
+    compromised.
+    """
     MARKED = "marked"
     """A registration or a mark states that this exact image is AI-generated."""
     ALTERED = "altered"
     """The image copies or resembles an AI-generated one, or no longer matches its signed manifest."""
     UNVOUCHED = "unvouched"
-    """Registered on a chain for which the caller has no trust anchor."""
+    """The image is registered, but the caller has nothing, such as a genesis file, to prove that the chain is genuine."""
     OTHERWISE = "says-otherwise"
     """The file states another origin, such as a camera."""
     CANNOT_TELL = "cannot-tell"
@@ -57,7 +61,7 @@ class Confidence(StrEnum):
     """How reliable a detection result is. Members are ordered from highest to lowest."""
 
     HIGH = "high"
-    """A signature or proof that leads to a trust anchor."""
+    """A signature or proof that can be traced to something that the user trusts, such as a root certificate."""
     MEDIUM = "medium"
     """Evidence that is seldom wrong, but can be imitated or has an unknown signer."""
     LOW = "low"
@@ -96,16 +100,20 @@ class SignalResult:
     sure: Confidence | None = None
     """The confidence of the finding; None if the signal found nothing."""
     headline: str = ""
-    """The verdict's headline, if this signal decides the verdict."""
+    """The sentence that sums up the verdict for the user, if this check turns out to be the deciding one."""
     note: str = ""
     """A sentence for the verdict's notes, used if the result of another check decides the verdict."""
     warning: str = ""
-    """A clause to put before the verdict's headline.
+    """A warning, such as "This image was changed after ... signed it", to put before the verdict's summary sentence.
 
-    It is used only if another check decides the verdict, and that verdict is not "AI-generated".
+    It is used only if the verdict is that the file states another origin, or that the checks were
+    inconclusive.
     """
     confirmed: bool | None = None
-    """Whether a comparison confirms that the image is a copy; None if the signal involves no second image."""
+    """Whether the checked image was confirmed to be a copy of a registered or signed original.
+
+    It is None if this check does not relate the image to an original.
+    """
     is_camera: bool = False
     """The signal states that a camera took the image."""
 

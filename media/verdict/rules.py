@@ -57,12 +57,15 @@ HEADLINES: Final[Mapping[Finding, str]] = MappingProxyType(
 """The default headline for each finding, used when the deciding signal has none."""
 
 _NO_MARK: Final = frozenset({Finding.OTHERWISE, Finding.CANNOT_TELL})
-"""The findings that do not call an image AI-generated. Any `SignalResult.warning` is put before their headline."""
+"""The verdicts that the file states another origin, or that the checks were inconclusive.
+
+Only these get a warning, such as that of a broken signature, put before their summary sentence.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NoLookup:
-    """Stands in for a `Lookup` when no registry was searched, and says why."""
+    """Takes the place of the search result (`Lookup`) when an image was not searched for on the ledger, and says why."""
 
     reason: str
     watermark: Watermark | None = None
@@ -71,10 +74,10 @@ class NoLookup:
 
 
 def make_verdict(file: FileFacts, lookup: Lookup | NoLookup, *, not_checked: Iterable[str] = ()) -> Detection:
-    """Combine a file's own marks with the registry lookup into a verdict.
+    """Decide whether an image is AI-generated, from its file's metadata and the search for it on the ledger.
 
-    `not_checked` has a sentence for each check that the caller skipped. Skipped checks that the other
-    arguments reveal are added.
+    `not_checked` has a sentence for each check that the caller skipped. This function adds sentences for any
+    further gaps that it notices, such as an unverified signature.
     """
     own = (check_manifest(file.manifest), check_metadata(file))
     omitted = (*_omitted_in_file(file), *not_checked, *_omitted_in_registry(lookup))
@@ -99,7 +102,10 @@ def make_verdict(file: FileFacts, lookup: Lookup | NoLookup, *, not_checked: Ite
 
 
 def _file_note(lookup: Lookup) -> str | None:
-    """Return a note for the user if the registered file was erased or is unpublished."""
+    """Return a note for the user if the matching registered image's file is unavailable, and otherwise None.
+
+    The file may have been erased from the nodes, or its author may have registered only its hashes.
+    """
     story = lookup.provenance
     if story is None:
         return None
@@ -133,7 +139,11 @@ def omitted_watermarks(image: AuditedImage, found: Watermark | None, *, reads_tr
 
 
 def conclude(layers: Iterable[SignalResult]) -> Detection:
-    """Pick the deciding signal by `RULES` and build the verdict. `layers` must not be empty."""
+    """Combine the results of the individual checks, such as watermark and metadata, into one verdict.
+
+    The result with the highest priority in the table `RULES` decides. `layers` holds the results, and must
+    not be empty.
+    """
     signals = tuple(layers)
     meeting = (
         [item for item in signals if item.finding is wanted and meets(item)] for wanted, meets in RULES

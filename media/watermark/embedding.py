@@ -40,12 +40,15 @@ class _JpegTrial:
     errors: float = 0.22
     """The maximum fraction of the watermark's coded bits that may be wrong in the test JPEG copy."""
     agreement: float = 6.0
-    """The minimum correlation, in standard deviations, of the watermark's synchronisation (pilot) waves.
+    """How clearly the watermark's fixed synchronisation pattern must show in the test copy, in standard deviations.
 
-    A cropped copy needs more, because the pattern's position must be searched for.
+    A cropped copy needs a higher value, because the reader must search for the pattern's position.
     """
     amplitude: float = 0.0
-    """The minimum mean amplitude of the watermark's waves. In a screenshot they compete with the page's text."""
+    """The minimum mean strength that the watermark's wave pattern must keep in the test copy.
+
+    A weaker pattern would be drowned out by the surrounding text in a screenshot of a page.
+    """
 
 
 LEAST_SIDE: Final = 256
@@ -55,9 +58,10 @@ ASPECT_RATIO_MAX: Final = 8
 """The largest aspect ratio that can be watermarked. Beyond it, the pattern does not fit into the shorter side."""
 
 STRENGTHS: Final = ((46.0, 0.0095), (42.0, 0.015))
-"""The normal and the stronger distortion budget, each as (lowest PSNR in dB, greatest loss of SSIM).
+"""How much a watermark may distort an image: a normal limit, and a looser one that allows a stronger watermark.
 
-The stronger one is used if the normal one would not survive a JPEG copy. At 39 dB, smooth skin looks mottled.
+Each is (lowest PSNR in dB, greatest loss of SSIM). The looser limit is used if the normal watermark would not
+survive a JPEG copy. At 39 dB, smooth skin looks mottled.
 """
 SMALL_STRENGTH: Final = (42.0, 0.022)
 """The distortion budget (lowest PSNR in dB, greatest loss of SSIM) for small images, which need a stronger mark."""
@@ -68,10 +72,10 @@ TRIAL_ERRORS: Final = 0.25
 """The maximum fraction of watermark bits that may be wrong in a test JPEG copy. About 0.3 can be corrected."""
 
 FLAT_SHARES: Final = (1.0, 0.85, 0.7, 0.55)
-"""The factors by which the watermark may be weakened in flat regions, such as skies.
+"""The factors by which the watermark may be weakened in flat regions, such as skies, where it is most visible.
 
-The smallest that passes all `FLAT_TRIALS` is used. A factor of 1.0 only removes the extra strength next to
-lines and edges.
+The smallest factor with which the watermark still survives the test JPEG copies is used. Even 1.0 weakens it
+slightly, by removing the extra strength that it gets next to lines and edges.
 """
 FLAT_TRIALS: Final = (
     _JpegTrial(quality=75, margin=0.2, agreement=7.0, amplitude=0.0026),
@@ -92,9 +96,10 @@ SIMILARITY_FLOOR: Final = 58.5
 MARGIN: Final = 0.1
 """The watermark is also optimised for a copy of the image with this fraction cropped off each side."""
 LONGEST_PUSH: Final = 3.0
-"""Embedding changes one wave's amplitude by at most this many times the target amplitude.
+"""Limits how much embedding may change any one of the waves that make up the watermark pattern.
 
-A wave that would need more is left to error correction.
+The limit is this many times the amplitude that all waves should reach. If the image's own content opposes a
+wave so much that more is needed, its bit may stay wrong, and error correction repairs it.
 """
 
 Numbers = NDArray[np.float32]
@@ -149,10 +154,10 @@ def check_size(width: int, height: int) -> None:
 
 
 def _weakened(grey: Image.Image, host: _HostImage, ratio: float, loss: float, mark: LumaPlane) -> LumaPlane:
-    """Return a watermark pattern that is as faint in flat regions as the JPEG tests in `FLAT_TRIALS` allow.
+    """Return a version of the watermark pattern that is fainter in flat regions, where it would be most visible.
 
-    If no fainter pattern passes, return the full-strength pattern `mark`. `ratio` is the minimum PSNR in dB,
-    and `loss` the maximum loss of SSIM.
+    The faintest version that survives the test JPEG copies is chosen. If none does, the full-strength pattern
+    `mark` is returned. `ratio` (minimum PSNR in dB) and `loss` (maximum loss of SSIM) limit the distortion.
     """
     scale = math.sqrt(FLAT_TRIAL_PIXELS / (grey.width * grey.height))
     if scale < 1:
@@ -181,16 +186,22 @@ class _HostImage:
     strength: LumaPlane
     tile: int
     views: Numbers
-    """The amplitudes that the watermark's waves already have in the unmarked image.
+    """How much of each wave of the watermark pattern the unmarked image already contains by chance.
 
-    One row is for the whole image, and one for the image with `MARGIN` cropped off.
+    One row of amplitudes is for the whole image, and one for the image with 10% cropped off each side.
     """
     signs: Numbers
-    """The wanted sign of each wave amplitude, from the valid encoding that best fits the unmarked image."""
+    """The bits to embed, as the sign (+1 or -1) that each amplitude of the watermark's waves should have.
+
+    A code has many valid encodings. This is the one that needs the least change to the image.
+    """
 
     @classmethod
     def of(cls, grey: Image.Image, code: bytes) -> _HostImage:
-        """Analyse an image and choose the code word. Raise MarkError if it already has a watermark."""
+        """Analyse a grey image, and choose the encoding of the watermark `code` that needs the least change to it.
+
+        Raise MarkError if the image already has a watermark.
+        """
         light = working_copy(grey)
         detail, strength = normalized_detail(light)
         earlier = read_upright(detail)
@@ -218,11 +229,13 @@ class _HostImage:
     def mark(
         self, ratio: float, loss: float, flatness: LumaPlane | float = 0.0, share: float = 1.0
     ) -> LumaPlane:
-        """Return the strongest watermark pattern with a PSNR of `ratio` dB or more and an SSIM loss of `loss` or less.
+        """Return the strongest watermark pattern that keeps the image's distortion within the given limits.
 
-        The pattern is strongest where texture hides it. `flatness` is 1 in flat regions, where the pattern
-        gets only the fraction `share` of its minimum strength. The distortion saved there is not spent
-        elsewhere.
+        `ratio` is the minimum PSNR in dB, and `loss` the maximum loss of SSIM. The pattern is strongest where
+        texture hides it.
+
+        `flatness` is 1 in the image's flat regions. There, the pattern is weakened to the fraction `share` of
+        its usual minimum strength. It is not made stronger elsewhere to compensate.
         """
         envelope = np.sqrt(np.minimum(self.strength, STRONGEST))
         psnr_cost = float(np.mean(envelope**2)) / (255**2 / 10 ** (ratio / 10))
@@ -277,7 +290,11 @@ class _HostImage:
 
 
 def _carriers(detail: LumaPlane, tile: int, margin: float) -> Carriers:
-    """Return the amplitudes of the watermark's waves per pixel, ignoring the fraction `margin` on each image edge."""
+    """Measure the amplitude of each wave of the watermark pattern in a high-pass filtered image.
+
+    The fraction `margin` of each edge is ignored, to imitate a crop. The amplitudes are divided by the number
+    of pixels used.
+    """
     height, width = detail.shape
     down, across = round(height * margin), round(width * margin)
     inner = np.zeros_like(detail)
@@ -288,7 +305,10 @@ def _carriers(detail: LumaPlane, tile: int, margin: float) -> Carriers:
 
 
 def _pushes(amplitudes: Numbers, *, power: float) -> Numbers:
-    """Return how much to add to each watermark wave, so that all reach the highest possible common amplitude.
+    """Decide how much to add to each wave of the watermark pattern, within a limit on the total distortion.
+
+    Waves that the image already contains need less. The additions raise all waves towards one common
+    amplitude, which is as high as the limit allows.
 
     `amplitudes` has the current amplitudes, positive in the wanted direction, with one row for the whole
     image and one for a crop. `power` limits the sum of the squared additions.

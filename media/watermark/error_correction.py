@@ -1,8 +1,10 @@
-"""Implements the watermark's error-correcting code, which expands 8 bytes into 672 signs and recovers them.
+"""Adds error correction to a watermark's 8-byte code, so that it can be read from a degraded copy.
 
-A "word" consists of the 8 bytes, a check value, and free bits that the embedder chooses so that the code word
-suits the image. It is encoded with a tail-biting convolutional code, which has no start or end, so no bit is
-weaker than the others.
+The bits to protect are called a "word": the 8 bytes, a checksum, and some free bits that the embedder chooses
+so that the image needs less change. A convolutional code expands the word into 672 values of +1 or -1. The
+code is tail-biting: it treats the word as a circle, so the first and last bits are as well protected as the
+others.
+
 Source: the code is the best one of rate 1/3 and memory 10 (K. J. Larsen, "Short convolutional codes with
 maximal free distance for rates 1/2, 1/3 and 1/4", IEEE Transactions on Information Theory 19, 1973), sent
 twice: free distance 44.
@@ -73,10 +75,14 @@ def encode(word: Word) -> Signs:
 
 
 def nearest_words(soft: NDArray[np.float32], wanted: Word | None = None) -> Word:
-    """Decode each row of `CODED` soft values (noisy signs) into the most likely watermark bits.
+    """Correct the errors in watermark bits that were read from an image, and return the most likely original bits.
 
-    Bits of `wanted` that are not `UNSET_BIT` are forced to those values. This is the Viterbi algorithm, run twice
-    around the tail-biting word, so that the start state is known by the second lap.
+    Each row of `soft` is one reading of the 672 embedded values. A value's sign is the bit that was read, and
+    its size is the confidence. `wanted` can fix bits of the result in advance; its entries of -1 leave a bit
+    open.
+
+    This is the Viterbi algorithm. The code treats the bits as a circle without a known start, so the
+    algorithm goes around twice, and the first lap finds the start state.
     """
     rows = len(soft)
     gains = soft.reshape(rows, BITS, len(GENERATORS)).transpose(1, 0, 2) @ _outputs().T
@@ -94,7 +100,11 @@ def nearest_words(soft: NDArray[np.float32], wanted: Word | None = None) -> Word
 
 
 def _trace_back(state: NDArray[np.intp], had_one: NDArray[np.bool_]) -> Word:
-    """Trace the Viterbi path back, and return the bits from the middle of its two laps, where they are most reliable."""
+    """Recover the decoded watermark bits from the choices that the Viterbi algorithm recorded, working backwards.
+
+    The algorithm went through the bits twice. They are taken from the middle of that run, where they are most
+    reliable.
+    """
     every = np.arange(len(state))
     bits = np.empty((len(state), 2 * BITS), np.int8)
     for step in range(2 * BITS - 1, -1, -1):
@@ -106,7 +116,11 @@ def _trace_back(state: NDArray[np.intp], had_one: NDArray[np.bool_]) -> Word:
 
 @cache
 def _outputs() -> NDArray[np.float32]:
-    """Return the encoder's output signs for each register value: the newest bit (lowest) and `MEMORY` earlier bits."""
+    """Return a lookup table of the six values (+1 or -1) that the error-correcting encoder emits for one input bit.
+
+    The table has a row for each combination of the last 11 input bits, with the newest as the lowest bit of
+    the row number.
+    """
     return np.array(
         [
             [(register & generator).bit_count() % 2 * 2 - 1 for generator in GENERATORS]

@@ -1,7 +1,10 @@
 """Searches for the watermark in an image that was cropped, rotated, stretched, mirrored or placed on a page.
 
-A "pose" is one combination of scale, angle, stretch and flip. Each pose is scored by how well the pilot waves
-correlate. Cropping rescales and shifts the pattern. A shift changes only the phases of the spectrum, so all
+The watermark is a sum of waves. Some of them, the "pilots", are the same in every watermark and serve for
+synchronisation. The search tries many combinations of scale, angle, stretch and flip, called "poses", and
+scores each by how clearly the pilots appear.
+
+Cropping also shifts the pattern. A shift changes only the phases in the image's Fourier spectrum, so all
 shifts of a pose are tested at once.
 """
 
@@ -19,12 +22,19 @@ from .high_pass import LumaPlane
 from .wave_pattern import DATA, PILOTS, TILE, WAVES, Carriers
 
 POINTS: Final = 1024
-"""The FFT size in each direction. It exceeds the working copy's size, so that in-between frequencies are resolved."""
+"""The size, in each direction, of the Fourier transform in which the watermark is searched for.
+
+It is larger than the resized image, to resolve the in-between frequencies to which scaling moves the
+watermark's waves.
+"""
 
 HIGHEST: Final = 0.37
-"""The highest frequency kept in a spectrum, in cycles per pixel. The fastest wave at the largest scale needs 0.34."""
+"""The watermark search ignores frequencies above this value, in cycles per pixel.
+
+The watermark's finest wave reaches 0.34 at the largest scale that is searched.
+"""
 TOP: Final = int(HIGHEST * POINTS)
-"""The highest frequency kept in a spectrum, as an FFT bin."""
+"""The index in the Fourier transform of the highest frequency that the watermark search uses."""
 
 SCALES: Final = (0.45, 1.46, 0.012)
 """The range of scales to search, as (lowest, highest, logarithmic step). A scale multiplies the waves' frequencies."""
@@ -32,21 +42,24 @@ TURN_DEGREES: Final = (-5.6, 5.61, 0.7)
 STRETCHES: Final = (-0.12, 0.121, 0.015)
 
 MOVES: Final = 24
-"""The number of offsets of the repeating watermark pattern that are tested, in each direction.
+"""How many positions of the repeating watermark pattern are tried along each axis, since cropping shifts it.
 
-That is slightly more than two per period of the fastest synchronisation (pilot) wave.
+That is slightly more than two per period of the finest wave that is used for synchronisation.
 """
 FINE_MOVES: Final = 256
 
 NEIGHBOURS: Final = 25
-"""The side, in FFT bins, of the neighbourhood whose mean amplitude is used to whiten the spectrum."""
+"""The size of the square of neighbouring frequencies over which an image's spectrum is averaged to level it out.
+
+Levelling (whitening) keeps the image's own strong frequencies from drowning out the watermark.
+"""
 WHITENING: Final = 0.8
 
 BEST_POSES: Final = 10
 REFINEMENTS: Final = (0.004, 0.002, 0.001)
 
 Poses = NDArray[np.float32]
-"""An array with one row per pose: scale, angle, stretch, and flip (1, or -1 if mirrored)."""
+"""Guesses at how a watermarked image was transformed, one per row: scale, angle, stretch, and flip (-1 if mirrored)."""
 Waves = NDArray[np.intp]
 Places = NDArray[np.int32]
 """An array of indices into a flattened spectrum."""
@@ -64,9 +77,11 @@ def _all_poses() -> Poses:
 
 
 def spectrum_of(detail: LumaPlane) -> Carriers:
-    """Return the whitened 2D spectrum of an image's detail, with phases relative to the image's centre.
+    """Return the 2D Fourier spectrum of a high-pass filtered image, in which the watermark is then searched for.
 
-    Rows are vertical frequencies and columns horizontal ones, both from -`TOP` to `TOP`.
+    The spectrum is levelled out (whitened), so that no band of frequencies dominates. Phases are relative to
+    the image's centre. Rows are vertical frequencies and columns horizontal ones, with frequency 0 in the
+    middle.
     """
     height, width = detail.shape
     across = np.fft.rfft(detail, POINTS, axis=1)[:, : TOP + 1]
@@ -90,7 +105,11 @@ def _box_filter(sizes: LumaPlane) -> LumaPlane:
 
 
 def places_of(poses: Poses, waves: Waves) -> Places:
-    """Return each watermark wave's index in the flattened spectrum, for each pose (scale, angle, stretch, flip)."""
+    """Compute where the watermark's waves would lie in an image's spectrum if the image had been transformed.
+
+    Each row of `poses` is one guess at the transformation: scale, angle, stretch and flip. The result has a
+    row for each guess, with each wave's index in the flattened spectrum.
+    """
     scale, angle, stretch, flip = poses.T
     along, beside = scale * np.cos(angle), scale * np.sin(angle)
     longer = np.exp(stretch / 2)
@@ -108,9 +127,11 @@ def _all_places() -> Places:
 
 @cache
 def _shift_phases() -> tuple[LumaPlane, LumaPlane]:
-    """Return the cosine and sine of the phase that each tested image shift adds to each synchronisation wave.
+    """Return tables for testing many positions of the watermark pattern at once.
 
-    Of two opposite shifts, only one is included.
+    Shifting an image adds a phase to each of the watermark's synchronisation waves. The tables hold the
+    cosine and sine of that phase, for each wave and each shift to test. Of two opposite shifts, only one is
+    included.
     """
     down, across = np.mgrid[:MOVES, :MOVES].reshape(2, -1)
     is_first = down * MOVES + across <= -down % MOVES * MOVES + -across % MOVES
@@ -119,7 +140,11 @@ def _shift_phases() -> tuple[LumaPlane, LumaPlane]:
 
 
 def carriers_at(spectrum: Carriers, places: Places) -> Carriers:
-    """Return the spectrum's values at rows of indices, with amplitudes capped at twice each row's mean."""
+    """Read the complex amplitudes of the watermark's waves from an image's spectrum, at the indices in `places`.
+
+    Each amplitude is capped at twice the mean of its row, so that a few strong frequencies of the image
+    cannot dominate.
+    """
     found = spectrum.ravel().take(places)
     sizes = np.abs(found) + 1e-9
     found *= np.minimum(1, 2 * sizes.mean(axis=1, keepdims=True) / sizes)
@@ -127,9 +152,11 @@ def carriers_at(spectrum: Carriers, places: Places) -> Carriers:
 
 
 def agreement(spectrum: Carriers, places: Places) -> LumaPlane:
-    """Return how well the watermark's synchronisation waves match, in standard deviations, for each row of `places`.
+    """Score guesses at how a watermarked image was scaled or rotated, by how clearly the watermark shows under each.
 
-    A row holds the waves' indices in the spectrum under one geometry. Its best image shift counts.
+    Each row of `places` is one guess: the indices in the spectrum at which the watermark's fixed
+    synchronisation waves would lie. The score is their correlation with the known values, in standard
+    deviations, at the best of all tested shifts.
     """
     pilots = carriers_at(spectrum, places) * PILOTS.conj()
     cosines, sines = _shift_phases()
@@ -142,7 +169,11 @@ def agreement(spectrum: Carriers, places: Places) -> LumaPlane:
 
 
 def likely_poses(spectrum: Carriers) -> tuple[Poses, NDArray[np.float32]]:
-    """Return the watermark's likeliest poses (scale, angle, stretch, flip), best first, and their correlations."""
+    """Return the best guesses at how a watermarked image was transformed, best first, and the score of each.
+
+    A guess is (scale, angle, stretch, flip). Its score says how clearly the watermark shows, in standard
+    deviations.
+    """
     poses = _all_poses()[agreement(spectrum, _all_places()).argsort()[::-1][:BEST_POSES]]
     for step in REFINEMENTS:
         shifts = np.array([*product((-step, 0, step), repeat=3)], np.float32)
@@ -161,9 +192,10 @@ def likely_poses(spectrum: Carriers) -> tuple[Poses, NDArray[np.float32]]:
 
 
 def data_at(spectrum: Carriers, poses: Poses) -> Carriers:
-    """Return the amplitudes of the watermark's data waves for each pose (scale, angle, stretch, flip).
+    """Read the watermark's data-carrying waves from an image's spectrum, for each guess at how it was transformed.
 
-    Their phases are corrected for the image shift that fits the pose best.
+    Each row of `poses` is one guess: scale, angle, stretch and flip. The result has a row of complex
+    amplitudes for each guess, corrected for the shift of the image that fits best.
     """
     places = places_of(poses, WAVES)
     pilots = carriers_at(spectrum, places[:, DATA:]) * PILOTS.conj()

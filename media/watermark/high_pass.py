@@ -23,10 +23,13 @@ SIDE: Final = 320
 """For watermarking, an image is resized to the area of a square with this side length in pixels."""
 
 FINE: Final = 4
-"""The low-pass filter averages over this many pixels. Detail is the image minus its low-pass version."""
+"""An image is blurred over this many pixels and subtracted from itself, leaving the detail that holds the watermark."""
 
 FLAT: Final = 16.0
-"""Added to the local mean square of the detail, so that normalising does not amplify noise in flat regions."""
+"""Keeps noise in flat regions from being amplified when an image's detail is divided by its local contrast.
+
+This value is added to the squared contrast, so the divisor never comes near zero.
+"""
 
 CLIP: Final = 2.5
 

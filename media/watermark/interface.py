@@ -22,7 +22,7 @@ class Watermarks(Protocol):
 
     @property
     def field(self) -> str:
-        """The key under which a manifest's registration assertion stores this kind of watermark code."""
+        """The JSON key under which this kind of watermark's code is recorded in the image's C2PA manifest."""
 
     def check_size(self, width: int, height: int) -> None:
         """Raise MarkError if an image of this size cannot carry the watermark."""

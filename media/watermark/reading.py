@@ -31,7 +31,10 @@ READABLE_SIDE: Final = 96
 """No watermark is looked for in an image whose shorter side has fewer pixels than this."""
 
 LEAST_AGREEMENT: Final = 5.2
-"""A watermark is decoded only if its synchronisation (pilot) waves correlate by this many standard deviations."""
+"""Decoding is attempted only if the watermark's fixed synchronisation pattern shows at least this clearly.
+
+The value is a correlation, in standard deviations above what chance would give.
+"""
 
 TRIES: Final = 3
 """How many of the likeliest geometries (scale, rotation, stretch, flip) are decoded at each search resolution."""
@@ -42,7 +45,10 @@ NEIGHBOURS: Final = 41
 TINY: Final = 1e-9
 
 FALSE_CLAIM_BOUND: Final = (2 + TRIES * len(COPY_SIDES)) / 2 ** (8 * CHECK_BYTES)
-"""An upper bound on the chance of finding a watermark in an unmarked image: 1 in 2,097,152 check values fit by luck."""
+"""An upper bound on the chance of finding a watermark in an image that has none: 1 in 2,097,152.
+
+Reading makes at most 8 attempts, and in each a 24-bit checksum could match by luck.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,10 +71,11 @@ def read(pixels: Pixels) -> Found | None:
 
 
 def read_in_file(data: bytes, pixels: Pixels, reader: Callable[[Pixels], Result | None]) -> Result | None:
-    """Run a watermark `reader` on a file's upright pixels, and then on its registered `pixels`.
+    """Read an image file's watermark with the function `reader`, trying both orientations that the image may have.
 
-    The two differ for a PNG or WebP with an EXIF orientation, which is registered as stored but watermarked
-    as displayed. Earlier releases watermarked it as stored.
+    `pixels` is the decoded file `data`. For a PNG or WebP, decoding ignores any rotation that the EXIF asks
+    for. The watermark is embedded in the rotated image, so that is tried first. `pixels` is tried next,
+    because earlier releases watermarked the unrotated image.
     """
     displayed = decode_if_rotated(data)
     return (None if displayed is None else reader(displayed)) or reader(pixels)
@@ -80,7 +87,10 @@ def read_whole(pixels: Pixels) -> Found | None:
 
 
 def read_upright(detail: LumaPlane) -> Found | None:
-    """Read the watermark from the normalised detail of an image that was not cropped or rotated."""
+    """Read the watermark of an image that was not cropped or rotated, or return None.
+
+    `detail` is the image after resizing and high-pass filtering with `normalized_detail`.
+    """
     for tile in (TILE, SMALL_TILE):
         carriers = fold(detail, tile)
         found = decode(carriers[None]) if pilot_correlation(carriers) >= LEAST_AGREEMENT else None
@@ -90,9 +100,10 @@ def read_upright(detail: LumaPlane) -> Found | None:
 
 
 def _placed_carriers(grey: Image, detail: LumaPlane) -> Iterator[Carriers]:
-    """Search an image for a cropped, scaled or rotated watermark, and yield the amplitudes of its data waves.
+    """Search an image for a watermark that was cropped, scaled or rotated, and yield the raw readings to decode.
 
-    Each search resolution that finds any yields one array, with a row for each likely geometry.
+    The search runs at two resolutions. Each one that finds a likely watermark yields an array of wave
+    amplitudes, with a row for each guess at how the image was transformed.
     """
     for side in COPY_SIDES:
         spectrum = spectrum_of(detail if side == SIDE else normalized_detail(working_copy(grey, side))[0])
@@ -123,9 +134,10 @@ def decode(rows: Carriers) -> Found | None:
 
 
 def local_amplitudes(carriers: Carriers) -> LumaPlane:
-    """Return the moving average of the watermark waves' magnitudes over neighbouring frequencies.
+    """Return the typical strength of an image near the frequency of each wave of the watermark pattern.
 
-    Dividing by it whitens them, since images are stronger at low frequencies.
+    It is a moving average of the magnitudes in `carriers`. Images are stronger at low frequencies, and
+    dividing by this average gives all waves equal weight.
     """
     around = np.ones(NEIGHBOURS, np.float32)
     counts = np.convolve(np.ones(len(carriers), np.float32), around, "same")

@@ -1,9 +1,13 @@
-"""Defines a watermark's 8-byte code, which links an image to its registration.
+"""Defines the 8-byte code in a watermark, by which the image's registration on the ledger is found.
 
-The watermark must be embedded before the image is hashed and registered, so the code uses two values known in
-advance: the commitment to the batch's seed, and the image's number, which its record stores as the generator
-index. A generator already has both. For other images `mark` chooses them and keeps them in a sidecar file.
-This module needs no NumPy, so every node can import it.
+The watermark is embedded before the image is hashed and registered, so the code can use only values that are
+known in advance. These are a hash of the random seed of the image's batch (the "seed commitment"), and the
+image's number (its "generator index"). Both are later recorded on the ledger.
+
+Images that facechain generates already have a seed and a number. For other images, `facechain mark` chooses
+them and saves them in a JSON file in the output folder. This module needs no NumPy, so every node can import
+it.
+
 Source: ``docs/protocol.md``, section "Watermarks".
 """
 
@@ -21,46 +25,52 @@ from ..files.file_names import NUMBERING_FILE as NUMBERING_FILE  # noqa: PLC0414
 
 CODE_BYTES: Final = 8
 COMMITMENT_BYTES: Final = 4
-"""A watermark code starts with this many bytes of the commitment to its batch's seed.
+"""How many bytes at the start of a watermark code identify the batch of images, taken from a hash of its seed.
 
-The rest is the image's number in the batch (its generator index), as a u32.
+The remaining four bytes are the image's number, big-endian.
 """
 
 WATERMARK: Final = "watermark"
-"""The key of the code of facechain's own watermark in a manifest's registration assertion."""
+"""The JSON key under which a C2PA manifest records the code in facechain's own watermark."""
 TRUSTMARKED: Final = "trustmark"
-"""The key of a TrustMark's code in a manifest's registration assertion."""
+"""The JSON key under which a C2PA manifest records the code in an Adobe TrustMark watermark."""
 
 NUMBERING_FORMAT: Final = "facechain-watermarks-1"
 NUMBERING_BYTES_MAX: Final = 2**28
-"""Maximum size of a `NUMBERING_FILE`: enough for two million image names of a hundred characters."""
+"""Maximum size in bytes of the JSON file that lists the watermark numbers of a folder's images.
+
+It is enough for two million image names of a hundred characters.
+"""
 NUMBERS: Final = range(2**32)
 
 
 def watermark_code(seed: bytes, index: int) -> bytes:
-    """Return the 8-byte watermark code for a batch's 32-byte seed and an image's generator index."""
+    """Return the 8-byte code to embed in the watermark of image number `index` of a batch with this 32-byte `seed`."""
     return seed_commitment(seed)[:COMMITMENT_BYTES] + index.to_bytes(CODE_BYTES - COMMITMENT_BYTES, "big")
 
 
 def split_code(code: bytes) -> tuple[bytes, int]:
-    """Split a watermark code into (prefix of the seed commitment, generator index)."""
+    """Split a watermark code into (the bytes that identify the batch of images, the image's number)."""
     return code[:COMMITMENT_BYTES], int.from_bytes(code[COMMITMENT_BYTES:], "big")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Numbering:
-    """The content of `NUMBERING_FILE`: the watermark seed and numbers that `mark` assigned to a folder's images."""
+    """The seed and the serial number of each image from which `facechain mark` derived a folder's watermark codes.
+
+    They are saved in the folder as `facechain-watermarks.json`, because registering the images needs them.
+    """
 
     seed: bytes
     numbers: Mapping[str, int]
     """Each image's number, keyed by its path relative to the folder, with `/` as the separator."""
 
     def including(self, names: Iterable[str]) -> Self:
-        """Return a numbering that also has numbers for `names`. Names that already have one keep it."""
+        """Return a copy in which each image path in `names` has a watermark number. Existing numbers are kept."""
         return self.renumbering(name for name in names if name not in self.numbers)
 
     def renumbering(self, names: Iterable[str]) -> Self:
-        """Return a numbering that gives each of `names` a never-used number, even if it already had one."""
+        """Return a copy in which each image path in `names` has a new, unused watermark number, even if it had one."""
         following = max(self.numbers.values(), default=-1) + 1
         fresh = {name: number for number, name in enumerate(dict.fromkeys(names), following)}
         return type(self)(seed=self.seed, numbers={**self.numbers, **fresh})
@@ -70,13 +80,16 @@ class Numbering:
         return watermark_code(self.seed, self.numbers[name])
 
     def encode(self) -> bytes:
-        """Return the content of `NUMBERING_FILE`."""
+        """Serialise the watermark seed and the images' numbers as JSON, for the file `facechain-watermarks.json`."""
         content = {"format": NUMBERING_FORMAT, "seed": self.seed.hex(), "numbers": dict(self.numbers)}
         return json.dumps(content, indent=1).encode()
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """Parse the content of `NUMBERING_FILE`. Raise DecodeError if it is invalid."""
+        """Parse the watermark seed and the images' numbers from the content of `facechain-watermarks.json`.
+
+        Raise DecodeError if the content is invalid.
+        """
         try:
             content = json.loads(data)
             seed, numbers = content["seed"], content["numbers"]

@@ -1,7 +1,9 @@
-"""Converts between an 8-byte watermark code, a TrustMark's 68-bit payload and its C2PA soft binding value.
+"""Converts facechain's 8-byte watermark code to and from the forms used by TrustMark, Adobe's watermark.
 
-TrustMark is Adobe's watermark, which third-party tools can read. They look its value up at a node, so nodes
-need these conversions but not the trained models (`media.watermark.trustmark`).
+In the pixels, a TrustMark holds 68 bits (its payload). In a C2PA manifest, it is written as text (a "soft
+binding" value). Third-party tools read a TrustMark and send that text to a node to look it up. Nodes
+therefore need these conversions, but not the trained models in `media.watermark.trustmark`.
+
 Source: ``docs/protocol.md``, section "Watermarks"; C2PA's list of soft binding algorithms.
 """
 
@@ -13,7 +15,10 @@ from typing import Final
 from .registration_code import CODE_BYTES
 
 TRUSTMARK: Final = "com.adobe.trustmark.P"
-"""The identifier of TrustMark variant P in C2PA's list of soft binding algorithms. Other variants cannot read it."""
+"""The name by which a C2PA manifest identifies Adobe's TrustMark watermark in the variant P, which facechain uses.
+
+The models of TrustMark's other variants cannot read such a watermark.
+"""
 
 SCHEMA: Final = 2
 """TrustMark's error correction schema BCH_4: a 68-bit payload, in which up to 4 wrong bits are corrected."""
@@ -37,11 +42,14 @@ def code_in(payload: str) -> bytes | None:
 
 
 def binding_of(code: bytes) -> str:
-    """Return the C2PA soft binding value, `SCHEMA*PAYLOAD`, of the TrustMark with this code."""
+    """Return the text by which a C2PA manifest names the TrustMark watermark with this code: `2*` and 68 bits."""
     return f"{SCHEMA}*{payload_of(code)}"
 
 
 def code_of_binding(value: str) -> bytes | None:
-    """Return the 8-byte code in a TrustMark's soft binding value, or None if it is not in facechain's format."""
+    """Extract facechain's 8-byte code from the text by which C2PA names a TrustMark watermark (`2*` and 68 bits).
+
+    Return None if the text has another form, or the watermark is not one of facechain's.
+    """
     schema, _, payload = value.partition("*")
     return code_in(payload) if schema == str(SCHEMA) else None

@@ -45,9 +45,10 @@ ALPHA_GAIN_MAX: Final = 4
 TRIAL_QUALITY: Final = 50
 """A watermark counts as sturdy if it can still be read from a JPEG copy of this quality."""
 TRIAL_SCALE: Final = 0.9
-"""The factor by which an image is scaled before a JPEG copy tests its watermark's robustness.
+"""The factor by which an image is scaled before it is saved as a JPEG to test its watermark's robustness.
 
-Without scaling, a JPEG of the same quality would pass through the test without loss.
+Without scaling, an image that already was a JPEG of that quality would lose nothing, and the test would be
+too easy.
 """
 TRIAL_PIXELS: Final = 2**22
 

@@ -1,8 +1,10 @@
-"""Defines the watermark's pattern: a sum of plane waves, and the signs that each wave carries.
+"""Defines the watermark's pattern: a sum of faint waves of brightness, with different frequencies and directions.
 
-All waves are periodic in a square tile, so any tile-sized part of an image contains the whole pattern. A
-wave's complex amplitude is called its "carrier", and its phase encodes two signs of the code word. The
-slowest waves are pilots: their phases are known, and reveal how the image was scaled, rotated and shifted.
+Each wave repeats within a square tile, so any tile-sized part of an image contains the whole pattern. A
+wave's complex amplitude is called its "carrier". The signs of its real and imaginary parts store two bits.
+
+The waves with the lowest frequencies, called "pilots", store no data. Their phases are fixed, so a reader can
+use them to find out how the image was scaled, rotated and shifted.
 
 The pattern is public, so anyone can read a watermark, and anyone can embed one
 (docs/adr/0021-a-watermark-that-everybody-can-read.md).
@@ -28,7 +30,7 @@ Their finest detail is easily lost, so they get longer waves.
 """
 
 SMALL_SIDE: Final = 400
-"""Images with fewer pixels than a square of this side use `SMALL_TILE`."""
+"""An image with fewer pixels than a square of this side length counts as small, and gets a coarser watermark pattern."""
 
 SLOWEST: Final = 6
 FASTEST: Final = 18.3
@@ -41,7 +43,11 @@ Carriers = NDArray[np.complex64]
 
 
 def _all_waves() -> NDArray[np.intp]:
-    """Return each wave's (vertical, horizontal) cycles per tile, fastest first, with one of each opposite pair."""
+    """List the frequencies of the waves that make up the watermark pattern, highest first.
+
+    Each row is (vertical, horizontal) cycles per repetition of the pattern. A frequency and its negative
+    describe the same wave, so only one of them is listed.
+    """
     down, across = (axis.ravel() for axis in np.mgrid[-19:20, 0:20])
     squared = down**2 + across**2
     chosen = (squared >= SLOWEST**2) & (squared < FASTEST**2) & ((across > 0) | (down > 0))
@@ -61,17 +67,27 @@ PILOTS: Final = np.exp(0.25j * np.pi * (1 + 2 * (_pseudo_random("pilots", len(WA
 )
 _PLACES: Final = np.argsort(_pseudo_random("places", CODED), kind="stable")
 _FLIPS: Final = np.where(_pseudo_random("flips", CODED) >> 31, 1, -1).astype(np.float32)
-"""Pseudo-random sign flips for the code word. Without them, runs of equal bits would add up to visible dots."""
+"""A fixed pseudo-random pattern of +1 and -1 that scrambles the watermark's bits before they are embedded.
+
+Without it, runs of equal bits would add up to visible dots.
+"""
 
 
 def carriers_of(signs: Signs) -> Carriers:
-    """Convert a watermark's coded bits to a unit complex amplitude per wave, and append the synchronisation waves."""
+    """Convert a watermark's bits (as +1 and -1) to the complex amplitudes of the waves that represent them.
+
+    Each wave stores two bits and has magnitude 1. The fixed waves that serve for synchronisation are
+    appended.
+    """
     pairs = (signs * _FLIPS)[_PLACES].reshape(DATA, 2) / np.float32(np.sqrt(2))
     return np.concatenate([pairs[:, 0] + 1j * pairs[:, 1], PILOTS]).astype(np.complex64)
 
 
 def signs_of(carriers: Carriers) -> Signs:
-    """Invert `carriers_of`: convert rows of wave amplitudes to soft values (noisy signs) of the coded bits."""
+    """Convert the wave amplitudes measured in an image back to the watermark's bits, before error correction.
+
+    Each bit is returned as a float: its sign is the bit's value, and its size is the confidence.
+    """
     data = carriers[..., :DATA]
     signs = np.empty((*data.shape[:-1], CODED), np.float32)
     signs[..., _PLACES] = np.stack([data.real, data.imag], axis=-1).reshape(signs.shape)

@@ -1,4 +1,7 @@
-"""Frozen types for what a file's metadata claims about its origin. All names in them are untrusted input."""
+"""Defines the immutable types that describe what an image file's metadata claims about its origin.
+
+Names of signers, software and cameras are copied from the file, so they are untrusted input.
+"""
 
 from __future__ import annotations
 
@@ -58,27 +61,39 @@ class TimeStamp(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Step:
-    """One step in an image's history: a C2PA manifest, or an ingredient that has a source type but no manifest."""
+    """One entry in the editing history that an image's C2PA metadata records.
+
+    Usually it is a manifest: one signed record of how the image was made or edited. It can also be an input
+    image ("ingredient") that has no manifest, if the manifest that used it says how it was made.
+    """
 
     id: str | None
-    """The C2PA manifest's label, or None for an ingredient that has no manifest.
+    """The identifier (label) of the C2PA manifest that this history entry describes.
 
-    Such an ingredient takes its signer and verification results from the manifest that lists it.
+    It is None for an input image that has no manifest of its own. The signer and verification results are
+    then those of the manifest that lists the input image.
     """
     relationship: str = ACTIVE
-    """`active` for the newest manifest; otherwise its C2PA relationship: `parentOf`, `componentOf` or `inputTo`."""
+    """How this entry of the image's history was used by the later C2PA manifest that lists it.
+
+    It is `parentOf` (the image that was edited), `componentOf` (a part that was included) or `inputTo`
+    (another input). The newest manifest, which nothing lists, has `active`.
+    """
     used_by: int | None = None
-    """Index in `ManifestFacts.steps` of the manifest that lists this one as an ingredient; None for the newest."""
+    """Which later C2PA manifest used this history entry as an input, as an index into `ManifestFacts.steps`.
+
+    It is None for the newest manifest.
+    """
     signer: str | None = None
     organisation: str | None = None
     software: tuple[str, ...] = ()
     model: str | None = None
-    """The generator named in the `c2pa.ai-disclosure` assertion, with its version if an action states one."""
+    """The AI model that made the image according to this C2PA manifest, with its version if one is stated."""
     actions: tuple[str, ...] = ()
     sources: tuple[str, ...] = ()
     """The IPTC Digital Source Types that this manifest or ingredient states, as short names like `digitalCapture`."""
     camera: str | None = None
-    """The camera's make and model, from the signed EXIF of a manifest without ingredients."""
+    """The camera's make and model, if this C2PA manifest has signed EXIF data and lists no input images."""
     signature_valid: bool | None = None
     """Whether the manifest is unchanged since it was signed; None if that was not checked."""
     certificate: Certificate = Certificate.UNCHECKED
@@ -100,14 +115,20 @@ class ManifestFacts:
     image_unchanged: bool | None = None
     """Whether the file is unchanged since its newest manifest was signed; None if that is unknown."""
     steps: tuple[Step, ...] = ()
-    """The C2PA manifests and ingredients in the image's history, newest first, each before its own ingredients."""
+    """The image's editing history: its C2PA manifests and the input images that they list.
+
+    The newest manifest comes first, and each manifest comes before its own inputs.
+    """
     problems: tuple[str, ...] = ()
     """The failure codes that the C2PA library reported."""
     origin: Origin = Origin.UNSTATED
     origin_index: int | None = None
-    """Index in `steps` of the C2PA manifest or ingredient that states how the image was made; None if none does."""
+    """Which entry of the image's history says how the image was made, as an index into `steps`; None if none does."""
     sources: tuple[str, ...] = ()
-    """The source types that determine `origin`; empty if it follows only from a camera's signed EXIF."""
+    """The IPTC terms in the manifests, such as `trainedAlgorithmicMedia`, from which `origin` was concluded.
+
+    It is empty if the only evidence is a camera's signed EXIF data.
+    """
 
     @property
     def active(self) -> Step | None:
@@ -121,7 +142,7 @@ class ManifestFacts:
 
     @property
     def is_checked(self) -> bool:
-        """Whether signatures were verified, which requires the extra `c2pa`."""
+        """Whether the manifests' signatures were verified, which needs the optional C2PA library."""
         return self.active is not None and self.active.signature_valid is not None
 
     @property
@@ -136,7 +157,11 @@ class ManifestFacts:
 
     @property
     def is_origin_intact(self) -> bool:
-        """Whether the image is unchanged, and each manifest back to its origin has a valid signature and certificate."""
+        """Whether the claim about how the image was made has not been tampered with.
+
+        The file must be unchanged since it was last signed. Every manifest from the newest back to the one
+        that makes the claim must have a valid signature and certificate. The signers need not be trusted.
+        """
         path = self._path_to_origin()
         return (
             bool(path and self.image_unchanged)
@@ -146,10 +171,11 @@ class ManifestFacts:
 
     @property
     def is_origin_trusted(self) -> bool:
-        """Whether `is_origin_intact` is true and every signer back to the origin is trusted.
+        """Whether the claim about how the image was made is intact and comes only through trusted signers.
 
-        Trusting only the origin's signer would not be enough, because anyone can list a trusted manifest as a
-        parent.
+        Every manifest from the newest back to the one that makes the claim must have a trusted signer.
+        Checking that last one alone is not enough, because anyone can list a trusted manifest as the parent
+        of their own image.
         """
         return self.is_origin_intact and all(step.signer_trusted for step in self._path_to_origin())
 
@@ -180,9 +206,10 @@ class ManifestFacts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Label:
-    """A record that an image file contains unsigned metadata left by a generator such as ComfyUI.
+    """A finding that a generator such as ComfyUI left unsigned metadata in an image file.
 
-    It never contains text from the file.
+    It names the generator and the kind of metadata. It never quotes the metadata, which may contain a private
+    prompt.
     """
 
     tool: str
@@ -196,7 +223,7 @@ class FileFacts:
 
     manifest: ManifestFacts
     source_field: str | None = None
-    """The unsigned IPTC Digital Source Type in the file's XMP, as a short name."""
+    """How the image was made according to its unsigned XMP metadata, as an IPTC term such as `digitalCapture`."""
     labels: tuple[Label, ...] = ()
 
     def as_json(self) -> dict[str, Any]:

@@ -40,7 +40,10 @@ _SAMPLER: Final = r", Sampler: (?:Euler|DPM|DDIM|DDPM|LMS|PLMS|Heun|UniPC|LCM|Re
 _UUID: Final = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _GROK_SIGNATURE: Final = re.compile(r"Signature: [A-Za-z0-9+/]{64,}={0,2}")
 _AIGC_LABEL: Final = r'"Label\\?"\s*:\s*\\?"?[123]\b'
-"""Matches the Label field of China's GB 45438: 1 is generated, 2 possibly generated, 3 suspected."""
+"""Matches the field by which China's standard GB 45438 labels content as AI-generated.
+
+The value 1 means generated, 2 possibly generated, and 3 suspected to be generated.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +77,11 @@ _FIELDS: Final = (
     _Field(AIGC, ("aigc",), (_AIGC_LABEL,), has_prompt=False),
     _Field(AIGC, _COMMENTS, (r'"(?:AIGC|ContentProducer)\\?"\s*:', _AIGC_LABEL), has_prompt=False),
 )
-"""The metadata fields of each generator. The first match wins, because Fooocus can imitate AUTOMATIC1111."""
+"""The metadata fields by which each image generator is recognised.
+
+They are tried in order. Fooocus comes first, because it can also write metadata in the style of
+AUTOMATIC1111.
+"""
 
 _PROMPT_KEYS: Final = frozenset({"parameters", "prompt", "workflow", "postprocessing", "extras"})
 """PNG keywords that are assumed to hold a prompt or settings even if their text identifies no generator."""
@@ -112,7 +119,11 @@ def holds_prompt(key: str, text: str, tools: Collection[str] = ()) -> bool:
 
 
 def is_prompt_field(key: str, text: str, tools: Collection[str]) -> bool:
-    """Like `holds_prompt`, but also recognise a prompt that a converter copied into another field."""
+    """Return whether a metadata field holds a generator's prompt or workflow, wherever it was stored.
+
+    Unlike `holds_prompt`, this also recognises a prompt that a file converter moved out of its usual field.
+    `tools` names the generators detected in the file.
+    """
     name, _, value = text.partition(":")  # ComfyUI's form in EXIF
     return (
         holds_prompt(key, text, tools)
@@ -122,7 +133,11 @@ def is_prompt_field(key: str, text: str, tools: Collection[str]) -> bool:
 
 
 def _is_from_grok(exif: Mapping[str, str]) -> bool:
-    """Recognise Grok's EXIF by its two fields together: a signature that only xAI can verify, and a UUID as artist."""
+    """Return whether EXIF fields look like those that xAI's image generator Grok writes.
+
+    Grok puts a signature, which only xAI can verify, into ImageDescription, and a UUID into Artist. Both must
+    be present.
+    """
     return bool(
         _GROK_SIGNATURE.match(exif.get("ImageDescription", "")) and _UUID.fullmatch(exif.get("Artist", ""))
     )

@@ -1,8 +1,11 @@
-"""Follows an image's chain of C2PA manifests, and derives its origin: generated, composite, camera or other.
+"""Works out from an image's C2PA history whether it was generated, partly generated or taken by a camera.
 
-The module knows where a manifest can state a Digital Source Type, and what an ingredient's type implies for
-the image. Manifests are passed in as the JSON that the C2PA library produces, even if `unverified_manifest` parsed them
-instead.
+Each manifest (signed record) in that history may list input images, called ingredients, with manifests of
+their own. Any of them may say how an image was made, with a term from IPTC's Digital Source Type vocabulary.
+This module collects those terms and combines them into one answer.
+
+Manifests are passed in as JSON in the C2PA library's format, even if `unverified_manifest` parsed them.
+
 Sources: C2PA technical specification 2.2, sections "Actions" and "Ingredient"; IPTC's Digital Source Type
 vocabulary.
 """
@@ -26,7 +29,7 @@ NAME_CHARACTERS_MAX: Final = 200
 NAMES_MAX: Final = 50
 
 METADATA: Final = ("c2pa.metadata", "cawg.metadata", "stds.exif", "stds.iptc", "stds.metadata")
-"""Labels of the assertions that may hold IPTC's Digital Source Type or a camera's make."""
+"""The kinds of C2PA manifest entry that hold general metadata, such as how the image was made or the camera's make."""
 
 ORIGINS: Final[Mapping[str, Origin]] = {
     "trainedAlgorithmicMedia": Origin.GENERATED,
@@ -63,11 +66,13 @@ class StatedOrigin(NamedTuple):
 
 
 def follow_chain(active: str, read: ReadManifest) -> tuple[Step, ...]:
-    """Return an image's history: a `Step` for the C2PA manifest labelled `active`, and for each of its ingredients.
+    """Return an image's editing history, starting from its newest C2PA manifest, whose label is `active`.
 
-    Ingredients are followed recursively, and each manifest is visited once. Parents are followed first, so a
-    manifest that is both an ancestor and a component counts as an ancestor. Raises DecodeError beyond
-    `STEPS_MAX` steps.
+    The history has one `Step` for each manifest. The input images that a manifest lists are followed
+    recursively, and each manifest is visited once. Earlier versions of the image are followed before included
+    parts, so a manifest that is both counts as an earlier version.
+
+    Raise DecodeError if the history has more than 1,000 steps.
     """
     steps: list[Step] = []
     seen: set[str] = set()
@@ -97,10 +102,11 @@ def follow_chain(active: str, read: ReadManifest) -> tuple[Step, ...]:
 
 
 def find_origin(steps: Sequence[Step], index: int = 0) -> StatedOrigin:
-    """Return how the image at `steps[index]` of a C2PA history was made, taking its ingredients into account.
+    """Decide from an image's C2PA history whether it was generated, partly generated or taken by a camera.
 
-    A generated image still counts as generated after later edits. If several manifests state the origin, the
-    newest is reported, because the fewest signers lie between it and the file.
+    The answer is for the version of the image at `steps[index]`, and takes the images that went into it into
+    account. A generated image still counts as generated after later edits. If several manifests give the
+    answer, the newest is reported, because relying on it means trusting the fewest signers.
     """
     own = {kind: _stated(steps, index, kind) for kind in Origin}
     earlier = [
@@ -127,7 +133,7 @@ def find_origin(steps: Sequence[Step], index: int = 0) -> StatedOrigin:
 
 
 def shorten_name(name: object) -> str | None:
-    """Cut an untrusted name to `NAME_CHARACTERS_MAX` for display. Return None unless it is a non-empty string."""
+    """Cut a name from an untrusted file to 200 characters for display. Return None if it is empty or not a string."""
     return name[:NAME_CHARACTERS_MAX] if isinstance(name, str) and name else None
 
 
@@ -171,9 +177,9 @@ def _with_content(step: Step, manifest: Mapping[str, Any]) -> Step:
 
 
 def _model(manifest: Mapping[str, Any], actions: Sequence[Mapping[str, Any]]) -> str | None:
-    """Return the first model named in a C2PA manifest's AI disclosure, or None.
+    """Return the name of the AI model that a C2PA manifest says made the image, or None if it names none.
 
-    If an action has a `softwareAgent` of the same name, its version is appended.
+    The model's version is appended if one of the manifest's recorded actions states it.
     """
     disclosures = (
         item.get("data")
@@ -193,10 +199,10 @@ def _model(manifest: Mapping[str, Any], actions: Sequence[Mapping[str, Any]]) ->
 def _action_sources(
     actions: Sequence[Mapping[str, Any]], templates: Sequence[Mapping[str, Any]]
 ) -> Iterator[str]:
-    """Yield the Digital Source Types of each C2PA action.
+    """Yield the IPTC terms for how the image was made, from the actions (editing steps) in a C2PA manifest.
 
-    An action that states none takes the type from its action template, or else from the wildcard template
-    `*`.
+    A manifest's templates supply default values for actions. An action without a term takes it from the
+    template for its kind of action, or else from the template for all actions, `*`.
     """
     defaults = {str(item.get("action")): found[:1] for item in templates if (found := _source_types(item))}
     for action in actions:
@@ -205,7 +211,10 @@ def _action_sources(
 
 
 def _source_types(content: object) -> list[str]:
-    """Return the values of `digitalSourceType` in a map, under any prefix (`com.adobe.`, `Iptc4xmpExt:`)."""
+    """Return the values of all `digitalSourceType` fields, which say how an image was made, in a dict from a manifest.
+
+    The field's name may have any prefix, such as `com.adobe.` or `Iptc4xmpExt:`.
+    """
     if not isinstance(content, dict):
         return []
     return [
@@ -216,7 +225,11 @@ def _source_types(content: object) -> list[str]:
 
 
 def _terms(addresses: Iterable[str]) -> tuple[str, ...]:
-    """Convert Digital Source Type URIs to at most `NAMES_MAX` short names, preferring those listed in `ORIGINS`."""
+    """Shorten the URIs of IPTC's terms for how an image was made to names such as `digitalCapture`.
+
+    At most 50 names are returned. Those that indicate a generator or a camera come first, so they are never
+    cut off.
+    """
     return tuple(sorted(_names(map(term_of, addresses)), key=lambda term: term not in ORIGINS)[:NAMES_MAX])
 
 

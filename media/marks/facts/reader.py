@@ -27,7 +27,11 @@ ADDRESS_CHARACTERS_MAX: Final = 2000
 
 
 def read_facts(data: bytes, *, trust: TrustLists = NO_TRUST) -> FileFacts:
-    """Read a file's C2PA manifests, XMP source type and generator labels. A non-image gives empty facts."""
+    """Return what an image file's metadata claims about its origin.
+
+    That covers signed C2PA manifests, the XMP field for how the image was made, and metadata left by
+    generators such as ComfyUI. For a file that is not an image, the result says that none of these was found.
+    """
     source = read_source(data)
     return FileFacts(
         manifest=read_manifest_facts(data, trust=trust),
@@ -61,7 +65,10 @@ def _unchecked(manifests: Mapping[str, bytes]) -> ManifestFacts:
 
 
 def _without_store(data: bytes) -> ManifestFacts:
-    """Look for the URL of a remote manifest, which C2PA stores in the XMP property `dcterms:provenance`."""
+    """Handle a file that has no embedded C2PA manifest: report its link to one on the web, or that it has none.
+
+    C2PA stores such a link in the XMP property `dcterms:provenance`.
+    """
     for packet in find_packets(data):
         for address in read_property(packet, "provenance"):
             if address.lower().startswith(("http://", "https://")):

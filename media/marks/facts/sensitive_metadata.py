@@ -21,7 +21,10 @@ _GPS_LATITUDE: Final = 2
 
 
 def find_disclosures(data: bytes) -> tuple[str, ...]:
-    """Return the kinds of private data in an image file's metadata: `PROMPTS`, GPS `POSITIONS`, both or neither."""
+    """Return which kinds of private data an image file's metadata contains, as phrases for a message.
+
+    The result has "prompts or workflows", "GPS positions", both or neither.
+    """
     blocks = list(find_blocks(data))
     if not blocks:
         return ()

@@ -19,7 +19,10 @@ INGREDIENT: Final = "c2pa.ingredient"
 CERTIFICATES_MAX: Final = 10
 
 _X5CHAIN: Final = (33, "x5chain")
-"""The COSE header with the certificates (RFC 9360), and its name in early manifests."""
+"""The keys under which a manifest's COSE signature may list the signer's certificates.
+
+RFC 9360 specifies the number, but early manifests used the name.
+"""
 
 
 def read_unchecked(manifest: bytes) -> tuple[dict[str, Any], Step]:
@@ -62,7 +65,7 @@ def read_signer_chain(manifest: bytes) -> tuple[x509.Certificate, ...]:
 
 
 def _part(manifest: bytes, label: str) -> bytes:
-    """Return the CBOR of a manifest's claim or signature box, or empty bytes if it is missing."""
+    """Return the undecoded CBOR of one section of a C2PA manifest, such as `c2pa.signature`; empty if it is missing."""
     parts = (content for name, content in jumbf.superboxes(manifest) if name.startswith(label))
     encoded = jumbf.first_box(next(parts, b""), b"cbor") or b""
     if len(encoded) > ASSERTION_BYTES_MAX:
@@ -71,7 +74,11 @@ def _part(manifest: bytes, label: str) -> bytes:
 
 
 def _manifest_of(ingredient: dict[str, Any]) -> str | None:
-    """Return the manifest label in an ingredient's link `self#jumbf=/c2pa/LABEL`. Version 3 renamed the field."""
+    """Return the label of the C2PA manifest that belongs to an input image ("ingredient"), or None if it has none.
+
+    The label is taken from a link of the form `self#jumbf=/c2pa/LABEL`. The link's field is `activeManifest`
+    since version 3 of the ingredient format, and `c2pa_manifest` before.
+    """
     link = ingredient.get("activeManifest") or ingredient.get("c2pa_manifest")
     url = link.get("url") if isinstance(link, dict) else None
     return url.partition("c2pa/")[2].partition("/")[0] if isinstance(url, str) else None

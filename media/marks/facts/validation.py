@@ -57,7 +57,10 @@ _TIME_STAMPS: Final = {
 
 
 def validate(data: bytes, store: bytes, manifests: Mapping[str, bytes], trust: TrustLists) -> ManifestFacts:
-    """Verify a file's manifests. `store` is its manifest store, and `manifests` the result of `split_store`.
+    """Verify the C2PA manifests of the image file `data`, and return what they claim and which checks passed.
+
+    `store` is the raw block of all manifests embedded in the file. `manifests` maps the label of each
+    manifest in that block to its bytes.
 
     Raises:
         MarkError: the C2PA library cannot read the file.
@@ -92,10 +95,11 @@ class _ManifestVerifier:
     context: Any
 
     def read(self, label: str) -> tuple[Mapping[str, Any], Step] | None:
-        """Return a manifest's JSON and a step with its verification results, or None for an unknown label.
+        """Verify the C2PA manifest with this label. Return its JSON and the results; None for an unknown label.
 
-        For an earlier manifest, the library reports only what differs from the results that a later signer
-        recorded, and that signer may lie. So each manifest is verified again, in a store of its own.
+        Each older manifest is verified again by itself. When the C2PA library checks the whole file, it
+        reports only how an older manifest's results differ from those that a later signer recorded, and that
+        signer may have lied.
         """
         if label == self.whole.content["active_manifest"]:
             return self.whole.active, self._step(label, self.whole, set(self.whole.problems))
@@ -143,7 +147,7 @@ def _statuses(checked: C2paStore, kind: str) -> list[dict[str, Any]]:
 
 
 def _codes(checked: C2paStore) -> set[str]:
-    """Return all C2PA status codes reported for the active manifest, excluding its ingredients."""
+    """Return the codes of all passed and failed checks that the C2PA library reports for the newest manifest alone."""
     return {
         item["code"] for kind in ("success", "informational", "failure") for item in _statuses(checked, kind)
     }
@@ -163,7 +167,8 @@ def _is_unchanged(data: bytes, whole: C2paStore, manifests: Mapping[str, bytes])
 def _has_signed_hash(data: bytes, manifest: bytes) -> bool:
     """Return whether a file matches the SHA-256 in its C2PA manifest.
 
-    Only a hash that excludes exactly one byte range is supported; any other gives False.
+    That hash leaves out the part of the file in which the manifest is stored. Only a hash that leaves out
+    exactly one range of bytes is supported; any other gives False.
     """
     match [item for _, item in read_assertions(manifest, ("c2pa.hash.data",))]:
         case [{"exclusions": [{"start": int(start), "length": int(length)}], "hash": bytes(signed)}]:
