@@ -15,7 +15,7 @@ from .checkpoint_votes import BlockPlace
 
 
 class CheckpointSwitch:
-    """Decides whether the node must switch branch to reach a checkpoint.
+    """Decides whether the node must switch branch to reach the block that administrators declared final.
 
     The result is cached, because it is needed for every peer message.
     """
@@ -27,9 +27,10 @@ class CheckpointSwitch:
         self._last: tuple[object, PendingCheckpoint | None] = (None, None)
 
     def look(self, final: BlockPlace | None, lowest_fork: int) -> PendingCheckpoint | None:
-        """Return the change of branch needed to reach the checkpoint `final`, or None if none is needed.
+        """Return the branch switch that would bring the node to a checkpoint, or None if none is needed.
 
-        It is marked as refused if the branch forks below the height `lowest_fork`.
+        `final` is the height and hash of the checkpoint's block. The switch is marked as refused if its
+        branch forks below the height `lowest_fork`, or deeper than the operator allows.
         """
         if final is None:
             return None
@@ -74,9 +75,10 @@ class CheckpointSwitch:
 
 
 def best_tip_through(node: HeaderNode | None) -> HeaderNode | None:
-    """Return the block with the most work among `node` and its descendants whose bodies have all arrived.
+    """Return the best tip that the node could switch to on a branch that contains the block `node`.
 
-    Returns None while the body of `node` or of an ancestor is missing.
+    That is the block with the most work among `node` and its descendants. A block counts only if its own body
+    and those of all its ancestors have arrived. Returns None if `node` itself does not count.
     """
     if node is None or not node.linked:
         return None

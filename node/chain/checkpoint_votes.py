@@ -26,7 +26,7 @@ VOTES_EACH: Final = 16
 """Maximum number of votes kept per administrator. Those for the highest blocks are kept."""
 
 BLOCKS_SEARCHED_MAX: Final = 1024
-"""Maximum number of blocks above a voted-for block that are searched for its votes at start-up."""
+"""Maximum number of blocks that the node reads at start-up to find the votes for one checkpoint."""
 
 BlockPlace = tuple[int, bytes]
 """The height and hash of a block."""
@@ -49,14 +49,15 @@ class CheckpointVotes:
         self._votes: dict[bytes, dict[BlockPlace, Statement]] = {}
         """Each administrator's votes, by the block voted for."""
         self._by_leaf: dict[bytes, Statement] = {}
-        """The votes by leaf hash, for fast look-ups: peers request many statements, and few are votes."""
+        """The same checkpoint votes by leaf hash (the hash by which peers request a statement), for fast look-ups."""
         self.final: BlockPlace | None = None
         """The highest block for which a quorum of the current administrators is known to have voted."""
 
     def load(self, chain: ChainReader, state: StateView) -> None:
-        """Load from stored blocks the votes for the current checkpoint, and for higher blocks that lack a quorum.
+        """Reload the checkpoint votes that still matter from the stored blocks, at start-up.
 
-        Peers that were cut off from this node may need these votes, and a later vote may complete a quorum.
+        These are the votes for the current checkpoint, and those for higher blocks that have too few votes so
+        far. Peers that were cut off from this node may need them, and a later vote may complete a quorum.
         """
         collected: list[Statement] = []
         self._quorum = state.quorum() or self._quorum
@@ -82,7 +83,11 @@ class CheckpointVotes:
     def on_connected(
         self, votes: Iterable[Statement], administrators: Iterable[bytes], quorum: int | None = None
     ) -> None:
-        """Add the votes of newly connected blocks, and adopt the administrators and quorum of the new tip."""
+        """Count the checkpoint votes in newly connected blocks.
+
+        `administrators` and `quorum` (how many of them must agree) are the values at the new tip. They
+        replace the previous ones.
+        """
         current, needed = frozenset(administrators), quorum or self._first_quorum
         if needed != self._quorum:
             self._quorum = needed
@@ -117,7 +122,7 @@ class CheckpointVotes:
         return vote.has_valid_signature(self._network_id)
 
     def add(self, votes: Iterable[Statement]) -> None:
-        """Add votes that have already been verified, and update `final`."""
+        """Count checkpoint votes whose signatures are already verified. A quorum may make a higher block `final`."""
         places = [(vote, place) for vote in votes if (place := _place(vote)) is not None]
         for vote, place in places:
             if vote.author in self._administrators:
@@ -129,7 +134,10 @@ class CheckpointVotes:
             self._count()
 
     def _needed(self, administrators: Iterable[bytes]) -> int:
-        """Return the votes needed: the quorum, but at least a majority, so that two branches cannot both win."""
+        """Return how many administrators must vote for a block to make it a checkpoint.
+
+        That is the network's quorum, but at least a majority, so that two branches cannot both win.
+        """
         return max(self._quorum, len(tuple(administrators)) // 2 + 1)
 
     def _count(self) -> None:
@@ -144,7 +152,7 @@ class CheckpointVotes:
         return self._by_leaf.get(leaf)
 
     def told(self) -> tuple[bytes, ...]:
-        """Return the leaf hashes of the votes for the `final` block, to be announced to peers."""
+        """Return the hashes of the votes for the highest block that has a quorum, for announcing them to peers."""
         if self.final is None:
             return ()
         return tuple(kept[self.final].leaf for kept in self._votes.values() if self.final in kept)

@@ -14,7 +14,10 @@ from ...consensus.params import Params
 
 WARN_EVERY_MS: Final = 60_000
 RECENT_MS: Final = 60_000
-"""How long a future-dated block is still reported. With a slow clock, the next one arrives within this time."""
+"""How long the node keeps reporting a slow clock after it received a block dated in the future.
+
+If the local clock really is slow, another such block arrives within this time.
+"""
 
 _log = logging.getLogger(__name__)
 
@@ -30,7 +33,10 @@ class ClockWatch:
         self._was_ahead_ms = 0
 
     def ahead_ms(self, now_ms: int) -> int:
-        """Return how far peers' blocks are ahead of the local clock, or 0 if none was deferred recently."""
+        """Return by how many milliseconds peers' blocks are dated ahead of the local clock.
+
+        Returns 0 unless a block recently had to wait because it was dated too far in the future.
+        """
         ahead = self._latest_ms - now_ms
         if ahead > self._limit_ms:
             return ahead

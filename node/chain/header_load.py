@@ -22,22 +22,27 @@ from .past_headers import HEADERS_KEPT, ChainworkMark, due_marks, newest_mark
 from .startup_check import StoreUnsound, unsound_on_error
 
 LOADED_AT_ONCE: Final = 16_384
-"""Number of headers loaded between two evictions of old headers from memory."""
+"""At start-up, old headers are dropped from memory each time that this many more have been loaded."""
 HEIGHT_BYTES: Final = slice(4, 12)
 """Position of the height in an encoded header."""
 ROW_BYTES: Final = SEALED_HEADER_BYTES + 1
 FLAGS: Final = frozenset({0, HEADER_FLAG_INVALID, HEADER_FLAG_BODY})
-"""Valid flags of a stored header: body missing, block invalid, body stored (or pruned)."""
+"""The values that the last byte of a stored header may have.
+
+They mean: only the header is stored, the block is invalid, or the body is stored too (perhaps pruned).
+"""
 
 
 def load_headers(
     reader: Reader, tree: BlockTree, past: StoredHeaders | None = None, *, keep: int = HEADERS_KEPT
 ) -> list[ChainworkMark]:
-    """Load the stored headers into a tree that contains only block 0, and set its tip.
+    """Load the stored headers into `tree`, which so far contains only block 0, and set its tip.
 
-    If `past` is given, it serves older headers, and only about the `keep` newest active blocks and the
-    branches that fork from them stay in memory. Returns the chainwork rows (see `past_headers`) that the
-    store lacks.
+    To save memory, pass `past`, which reads old headers from the store on demand. Then only about the newest
+    `keep` blocks of the active chain stay in memory, with the branches that fork from them.
+
+    The store records the chain's cumulative work at regular heights (see `past_headers`). Returns the rows of
+    that kind that are missing, for the caller to write.
 
     Raises:
         StoreUnsound: a row is damaged, or the active rows do not form one chain.
@@ -97,7 +102,10 @@ def _child_of(node: HeaderNode) -> str:
 
 
 def _checked_header(row: bytes | None, block_hash: bytes, flags: Container[int]) -> bytes:
-    """Return the 160 header bytes of a stored row, after checking its hash and that its flag byte is in `flags`."""
+    """Extract the 160-byte header from a row of the store's header table.
+
+    Raises StoreUnsound unless the header hashes to `block_hash` and the row's last byte is one of `flags`.
+    """
     header = (row or b"")[:HEADER_BYTES]
     if row is None or len(row) != ROW_BYTES or row[-1] not in flags or sha256(header) != block_hash:
         got = "nothing" if row is None else f"hash {sha256(header).hex()} and flags {row[-1:].hex()}"

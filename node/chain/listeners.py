@@ -36,10 +36,13 @@ class Listeners(Generic[P]):
 
 
 class ListenerSlot(Generic[P]):
-    """A descriptor that lets callers set one listener by assignment. New code uses `Listeners.subscribe`."""
+    """A descriptor that lets a caller register one event callback by assignment: `runner.on_blocks = callback`.
+
+    New code uses `Listeners.subscribe` instead.
+    """
 
     def __init__(self, listeners: str) -> None:
-        """`listeners` names the attribute that contains the :class:`Listeners` on the object that has this slot."""
+        """`listeners` is the name of the owner's attribute that holds the event's :class:`Listeners`."""
         self._listeners = listeners
 
     def __get__(self, owner: Any, kind: type[Any] | None = None) -> Callable[P, None]:

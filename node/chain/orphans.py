@@ -1,7 +1,8 @@
-"""Keeps statements that arrived before a dependency: the author's previous statement, or one that they reference.
+"""Keeps orphans: statements that arrived before another statement that they depend on.
 
-Statements take different paths through the network, so they can arrive out of order. Nothing is validated
-here: the caller stores only statements that are signed by a key with a role.
+A statement depends on its author's previous statement, and on any statement that it references. Statements
+take different paths through the network, so they can arrive out of order. Nothing is validated here: the
+caller stores only statements that are signed by a key with a role.
 """
 
 from __future__ import annotations
@@ -36,7 +37,10 @@ class Orphans:
         return None if entry is None else entry[0]
 
     def keep(self, statement: Statement, named: Iterable[bytes] = ()) -> None:
-        """Keep a statement until its author's previous statement, or one of the ids in `named`, arrives."""
+        """Keep a statement that cannot be accepted yet, because it depends on one that has not arrived.
+
+        It waits for its author's previous statement, or for any statement whose id is in `named`.
+        """
         self._drop(statement.leaf)
         needs = (_place(statement.author, statement.sequence - 1), *named)
         self._waiting[statement.leaf] = statement, needs

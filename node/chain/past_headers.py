@@ -23,7 +23,10 @@ from ..store.schema import Table, height_key
 
 MARK_EVERY: Final = 256
 HEADERS_KEPT: Final = 16_384
-"""Number of headers below the tip that stay in memory. The older half is evicted when there are twice as many."""
+"""Number of recent headers that always stay in memory.
+
+When twice as many have accumulated, the older half is dropped and is read from the store when needed.
+"""
 WORK_BYTES: Final = 32
 
 ChainworkMark: TypeAlias = tuple[bytes, bytes]
@@ -37,7 +40,10 @@ class StoredPast:
         self._store = store
 
     def find(self, block_hash: bytes, *, below: int) -> StoredHeaderNode | None:
-        """See `StoredHeaders.find`."""
+        """Look up a block that is no longer in memory, by its hash.
+
+        It is found if it is on the active chain below the height `below`, or if it is stored as invalid.
+        """
         if len(block_hash) != HASH_BYTES:
             return None
         with self._store.read() as reader:
@@ -52,17 +58,17 @@ class StoredPast:
         return StoredHeaderNode(self, height=height, block_hash=block_hash)
 
     def hashes(self, start: int, stop: int) -> Sequence[bytes]:
-        """See `StoredHeaders.hashes`."""
+        """Return the hashes of the active chain's blocks from the height `start` up to, but excluding, `stop`."""
         with self._store.read() as reader:
             return _hashes(reader, start, stop)
 
     def encoded(self, start: int, stop: int) -> Sequence[tuple[bytes, bytes]]:
-        """See `StoredHeaders.encoded`."""
+        """Return the hash and encoded header of each active block from the height `start` to `stop` - 1."""
         with self._store.read() as reader:
             return [(block_hash, _header(reader, block_hash)) for block_hash in _hashes(reader, start, stop)]
 
     def chainwork(self, height: int) -> int:
-        """See `StoredHeaders.chainwork`."""
+        """Return the cumulative proof of work of the active chain up to and including the block at `height`."""
         with self._store.read() as reader:
             marked, work = newest_mark(reader, height)
             above = _hashes(reader, marked + 1, height + 1)
@@ -90,9 +96,9 @@ def _bits(header: bytes) -> int:
 
 
 def newest_mark(reader: Reader, height: int) -> tuple[int, int]:
-    """Return the height and chainwork of the highest active block up to `height` whose chainwork is stored.
+    """Find the nearest block at or below `height` whose cumulative work is recorded in the store.
 
-    Returns (0, 0) if there is none.
+    Returns that block's height and cumulative work, or (0, 0) if the active chain has no such block.
     """
     stop = WORK_PREFIX + height_key(height + 1)
     for key, value in reader.scan(Table.META, start=WORK_PREFIX, stop=stop, reverse=True):
@@ -104,9 +110,10 @@ def newest_mark(reader: Reader, height: int) -> tuple[int, int]:
 
 
 def due_marks(tree: BlockTree, keep: int, *, above: int = 0) -> list[ChainworkMark]:
-    """Return the chainwork rows to store before `tree.forget_past(keep)` evicts old headers.
+    """Return the store rows that preserve the cumulative work of headers which are about to leave memory.
 
-    They cover the evicted blocks and the one after them, but only heights greater than `above`.
+    All but the newest `keep` headers will leave. There is a row for every 256th height greater than `above`,
+    up to the oldest block that stays.
     """
     last = tree.tip.height - keep - tree.active.first
     return [
@@ -117,7 +124,7 @@ def due_marks(tree: BlockTree, keep: int, *, above: int = 0) -> list[ChainworkMa
 
 
 class HeaderEviction:
-    """Decides when old headers are evicted from memory, and which chainwork rows must be stored first."""
+    """Decides when old headers are dropped from memory, and what must be saved to the store before that."""
 
     def __init__(self) -> None:
         self.keep = HEADERS_KEPT
@@ -135,7 +142,10 @@ class HeaderEviction:
         return due_marks(tree, self.keep) if self.are_due(tree) else []
 
     def forget(self, tree: BlockTree) -> tuple[bytes, ...]:
-        """Evict old headers from memory if enough have accumulated. Return the evicted side-branch hashes."""
+        """Drop old headers from memory if enough have accumulated.
+
+        Returns the hashes of the side-branch blocks that were dropped with them.
+        """
         if not self.are_due(tree):
             return ()
         self._evicted_at = tree.tip.height

@@ -1,6 +1,7 @@
-"""Buffers headers without bodies, and blocks that are not yet connected, in memory.
+"""Keeps received headers and blocks in memory until they are written to the store.
 
-`ChainState` connects these blocks, or flushes them to the store when they use too much memory.
+`ChainState` writes a block when it connects the block to the chain, or earlier if the waiting blocks use too
+much memory.
 """
 
 from __future__ import annotations
@@ -25,11 +26,11 @@ class PendingBlocks:
         """Total size of the bodies in `blocks`."""
 
     def add_header(self, sealed: SealedHeader) -> None:
-        """Keep a header that is not stored."""
+        """Keep a header in memory while its body has not arrived."""
         self.headers[sealed.hash] = sealed.encode()
 
     def add_block(self, block: Block) -> None:
-        """Keep a block in place of its header."""
+        """Keep a complete block in memory. It replaces the entry that had only its header."""
         self.headers.pop(block.hash, None)
         self.blocks[block.hash] = block
         self.body_bytes += block.body.byte_count()
@@ -55,10 +56,10 @@ class PendingBlocks:
         return None if row is None else SealedHeader.decode(row)
 
     def write(self, writer: Writer, nodes: Mapping[bytes, HeaderNode]) -> None:
-        """Write all pending blocks to the store.
+        """Write all blocks that wait in memory to the store.
 
-        Their unstored ancestors' headers are written too, because a header cannot be reloaded without its
-        parent.
+        If the header of one of their ancestors is only in memory, it is written too, because a header cannot
+        be reloaded without its parent.
         """
         for block in self.blocks.values():
             write_header_and_body(writer, block)

@@ -28,7 +28,7 @@ from .checkpoint_votes import BlockPlace, votes_among
 from .update import ExecutedPlan, InvalidBlock
 
 STEP_BODY_BYTES: Final = 64 * 2**20
-"""Bytes of block bodies after which a plan continues in a new transaction.
+"""Once a reorganisation has processed this many bytes of block bodies, it continues in a new transaction.
 
 A transaction keeps all its changes in memory, so its size must be bounded. Four of the largest blocks fit.
 """
@@ -51,10 +51,12 @@ class PlanExecution:
     stored: ReadBlock
     verified: VerifiedCache
     trees: RunTrees
-    """Cache of the Merkle trees over the record index, whose roots blocks commit to."""
+    """Cache of the Merkle trees over the index of registered images. Blocks commit to their roots."""
 
     def write(self, writer: Writer, plan: ReorgPlan) -> ExecutedPlan:
-        """Disconnect and connect the plan's blocks, stopping early after `STEP_BODY_BYTES` of bodies.
+        """Disconnect and connect the blocks that `plan` lists, and return what was done.
+
+        A large plan stops early, after 64 MiB of block bodies. The caller continues in a new transaction.
 
         Raises:
             InvalidBlock: a block broke a rule, and the transaction has to be aborted.

@@ -44,9 +44,10 @@ def _check(chain: ChainReader, parent: HeaderNode, producer: bytes) -> None:
 def find_unauthorized_headers(
     tree: BlockTree, store: Store, connected: Iterable[HeaderNode]
 ) -> list[tuple[HeaderNode, RuleViolation]]:
-    """Return the children of the `connected` blocks whose producers were not allowed to sign them.
+    """Find the known children of the newly `connected` blocks that were signed by a key without that right.
 
-    These headers arrived before their parents were connected, so they could not be checked earlier.
+    Returns each such header with its error. These headers arrived before their parents were connected, so
+    their signers could not be checked earlier.
     """
     waiting = [
         (parent, child)

@@ -84,6 +84,6 @@ class ChainReading:
             return chain.sealed_header(block_hash)
 
     def sealed_headers(self, nodes: Sequence[HeaderNode]) -> tuple[bytes, ...]:
-        """Return the encoded, signed headers of connected blocks, stopping at the first that is not stored."""
+        """Return the encoded, signed headers of the blocks `nodes`. The result ends where one is not in the store."""
         with self.snapshot() as chain:
             return tuple(chain.sealed_rows(node.hash for node in nodes))

@@ -36,9 +36,10 @@ class StatementIntake:
         return self._mempool.pool.get(leaf) or self.orphans.get(leaf)
 
     def relay(self, statements: Iterable[Statement]) -> list[Relayed]:
-        """Add statements, and the orphans that depended on them, to the mempool.
+        """Add statements from peers to the mempool, and retry earlier arrivals that were waiting for them.
 
-        Returns the outcome for each statement that was not already in the mempool.
+        Returns each statement with the reason for its rejection, or with None if it was accepted. Statements
+        that were already in the mempool are omitted.
         """
         results: list[Relayed] = []
         waiting = list(reversed(list(statements)))
@@ -60,7 +61,7 @@ class StatementIntake:
     def _keep_orphan(
         self, statement: Statement, error: RuleViolation | MempoolRefusal, tip: TipState
     ) -> None:
-        """Keep a rejected statement as an orphan if a missing statement could make it valid."""
+        """Keep a rejected statement for a later retry, if it failed only because another one has not arrived."""
         if isinstance(error, SequenceGap):
             near = error.got - error.expected <= self._mempool.pool.limits.author_statements
             if near and self._is_authentic(statement, tip):

@@ -28,14 +28,14 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReorgAlarm:
-    """An alert about a deep reorganisation or a refused fork."""
+    """An alert that many blocks were replaced at once, or that the node refused to switch to a better branch."""
 
     reason: str
     """`deep-reorganisation`, or `refused-fork` for a better branch that this node does not follow."""
     at_ms: int
     """Unix time of the alarm, in milliseconds."""
     depth: int
-    """Number of blocks that were disconnected, or would be by the refused fork."""
+    """Number of blocks that were disconnected, or that switching to the refused branch would disconnect."""
     fork_height: int
     """Height of the last block that both chains have."""
     left: bytes
@@ -76,7 +76,7 @@ class ReorgWatch:
         self._now_ms = now_ms
         self._on_alarm = tell
         self._forks: set[bytes] = set()
-        """Hash of the first block of each refused fork that has already been reported."""
+        """The better branches that this node refused and has already reported, each by its first block's hash."""
         self.counts = ReorgCounts()
         self.alarm: ReorgAlarm | None = None
         """The most recent alarm."""

@@ -52,15 +52,19 @@ Refused = tuple[bytes, ConsensusError]
 """Hash of a block and the rule that it broke."""
 
 OnRelayed = Callable[[Sequence[Relayed]], None]
-"""Called with the outcomes of orphan statements that were retried."""
+"""Called with the outcomes when statements that were waiting for a missing statement have been retried."""
 
 PROBE_BYTES = 2**20
-"""Size of the test write that a failed store must accept to count as recovered: enough for one statement."""
+"""Size of the test write with which the node checks that its store works again after a failure.
+
+It is large enough for one statement.
+"""
 
 INLINE_STATEMENTS_MAX: Final = 4
-"""Maximum `max_statements` (per block) at which the event loop itself builds templates on just-mined blocks.
+"""Block size, in statements, up to which the next block to mine is assembled on the event loop itself.
 
-For such small blocks, handing the work to the writer thread would take as long as doing it.
+This applies only when building on a block that was just mined. If a network allows no larger blocks, handing
+the work to the writer thread would take as long as doing it.
 """
 
 _log = logging.getLogger(__name__)
@@ -98,7 +102,7 @@ class ChainRunner:
         self.moved: Listeners[[ChainUpdate, Sequence[Drop]]] = Listeners("following a new tip")
         """Notified after each change of the tip, once it is durable and the mempool is updated."""
         self.relayed: Listeners[[Sequence[Relayed]]] = Listeners("relaying statements")
-        """Notified of the outcomes of orphan statements that were retried."""
+        """Notified of the outcomes when statements that were waiting for a missing statement have been retried."""
         self.blocks_taken: Listeners[[]] = Listeners("handling new blocks")
         """Notified after blocks were added, whether or not the tip changed."""
         self._works = asyncio.Event()
@@ -151,7 +155,10 @@ class ChainRunner:
             return await self._run(work)
 
     async def _on_mempool(self, turn: AbstractAsyncContextManager[None], work: Callable[[], T]) -> T:
-        """Take the lock `turn`, update the mempool to the tip, and run `work` in the writer thread."""
+        """Run `work` in the writer thread, after bringing the mempool up to date with the chain's tip.
+
+        `turn` acquires the write lock with the caller's priority.
+        """
         async with turn:
             await self._update_mempool()
             return await self._run(work)
@@ -208,7 +215,7 @@ class ChainRunner:
                 self.trouble_changed.tell()
 
     def _probe(self) -> None:
-        """Write and delete a test row, which fails while the disk is full or broken.
+        """Test whether the store accepts writes again, by writing and deleting a row. Raises StoreError if not.
 
         This takes two transactions, since a single one would write nothing. A crash between them leaves the
         row behind.
@@ -291,9 +298,9 @@ class ChainRunner:
             self.blocks_taken.tell()
 
     def _report_tolerated_error(self) -> None:
-        """Record as a store failure any error that `ChainState` caught without interrupting its work.
+        """Report the store error, if any, that `ChainState` caught and set aside so that it could carry on.
 
-        A full disk is thus noticed at the first failed write.
+        The node then pauses new writes, so a full disk is noticed at the first failed write.
         """
         error, self.chain.passed_over = self.chain.passed_over, None
         if error is not None:
@@ -304,7 +311,10 @@ class ChainRunner:
             sums.add(done.disconnected, done.connected)
 
     async def _update_mempool(self) -> None:
-        """Apply pending tip changes to the mempool. Subscribers are notified once, even if that fails."""
+        """Bring the mempool up to date with the blocks that were connected or disconnected since its last update.
+
+        Subscribers are told about the new tip exactly once, even if updating the mempool fails.
+        """
         if not self._unapplied:
             return
         update, drops = self._unapplied.update(), tuple[Drop, ...]()
@@ -353,7 +363,10 @@ class ChainRunner:
         return results
 
     def _count_votes(self, admitted: Iterable[Statement]) -> None:
-        """Count checkpoint votes as soon as they enter the mempool: a heavier chain may arrive before they are mined."""
+        """Count the checkpoint votes among statements that just entered the mempool.
+
+        Waiting until they are mined would be too late: a chain with more work may arrive first.
+        """
         votes = votes_among(admitted)
         if votes:
             self.chain.take_votes(votes)
@@ -393,7 +406,7 @@ class ChainRunner:
         return fresh
 
     async def _try_orphans(self, arrived: Iterable[Statement]) -> None:
-        """Retry the orphans that depend on statements which arrived in a block or from a client."""
+        """Retry the waiting statements (orphans) that depend on one of the newly `arrived` statements."""
         if not len(self.intake.orphans):
             return
         results = await self._run(lambda: self._relay_after(arrived))
@@ -416,7 +429,11 @@ class ChainRunner:
         return await self._shielded(self._on_mempool(self._turns.of_blocks(), build))
 
     async def next_template(self, before: Template, sealed: SealedHeader, now_ms: int) -> Template | None:
-        """Build a template on a block that was just mined but not yet added. Return None if it must be added first."""
+        """Build the next block to mine on top of one that this node has just mined but not yet stored.
+
+        `before` is the template of the mined block, and `sealed` is its signed header. Returns None if the
+        mined block must be added to the chain first.
+        """
         return await self._shielded(
             self._next_template(partial(self._ahead.template, before, sealed, now_ms=now_ms))
         )
@@ -433,7 +450,7 @@ class ChainRunner:
 
 @contextmanager
 def open_tip(chain: ChainState) -> Iterator[TipState]:
-    """Open the state after the tip for the mempool."""
+    """Open a snapshot of the chain's tip and its ledger state, against which the mempool validates statements."""
     tip = chain.tree.tip
     with chain.view() as state:
         yield TipState(

@@ -27,9 +27,10 @@ if TYPE_CHECKING:
 BLOCKS_MAX: Final = 32
 """Maximum number of blocks that are mined in a row before they are written."""
 STATEMENTS_MAX: Final = 128
-"""Maximum number of statements in a series of unwritten blocks, because a mined block waits while they are selected.
+"""Maximum total number of statements in the blocks that are mined in a row before they are written.
 
-Networks with larger blocks write each block at once.
+The limit exists because a mined block waits while the statements for the following ones are selected. If two
+full blocks would exceed it, each block is written at once.
 """
 
 
@@ -47,9 +48,10 @@ class SpeculativeTemplates:
         """Mempool statements that were selected for the next unwritten blocks, in order."""
 
     def template(self, before: Template, sealed: SealedHeader, *, now_ms: int) -> Template | None:
-        """Return the next block template, built on the template `before` that was just mined as header `sealed`.
+        """Return the next block to mine, on top of one that was just mined but is not yet in the store.
 
-        Returns None if the blocks mined so far must be written to the store first.
+        `before` is the template of the mined block, and `sealed` is its signed header. Returns None if the
+        blocks mined so far must be written to the store first.
         """
         chain = self._chain
         blocks = min(BLOCKS_MAX, STATEMENTS_MAX // chain.params.max_statements)

@@ -29,7 +29,7 @@ CHECKED_BLOCKS: Final = 32
 """Number of newest blocks whose body and undo data are checked. Crashes and bad copies damage these first."""
 
 CHECKED_BODY_BYTES: Final = 16 * 2**20
-"""No further body is read after this many bytes, so that large blocks do not make the start slow."""
+"""The start-up check stops reading block bodies after this many bytes, so that the node starts quickly."""
 
 _HEIGHT_BYTES: Final = 8
 
@@ -81,7 +81,7 @@ def read_stored_height(reader: Reader, key: bytes, *, highest: int) -> int:
 
 
 def check_genesis(stored: bytes | None, network_id: bytes) -> None:
-    """Check that the stored genesis is the network's; raises StoreUnsound."""
+    """Raise StoreUnsound unless the genesis saved in the store is that of the network `network_id`."""
     with unsound_on_error("meta 'genesis'"):
         found = Genesis.decode(stored or b"").network_id
     if found != network_id:
@@ -89,7 +89,9 @@ def check_genesis(stored: bytes | None, network_id: bytes) -> None:
 
 
 def check_tip(reader: Reader, active: Sequence[HeaderNode], marks: StoredHeights) -> None:
-    """Check the tip's hash, its state and the newest blocks. `active` comes from :func:`header_load.load_headers`.
+    """Check at start-up that the stored tip, ledger state and newest blocks agree with the loaded headers.
+
+    `active` lists the headers of the active chain by height.
 
     Raises:
         StoreUnsound: names the first damaged item.
@@ -132,7 +134,10 @@ def _check_state(reader: Reader, active: Sequence[HeaderNode], marks: StoredHeig
 
 
 def _check_counts(reader: Reader, height: int, marks: StoredHeights) -> None:
-    """Detect lost rows without a scan: the undo and pruned tables have exactly one row per block."""
+    """Check that the tables of undo data and of pruned bodies have as many rows as the chain's height implies.
+
+    Each has one row for every block that it covers, so lost rows show without reading the tables.
+    """
     undo = height - marks.base + (marks.base == 0)
     dropped = max(marks.pruned_below - 1, 0)
     for table, wanted in ((Table.UNDO, undo), (Table.PRUNED, dropped)):

@@ -57,16 +57,16 @@ PENDING_BYTES_MAX = 64 * 2**20
 """Maximum number of bytes of unconnected block bodies kept in memory. Beyond this they are flushed to the store."""
 
 MOVE_BYTES_MAX = 4 * 2**20
-"""Pending bodies beyond this size are flushed before a reorganisation, to keep its transaction small."""
+"""If more bytes of blocks than this wait in memory, they are stored before a reorganisation, to keep it small."""
 
 GROUP_BLOCKS_MAX = 256
 """Maximum number of blocks that one transaction connects during catch-up."""
 
 GROUP_BYTES_MAX = 16 * 2**20
-"""Maximum number of bytes of pending bodies that one transaction connects during catch-up, so that it stays short."""
+"""Maximum total size of the block bodies that one store transaction connects while the node catches up."""
 
 HEADERS_WAITING_MAX = 200_000
-"""Maximum number of headers kept without a body. Beyond it, those with less work than the tip are dropped."""
+"""Limit on headers that wait for their body. Beyond it, those with less work than the tip are dropped."""
 
 _log = logging.getLogger(__name__)
 
@@ -83,7 +83,7 @@ class ChainPolicy:
 
     max_reorg: int = UNLIMITED_REORG
     pinned: Mapping[int, bytes] = field(default_factory=lambda: MappingProxyType({}))
-    """Block hashes that the operator pinned, by height."""
+    """For some heights, the hash of the only block that the operator lets this node accept there."""
     minimum_chainwork: int = 0
 
 
@@ -107,12 +107,12 @@ class ChainState(ChainReading):
         self.versions = versions
         """Protocol versions that this software knows."""
         self.schedule = Schedule()
-        """The schedule of protocol versions as of the tip."""
+        """Which protocol version applies from which height on, according to the state at the tip."""
         self._genesis_block, self._genesis_delta = genesis_block(genesis)
         self.tree = BlockTree(self._genesis_block.sealed, genesis.params, versions=versions)
         self.waiting = PendingBlocks()
         self.trees = RunTrees()
-        """Cache of the Merkle trees over the record index, whose roots blocks commit to."""
+        """Cache of the Merkle trees over the index of registered images. Blocks commit to their roots."""
         self.filters = RunFilters()
         self.erasures = ErasureIndex()
         self.headers_limit = HEADERS_WAITING_MAX
@@ -127,7 +127,7 @@ class ChainState(ChainReading):
         self.pruned_below = 0
         """Bodies of blocks below this height were dropped."""
         self.base_height = 0
-        """There is no undo data at or below this height."""
+        """Height of the snapshot that the store was imported from, or 0. Blocks up to it cannot be disconnected."""
 
     @classmethod
     def open(
@@ -195,19 +195,19 @@ class ChainState(ChainReading):
 
     @property
     def lowest_fork(self) -> int:
-        """The lowest height at which a reorganisation may fork, given the checkpoint, pruning and snapshot base."""
+        """The lowest height that the node can reorganise back to. Blocks up to it are final or cannot be undone."""
         return max(self.checkpoint_height, self.pruned_below - 1, self.base_height)
 
     # Votes of administrators.
 
     @property
     def call(self) -> PendingCheckpoint | None:
-        """The change of branch needed to reach a checkpoint, or None if none is needed or this node refuses it."""
+        """The branch switch that the administrators' newest checkpoint requires. None if unneeded or refused."""
         call = self._switch.look(self.votes.final, self.lowest_fork)
         return None if call is None or call.is_refused else call
 
     def take_votes(self, votes: Iterable[Statement]) -> None:
-        """Count checkpoint votes that :meth:`CheckpointVotes.select` returned. :meth:`advance` then switches branch if needed."""
+        """Count verified checkpoint votes. If they call for another branch, the next :meth:`advance` switches to it."""
         self.votes.add(votes)
         self.checkpoint_height = max(self.checkpoint_height, self._switch.held(self.votes.final))
 
@@ -271,7 +271,7 @@ class ChainState(ChainReading):
         return node
 
     def _check_origin(self, sealed: SealedHeader, *, seal_checked: bool) -> None:
-        """Check proof of work, signature and producer role, in that order, so that junk costs only one hash."""
+        """Check a header's proof of work, then its signature and signer's role. Junk thus costs only one hash."""
         self.tree.check_header(sealed)
         if not seal_checked:
             check_seal(sealed, self.network_id)
@@ -371,11 +371,11 @@ class ChainState(ChainReading):
             self.passed_over = error
 
     def next_plan(self) -> ReorgPlan | None:
-        """Plan the next step towards the administrators' checkpoint, or else towards the most work.
+        """Return which blocks to disconnect and connect next, or None if the tip is already the best one.
 
-        Returns None if the tip is already the best. Catch-up is limited to `GROUP_BLOCKS_MAX` blocks per
-        plan. A reorganisation is not split here, so readers never see a tip with less work, unless it is too
-        large for one transaction (see `execution`).
+        The goal is the administrators' checkpoint, or else the branch with the most work. A plan that only
+        adds blocks is limited in size. A reorganisation is planned whole, so that readers never see a tip
+        with less work, unless it is too large for one transaction (see `plan_execution`).
         """
         limits = {"checkpoint_height": self.lowest_fork, "max_reorg": self.policy.max_reorg}
         called = None if self.call is None else best_tip_through(self.call.node)
@@ -444,9 +444,10 @@ class ChainState(ChainReading):
         self.keep_refusal(found.node.hash, self.mark_refused(found))
 
     def mark_refused(self, found: InvalidBlock) -> SealedHeader | None:
-        """Mark a block and its descendants as invalid in memory. Return its header if unstored, else None.
+        """Mark a block and its descendants as invalid in memory.
 
-        Pass the result to :meth:`keep_refusal`, or the block is validated again after a restart.
+        Returns the block's signed header if the block was not in the store yet, otherwise None. Pass the
+        result to :meth:`keep_refusal`, or the block is validated again after a restart.
         """
         block = self.waiting.blocks.get(found.node.hash)
         for node in self.tree.mark_invalid(found.node):
@@ -463,7 +464,7 @@ class ChainState(ChainReading):
         return self.waiting.body_bytes > PENDING_BYTES_MAX
 
     def flush_pending(self, writer: Writer, marks: Sequence[ChainworkMark] = ()) -> None:
-        """Write the unconnected blocks that are in memory, and the chainwork rows `marks`, to the store."""
+        """Write the blocks that wait in memory to the store, with `marks`, rows that record cumulative work."""
         self.waiting.write(writer, self.tree.nodes)
         writer.put_many(Table.META, marks)
 

@@ -13,7 +13,10 @@ T = TypeVar("T")
 
 
 class RunWork(Protocol):
-    """Runs a function that uses only the store, in any thread, while nothing else changes the chain."""
+    """A callable with which the chain runs its slow database steps, either directly or in a worker thread.
+
+    Nothing else may change the chain while a step runs.
+    """
 
     async def __call__(self, work: Callable[[], T], /) -> T:
         """Run `work` and return its result."""
@@ -26,7 +29,7 @@ async def run_here(work: Callable[[], T], /) -> T:
 
 
 def run_synchronously(change: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine that never suspends to completion, and return its result."""
+    """Run a coroutine without an event loop, and return its result. Raises RuntimeError if it suspends."""
     try:
         change.send(None)
     except StopIteration as ended:

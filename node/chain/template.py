@@ -34,7 +34,7 @@ class Template:
     header: Header
     body: Body
     dropped: tuple[tuple[Statement, RuleViolation], ...]
-    """Offered statements that are invalid at this height, each with the rule that it breaks."""
+    """The statements that were left out of the block as invalid, each with the rule that it breaks."""
     changes: Overlay | None = None
     """The block's changes to its parent's state, needed to build a child before this block is stored."""
 
@@ -44,17 +44,20 @@ class TemplateBase:
     """The inputs for building a block: the parent's header context and state, and the network's parameters."""
 
     reader: StateReader
-    """State after the parent."""
+    """Reads the ledger state as it is after the parent block."""
     context: HeaderContext
     params: Params
     network_id: bytes
     versions: Container[int] = SUPPORTED_VERSIONS
     """Protocol versions that this node knows."""
     records: RunSource | None = None
-    """The index of image registrations up to the parent block. Needed if this block merges parts of that index."""
+    """The index of the images registered up to the parent block, to which the new block may have to commit."""
 
     def transition(self, producer: bytes | None = None) -> Transition:
-        """Start the state transition of the next block. `producer` is the key that will sign it, if known."""
+        """Return a `Transition`, which applies the new block's statements to the ledger state one by one.
+
+        `producer` is the key that will sign the block, if known.
+        """
         return Transition(
             self.reader,
             self.params,

@@ -37,7 +37,10 @@ class InvalidBlock(Exception):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExecutedPlan:
-    """The result of a committed reorganisation plan. `ChainState.settle` applies it to the in-memory state."""
+    """What one store transaction did to the chain: the blocks it disconnected and connected, and the new tip.
+
+    `ChainState.settle` uses it to bring the in-memory chain up to date.
+    """
 
     target: HeaderNode
     disconnected: tuple[Block, ...]
@@ -48,6 +51,6 @@ class ExecutedPlan:
     administrators: tuple[bytes, ...] = ()
     """The administrators' keys at the new tip."""
     quorum: int | None = None
-    """Number of administrators who must agree, or None if the genesis value still applies."""
+    """Number of administrators who must agree on a decision. None if it is still as set in the genesis file."""
     votes: tuple[Statement, ...] = ()
     """The checkpoint votes in the connected blocks."""

@@ -1,7 +1,7 @@
 """Combines several consecutive changes of the tip into one `ChainUpdate`.
 
-A block that was connected and then disconnected, or the reverse, cancels out. If there are many blocks, most
-bodies stay in the store (see `stored_block`).
+A block that was connected and then disconnected, or the reverse, cancels out. To limit memory, the bodies of
+a long series of blocks are loaded from the store on demand (see `index.lazy_block`).
 """
 
 from __future__ import annotations

@@ -18,7 +18,10 @@ from .state import ChainState
 _log = logging.getLogger(__name__)
 
 GRACE_SPACINGS: Final = 2
-"""Number of target block intervals to wait for a better branch before the node stops."""
+"""How long the node waits for a better branch before it stops at an unsupported protocol version.
+
+The unit is the network's target interval between blocks.
+"""
 GRACE_SECONDS_MAX: Final = 20.0
 GRACE_POLLS: Final = 20
 
@@ -77,9 +80,9 @@ class VersionWatch:
                 raise self._needed
 
     async def _reorganises_away(self) -> bool:
-        """Return whether the chain reorganises away from the unsupported version.
+        """Wait briefly, and return whether the chain moved to a branch whose protocol version this node supports.
 
-        The wait is extended as long as a better branch is being downloaded.
+        The wait is extended as long as a branch with more work is being downloaded.
         """
         tree = self._chain.tree
         patience = min(GRACE_SPACINGS * self._chain.params.spacing_ms / 1_000, GRACE_SECONDS_MAX)

@@ -1,6 +1,7 @@
-"""Provides the write lock of the chain and the mempool, which gives blocks priority over statements.
+"""Provides the lock that lets only one task at a time change the chain or the mempool.
 
-Statements yield only a limited number of times, so that submitters still get answers during a long catch-up.
+Tasks that add blocks go before tasks that add statements. The latter give way only a limited number of times,
+so that submitters still get answers during a long catch-up.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Lists the image files of a block, in the order by which peers number them, and finds private and withdrawn ones.
+"""Lists the image files that a block registers, and finds out which are private or withdrawn.
 
-Calls may read the store, so make them in an executor.
+The order matters, because peers refer to a file by its position in this list. Calls may read the store, so
+make them in an executor.
 """
 
 from __future__ import annotations
@@ -36,7 +37,10 @@ def block_files(body: Body) -> tuple[bytes, ...]:
 
 
 def private_files(body: Body) -> frozenset[bytes]:
-    """Return the hashes of a block's files that only private batches register. These must be encrypted."""
+    """Return the hashes of the files that a block registers as private, and so may be passed on only encrypted.
+
+    A file that a public batch in the same block also registers is not included.
+    """
     if all(item.header.batch is None or item.header.batch.public for item in body.statements):
         return frozenset()
     found: dict[bool, set[bytes]] = {False: set(), True: set()}

@@ -1,7 +1,8 @@
-"""Deletes the image files, and their reference copies, that erasure requests on the chain name.
+"""Deletes this node's copies of an image when the chain contains a request to erase it.
 
-All requests are carried out again at each start, since a restored backup may have brought files back. Until a
-file is deleted, `withheld` keeps it from being served.
+That includes the small copy kept for visual comparison. All requests are carried out again at each start,
+since a restored backup may have brought files back. Until a file is deleted, `withheld` keeps it from being
+served.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from .folders import ImageFolders
 AGAIN_SECONDS: Final = 60.0
 """Delay before an erasure is repeated, to catch files that were still in transit or to retry a failure."""
 FILES_PER_READ: Final = 4_096
-"""Maximum number of files checked in one snapshot of the store, which must not stay open for long."""
+"""Maximum number of files whose erasure is looked up in one read of the store, since reads must be short."""
 
 _log = logging.getLogger(__name__)
 

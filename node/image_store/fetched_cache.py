@@ -23,7 +23,10 @@ FREE_DISK_BYTES: Final = 2**30
 """Disk space that the cache of fetched images always leaves free."""
 
 SPARE_SHARE: Final = 1 / 16
-"""Fraction of the quota that each eviction frees in addition, because finding the oldest files scans them all."""
+"""Fraction of its quota that the cache frees beyond what is needed, whenever it has to evict files.
+
+This makes evictions rare, which matters because each one scans all files to find the oldest.
+"""
 
 
 class FetchedImages:
@@ -127,7 +130,10 @@ class FetchedImages:
         return folder
 
     def _fit(self, needed: int, time_s: int | None) -> bool:
-        """Evict files older than `time_s` (any file if None) to fit `needed` more bytes. Return whether they fit."""
+        """Make room in the cache for `needed` more bytes, and return whether that succeeded.
+
+        Only images from blocks older than the Unix time `time_s` are evicted, or any if it is None.
+        """
         allowed = self._allowed()
         if self.size_bytes + needed <= allowed:
             return True

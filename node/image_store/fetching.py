@@ -1,8 +1,8 @@
 """Downloads from peers the registered images that this node lacks.
 
 Block sync has priority over images, newer blocks' images come first, and images that no peer had are retried
-later. `missing` determines what is needed, `sync.image_fetch` chooses the peers, and `fetched` stores the
-files.
+later. `missing` determines what is needed, `sync.image_fetch` chooses the peers, and `fetched_cache` stores
+the files.
 """
 
 from __future__ import annotations
@@ -35,7 +35,10 @@ from .folders import ImageFolders
 from .missing import MissingImages
 
 SEARCHES_MAX: Final = 4
-"""Number of concurrent searches for missing images at which new ones start only when a new block arrives."""
+"""Maximum number of lists of missing images that the node asks its peers for at the same time.
+
+The images of a newly arrived block are requested even beyond this limit.
+"""
 
 TICK_SECONDS: Final = 0.5
 """Interval between checks for overdue peer responses, and for whether block sync has caught up."""
@@ -44,7 +47,7 @@ FIT_SECONDS: Final = 60.0
 """Interval between checks of the cache's disk use. Fetching also pauses this long after an error."""
 
 SINGLE_MAX: Final = 64
-"""Maximum number of individually requested images that are fetched at the same time."""
+"""Maximum number of images that are fetched at the same time on demand, because a caller is waiting for them."""
 
 _log = logging.getLogger(__name__)
 
@@ -77,7 +80,7 @@ class ImageFetcher:
         """Whether a new block has arrived, whose images take priority."""
         self._keeping: set[asyncio.Task[None]] = set()
         self._awaited: dict[bytes, asyncio.Future[bytes | None]] = {}
-        """Futures of the individually requested images, by file hash."""
+        """The images that callers of `fetch` are waiting for: file hash -> future that receives the file or None."""
         self._withdrawn: list[Retract] = []
         self._disconnected: list[Block] = []
         """Disconnected blocks whose cached images have yet to be removed."""
@@ -270,7 +273,7 @@ class ImageFetcher:
         )
 
     def _forget(self, wanted: WantedFiles) -> None:
-        """Stop fetching the images of the block of `wanted` and of all older blocks, because the cache is full."""
+        """Give up downloading images from the block that `wanted` refers to and from older ones: the cache is full."""
         self._agenda.forget(wanted.height + 1)
         self._fetch.drop(range(wanted.height + 1))
 
@@ -303,9 +306,10 @@ class ImageFetcher:
 
 
 def _images_of(files: Mapping[bytes, bytes], private: frozenset[bytes]) -> dict[bytes, bytes]:
-    """Return those of the downloaded `files` that this node accepts, since any bytes can be registered.
+    """Return those of the downloaded `files` that are fit to keep.
 
-    Encrypted files are always accepted. Others must be valid images whose hashes are not in `private`.
+    Anyone can register the hash of arbitrary bytes, so a file must be a valid image or be encrypted. A file
+    whose hash is in `private` must be encrypted.
     """
     return {
         digest: data

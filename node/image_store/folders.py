@@ -1,4 +1,8 @@
-"""Combines a node's uploaded files, fetched files and reference copies behind one interface."""
+"""Gives one interface to all the places where a node keeps image files.
+
+These are its uploads, its cache of files fetched from peers, and the small copies that it keeps for visual
+comparison.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +37,11 @@ class ImageFolders:
     def at(
         cls, root: Path, *, fetched_bytes: int, hidden: Path | None = None, remote: BucketFiles | None = None
     ) -> Self:
-        """Describe the image folders under `root`, without creating or reading them."""
+        """Create the object for the image folders under `root`, without touching the disk.
+
+        `fetched_bytes` is the quota for images fetched from peers. `hidden` is the folder that lists the
+        images hidden by the operator. `remote` is the S3 bucket for uploads, if any.
+        """
         fetched = FetchedImages(root / FETCHED, quota_bytes=fetched_bytes)
         return cls(uploaded=UploadedFiles(root, remote), fetched=fetched, hidden=HiddenImages(hidden))
 
@@ -52,18 +60,21 @@ class ImageFolders:
         return self.uploaded.among(digests) | self.fetched.among(digests)
 
     def held(self, digests: Sequence[bytes]) -> list[int]:
-        """Return the indexes of the `digests` that this node stores and does not hide."""
+        """Return the positions in the list `digests` of the files that this node has and does not hide."""
         here = self.among(digests)
         shown = here - self.hidden.among(here)
         return [number for number, digest in enumerate(digests) if digest in shown]
 
     def digests(self) -> set[bytes]:
-        """Return the hashes of all files and references."""
+        """Return the hashes of all images that this node has, either as a file or as a small copy for comparison."""
         references = () if self.references is None else self.references.digests()
         return {*self.uploaded.digests(), *self.fetched.digests(), *references}
 
     def erase(self, digests: Collection[bytes]) -> int:
-        """Delete files, their reference copies and derived data. Return the number of files and copies deleted."""
+        """Delete these images, their small comparison copies, and any data derived from them.
+
+        Returns the number of files and copies deleted.
+        """
         deleted = self.uploaded.remove(digests) + self.fetched.remove(digests)
         deleted += 0 if self.references is None else self.references.remove(digests)
         for forget in tuple(self.on_erased):

@@ -26,10 +26,9 @@ NAME_CHARACTERS: Final = 2 * HASH_BYTES
 
 
 LISTED_FROM: Final = 10_000
-"""Number of hashes from which listing the subfolders is faster than checking each file.
+"""When at least this many files are looked for at once, the folders are listed instead of testing each path.
 
-Peers cannot ask about this many (`MAX_FILES_LISTED`), which matters because listing slows down as the folder
-grows.
+Listing gets slower as the folders grow, so it matters that a peer's request can never name this many files.
 """
 
 
@@ -81,7 +80,11 @@ class HashedFiles:
         return found
 
     def files(self) -> Iterator[tuple[str, os.stat_result]]:
-        """Yield the path and `stat` result of every file. Temporary files are deleted, and foreign names skipped."""
+        """Yield the path and `stat` result of every stored file.
+
+        Leftover temporary files are deleted on the way. Files whose names are not as long as a hash are
+        skipped.
+        """
         for folder in filter(Path.is_dir, self.root.glob("??")):
             with os.scandir(folder) as found:
                 for item in found:
@@ -92,9 +95,10 @@ class HashedFiles:
                             yield item.path, item.stat()
 
     def written_before(self, time_s: float, *, first: int) -> list[bytes]:
-        """Return the hashes that start with the byte `first` and whose files were created before a Unix time.
+        """Return the hashes of the files that arrived in this folder before the Unix time `time_s`.
 
-        This uses ctime, which copying or restoring a file does not preserve.
+        Only one subfolder is searched: that of the hashes whose first byte is `first`. The time is a file's
+        ctime, so a copied or restored file counts as new.
         """
         found = []
         with suppress(FileNotFoundError), os.scandir(f"{self.root}/{first:02x}") as items:

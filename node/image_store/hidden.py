@@ -27,7 +27,7 @@ class HiddenImages:
         return self.is_hidden_by_operator(digest)
 
     def is_hidden_by_operator(self, digest: bytes) -> bool:
-        """Return whether the operator has hidden this file. In a subclass, `in` may cover other files too."""
+        """Return whether the operator has hidden this file. Unlike `in`, this ignores a subclass's other reasons."""
         return self._folder is not None and os.path.exists(f"{self._folder}/{digest.hex()}")  # noqa: PTH110 - called for each image of a page
 
     def among(self, digests: Collection[bytes]) -> set[bytes]:

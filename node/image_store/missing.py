@@ -27,7 +27,7 @@ BLOCKS_PER_SEARCH: Final = 256
 """Maximum number of blocks that one search for missing images examines."""
 
 BATCH_BYTES_MIN: Final = 256
-"""A lower bound on the size of a body that contains a batch. Smaller bodies are skipped."""
+"""A block body smaller than this cannot register any image, so the search for missing images skips it."""
 
 CLAIMS_MAX: Final = 16
 """Maximum number of registrations of one file that are considered."""
@@ -90,7 +90,10 @@ class MissingImages:
             ]
 
     def one(self, digest: bytes) -> WantedFiles | None:
-        """Return a download request for the image with this file hash, or None if it is unregistered or not served."""
+        """Return a request with which to download the image with this file hash from peers.
+
+        Returns None if the image is not registered, is hidden here, or may not be distributed.
+        """
         if digest in self._folders.hidden:
             return None
         with self._chain.snapshot() as chain:
@@ -110,7 +113,10 @@ class MissingImages:
         )
 
     def allowed(self, digests: Iterable[bytes]) -> dict[bytes, FileState]:
-        """Return the publication state of each of these files that is registered and not withheld."""
+        """Return those of these files that nodes may pass on, each with whether it is public or private.
+
+        Files that are unregistered, withdrawn, erased or registered as never to be served are left out.
+        """
         with self._chain.snapshot() as chain:
             states = ((digest, self._states.state(chain, digest)) for digest in digests)
             return {digest: state for digest, state in states if state is not None and not state.is_withheld}
@@ -158,7 +164,10 @@ class MissingImages:
         return heights
 
     def _drop_withdrawn(self, digests: Collection[bytes]) -> None:
-        """Remove withdrawn files from the cache, except those whose oldest registration is still valid."""
+        """Remove withdrawn files from the cache of fetched images.
+
+        A file stays if only a later, duplicate registration of it was withdrawn.
+        """
         held = self._folders.fetched.among(digests)
         if held:
             self._folders.fetched.remove(held.difference(self.allowed(held)))
@@ -190,5 +199,5 @@ class MissingImages:
 
 
 def _private(allowed: Mapping[bytes, FileState], digests: Iterable[bytes]) -> frozenset[bytes]:
-    """Return those of `digests` that are private, and so are accepted only if encrypted."""
+    """Return those of `digests` whose files are registered as private, and so are accepted only if encrypted."""
     return frozenset(digest for digest in digests if allowed[digest] is FileState.PRIVATE)

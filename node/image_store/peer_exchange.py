@@ -53,7 +53,7 @@ class ImageExchange:
                 await self.fetcher.run()
 
     def on_connected(self, peer: PeerId, *, version: int) -> None:
-        """Offer a new full-relay peer to the fetcher, if its wire protocol `version` supports image files."""
+        """Start using a new peer as a source of images, if its protocol `version` supports exchanging them."""
         if self.fetcher is not None and version >= _VERSION:
             self.fetcher.on_connected(peer)
 

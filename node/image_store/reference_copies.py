@@ -1,4 +1,8 @@
-"""Stores *references*: small copies of unpublished images, used to confirm visual matches and never served."""
+"""Stores small copies (*references*) of images whose authors registered them without giving nodes the files.
+
+The node compares a queried image with such a copy to confirm that they look alike. The copies are never
+served.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +16,11 @@ from .fetched_cache import FetchedImages
 
 
 class References:
-    """Reference copies by the registered file's hash, with a quota that evicts the oldest. Calls do file I/O."""
+    """A folder of small copies of registered images, kept only to confirm that a queried image looks the same.
+
+    Each is named by the original file's hash. The oldest are evicted when the quota is full. Calls do file
+    I/O.
+    """
 
     def __init__(self, root: Path, *, quota_bytes: int) -> None:
         """Store the reference copies in `root`. A quota of 0 stores none."""
@@ -20,7 +28,10 @@ class References:
         self._is_counted = False
 
     def keep(self, references: Mapping[bytes, bytes], time_s: int) -> bool:
-        """Store references received at the Unix time `time_s`. Return False if they do not fit. Raises OSError."""
+        """Store small copies of images, given by the originals' file hashes. Return False if they do not fit.
+
+        `time_s` is the Unix time at which they were received. Raises OSError.
+        """
         if not self._is_counted:
             self._files.count_files()
             self._is_counted = True

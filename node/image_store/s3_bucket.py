@@ -45,7 +45,10 @@ class S3Bucket:
         self.is_available = True
 
     def client(self) -> Any:
-        """Return the s3fs file system, which connects on first use; ModuleNotFoundError without the extra `s3`."""
+        """Return the s3fs client, which connects on first use.
+
+        Raises ModuleNotFoundError if facechain was installed without its `s3` extra.
+        """
         with self._lock:
             if self._client is None:
                 import s3fs  # noqa: PLC0415 - an extra
@@ -119,6 +122,10 @@ class S3Bucket:
 
 
 def _code(error: Exception) -> str | None:
-    """Return S3's error code: s3fs raises FileNotFoundError for a missing bucket as well as for a missing key."""
+    """Return the S3 error code behind an s3fs exception, or None.
+
+    The exception's type is not enough: it is FileNotFoundError for a missing bucket as well as a missing
+    file.
+    """
     response = getattr(error.__cause__, "response", None)
     return response.get("Error", {}).get("Code") if isinstance(response, dict) else None

@@ -29,7 +29,7 @@ class BucketFiles:
         self.bucket = S3Bucket(url)
         self.index = BucketIndex(index, self.bucket.url)
         self._locks = [threading.Lock() for _ in range(256)]
-        """One lock per first byte of a hash, so that a file is never written and deleted at the same time."""
+        """Locks that keep a file from being written and deleted at the same time. Its hash's first byte picks one."""
         self._next_page: str | None = None
 
     def __contains__(self, digest: bytes) -> bool:
@@ -65,7 +65,11 @@ class BucketFiles:
             self.index.confirm_write(digest)
 
     def maintain(self) -> bool:
-        """Do one step of listing the bucket or finishing pending writes and deletions. Return True if more remains."""
+        """Do a small step of background work on the S3 bucket, and return whether more remains.
+
+        First the bucket is listed to fill the local index. Then unconfirmed writes are checked and pending
+        deletions are carried out.
+        """
         if not self.index.is_listed():
             files, self._next_page = self.bucket.page(self._next_page)
             self.index.add_listed(files)

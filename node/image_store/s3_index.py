@@ -1,7 +1,8 @@
-"""Lists a node's S3 objects in a local SQLite database, so that checking for files and quota needs no request.
+"""Keeps a local SQLite list of the image files in a node's S3 bucket.
 
-It also records pending writes and deletions, so that they survive a crash or an outage. A missing index is
-rebuilt by listing the bucket. The index is thread-safe, and its calls do file I/O.
+With it, the node knows which files exist and how much space they use without asking S3. The list also records
+pending writes and deletions, so that they survive a crash or an outage. If it is missing, it is rebuilt by
+listing the bucket. It is thread-safe, and its calls do file I/O.
 """
 
 from __future__ import annotations
@@ -33,12 +34,15 @@ class ObjectState(IntEnum):
 
     STORED = 0
     WRITING = 1
-    """A write is unconfirmed, or a read failed to return the file. The bucket must be checked."""
+    """It is uncertain whether the bucket has the file: a write was not confirmed, or a read did not find it intact."""
     DELETING = 2
 
 
 class BucketIndex:
-    """A local list of the files in a bucket. The file is opened on first use; its errors are raised as OSError."""
+    """A local SQLite database that lists the files in an S3 bucket.
+
+    The database is opened on first use, and its errors are raised as OSError.
+    """
 
     def __init__(self, path: Path, url: str) -> None:
         """If the index at `path` was built for another bucket URL, it is cleared when it is opened."""
@@ -50,7 +54,7 @@ class BucketIndex:
         self.count = 0
         self.size_bytes = 0
         self.changes = [0] * 256
-        """Number of files added since start-up, for each first byte of the hash."""
+        """Counts the files added since start-up, in 256 counters chosen by the first byte of the file's hash."""
 
     def is_listed(self) -> bool:
         """Return whether the index is complete, because the whole bucket has been listed once."""
@@ -64,7 +68,7 @@ class BucketIndex:
             self._is_listed = True
 
     def state(self, digest: bytes) -> ObjectState | None:
-        """Return the state of a file; None for an unknown one."""
+        """Return whether a file is stored, being written or being deleted, or None if the index does not list it."""
         rows = self._rows("SELECT state FROM files WHERE digest = ?", digest)
         return ObjectState(rows[0][0]) if rows else None
 
@@ -92,7 +96,7 @@ class BucketIndex:
         return [row[0] for row in self._rows("SELECT digest FROM files WHERE state != 0 LIMIT ?", limit)]
 
     def begin_write(self, digest: bytes, data: bytes) -> None:
-        """Record that a file which is not stored is about to be written."""
+        """Record that a new file is about to be uploaded to S3, so that the upload is checked after a crash."""
         row = (digest, ObjectState.WRITING, len(data), time.time(), data[:HEAD_BYTES])
         self._rows("INSERT OR REPLACE INTO files VALUES (?, ?, ?, ?, ?)", *row)
 
@@ -104,7 +108,7 @@ class BucketIndex:
                 self._count(digest, size)
 
     def doubt(self, digest: bytes) -> None:
-        """Mark a stored file as unconfirmed, so that it does not count until `confirm_write` is called."""
+        """Record that a file may be missing from S3. It is treated as absent until `confirm_write` is called."""
         with self._transaction() as database:
             if (size := self.size_of(digest)) is not None:
                 database.execute("UPDATE files SET state = 1 WHERE digest = ?", (digest,))
@@ -112,7 +116,7 @@ class BucketIndex:
                 self.size_bytes -= size
 
     def add_listed(self, files: Iterable[tuple[bytes, int]]) -> None:
-        """Record hashes and sizes from a listing. Files that are already known keep their state."""
+        """Add the (hash, size) pairs that listing the S3 bucket returned. Files already in the index are unchanged."""
         with self._transaction() as database:
             for digest, size in files:
                 row = (digest, size, time.time())

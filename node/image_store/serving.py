@@ -42,7 +42,10 @@ _NONE: Final[_Listed] = ((), frozenset())
 NO_FILES: Final = Files(files=(), size=0, data=b"")
 
 LISTED_MAX: Final = 65_536
-"""Maximum number of hashes in the cache of each block's file hashes. The newest entry is kept even if larger."""
+"""Maximum total number of file hashes in the cache that remembers which files each block registers.
+
+The most recently used block stays cached even if it alone has more.
+"""
 
 _log = logging.getLogger(__name__)
 

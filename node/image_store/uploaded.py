@@ -107,8 +107,9 @@ class UploadedFiles(HashedFiles):
         return removed + (0 if self.remote is None else self.remote.index.begin_delete(digests))
 
     def maintain(self) -> bool:
-        """Do one step of bucket maintenance or of moving local files there. Return True if more remains.
+        """Do a small step of background work for the S3 bucket, and return whether more remains.
 
+        The work is to finish pending writes and deletions, and then to move local files into the bucket.
         Raises StorageUnavailable.
         """
         if self.remote is None:

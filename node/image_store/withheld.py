@@ -14,9 +14,11 @@ from .hidden import HiddenImages
 
 
 class WithheldFiles(HiddenImages):
-    """The set of hidden, erased, withdrawn and unpublished files, and unencrypted files of private batches.
+    """The set of image files that this node must not serve.
 
-    Calls read the store, so make them in an executor.
+    A file is in it if the operator has hidden it, or if the chain says that it is erased, withdrawn or never
+    to be served. So is a private file of which this node has an unencrypted copy. Calls read the store, so
+    make them in an executor.
     """
 
     def __init__(

@@ -27,7 +27,10 @@ from .errors import StoreDamaged
 
 
 def write_connected(writer: Writer, block: Block, delta: Delta, checked: Sequence[CheckedStatement]) -> None:
-    """Write the state changes, undo data and indexes of the new tip. :func:`write_header_and_body` writes the block itself."""
+    """Make a validated block the store's tip, by writing its state changes, undo data and index rows.
+
+    The block's header and body are written separately, by :func:`write_header_and_body`.
+    """
     apply_delta(writer, delta)
     writer.put(Table.UNDO, block.hash, delta.encode())
     write_index(writer, block.header.height, block.hash, checked)
@@ -53,14 +56,15 @@ def write_header_and_body(writer: Writer, block: Block) -> None:
 
 
 def write_header(writer: Writer, sealed: SealedHeader) -> None:
-    """Store a header without its body, so that a stored descendant can be linked to the chain on reload."""
+    """Store a header without its body. A stored descendant needs it to be linked to the chain after a restart."""
     writer.put(Table.HEADERS, sealed.hash, sealed.encode() + bytes([0]))
 
 
 def write_refused(writer: Writer, block_hash: bytes, sealed: SealedHeader | None) -> None:
     """Mark a block as invalid in the store, and delete its body.
 
-    `sealed` may be None if the header is already stored. If it is not stored either, no mark is written.
+    The mark is a flag on the stored header. `sealed` supplies that header, and may be None if the store
+    already has it. Without a header from either source, nothing is marked.
     """
     row = None if sealed is None else sealed.encode()
     if row is None:

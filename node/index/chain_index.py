@@ -33,7 +33,7 @@ HEADER_FLAG_BODY = 2
 
 TIP_KEY = b"tip"
 BODY_DECODE_BYTES_MAX = 1 << 27
-"""Largest stored body that is decoded. No genesis allows bodies this large."""
+"""Size limit for decoding a block body from the store. It is above what any network's rules allow."""
 BODIES_KEPT = 4
 """Number of decoded bodies that a `ChainReader` caches, since one request often reads a block repeatedly."""
 
@@ -50,18 +50,22 @@ class Place:
     index: int
 
     def encode(self) -> bytes:
-        """Return height u64 followed by index u32."""
+        """Encode the position as 12 bytes: the block's height (u64), then the statement's index in it (u32)."""
         return _PLACE.pack(self.height, self.index)
 
     @classmethod
     def decode(cls, data: bytes) -> Place:
-        """Read 12 bytes; raises DecodeError."""
+        """Decode a statement's position from the 12 bytes that `encode` returns. Raises DecodeError."""
         return cls(*_unpack(_PLACE, data))
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class RecordPlace:
-    """The position of a record on the active chain: block height, statement index and record index."""
+    """Where one image is registered on the active chain.
+
+    The fields are the block's height, the batch statement's index in the block, and the image's index in the
+    batch.
+    """
 
     height: int
     statement: int
@@ -69,7 +73,7 @@ class RecordPlace:
 
     @classmethod
     def decode(cls, data: bytes) -> RecordPlace:
-        """Read 16 bytes; raises DecodeError."""
+        """Decode an image's position from 16 bytes: height u64, statement u32, record u32. Raises DecodeError."""
         return cls(*_unpack(_RECORD_PLACE, data))
 
     @property
@@ -85,7 +89,10 @@ def _unpack(layout: struct.Struct, data: bytes) -> tuple[int, ...]:
 
 
 def block_rows(height: int, block_hash: bytes, checked: Sequence[CheckedStatement]) -> Iterator[IndexRow]:
-    """Yield a block's index rows as (table, key, value), except those of the record index."""
+    """Yield the (table, key, value) rows that make a block and its statements findable in the store.
+
+    The rows that find an image by its pixel hash or file hash are not included (see `store.record_runs`).
+    """
     yield Table.ACTIVE, height_key(height), block_hash
     for index, item in enumerate(checked):
         place = Place(height, index).encode()
@@ -105,7 +112,7 @@ def _batch_rows(statement: Statement, payload: ImageBatch, place: bytes) -> Iter
 
 
 def placed_records(checked: Sequence[CheckedStatement]) -> tuple[PlacedRecords, ...]:
-    """Return the records of a block's batches."""
+    """Return the image records of each batch in a block, together with the batch's index in the block."""
     return tuple(
         PlacedRecords(index, item.payload.records.packed)
         for index, item in enumerate(checked)
@@ -114,7 +121,10 @@ def placed_records(checked: Sequence[CheckedStatement]) -> tuple[PlacedRecords, 
 
 
 def payload_rows(height: int, block_hash: bytes, checked: Sequence[CheckedStatement]) -> Iterator[IndexRow]:
-    """Yield the index rows that cannot be rebuilt after pruning: the perceptual, pixel and file hashes of batches."""
+    """Yield a block's index rows that contain image hashes: perceptual, pixel and file hashes.
+
+    Pruning deletes these hashes from the block, so the rows cannot be rebuilt afterwards.
+    """
     yield from (row for row in block_rows(height, block_hash, checked) if row[0] == Table.LOOKS)
     batches = placed_records(checked)
     for table, column in RUN_TABLES:
@@ -139,7 +149,7 @@ def references(item: CheckedStatement) -> tuple[bytes, ...]:
 
 
 def batch_references(batch: BatchHeader) -> tuple[bytes, ...]:
-    """Return the ids of the provenance stages (model, clustering and filter) that a batch references."""
+    """Return the ids of the statements that a batch cites as its origin: its model, clustering and filter."""
     named = (item for item in (batch.model, batch.clustering, batch.filter) if item != ABSENT)
     return tuple(dict.fromkeys(named))
 
@@ -160,7 +170,7 @@ def write_rows(writer: Writer, rows: Iterable[IndexRow]) -> None:
 
 
 def delete_index(writer: Writer, height: int, block_hash: bytes, checked: Sequence[CheckedStatement]) -> None:
-    """Remove the tip block from the indexes. Raises StoreError if its records are not indexed."""
+    """Remove the tip block from the indexes. Raises StoreError if its images are missing from them."""
     for table, key, _ in block_rows(height, block_hash, checked):
         writer.delete(table, key)
     if placed_records(checked):
@@ -183,7 +193,11 @@ class ChainReader:
     def __init__(
         self, reader: Reader, filters: RunFilters | None = None, erasures: ErasureIndex | None = None
     ) -> None:
-        """`reader` must stay open. `filters` and `erasures` are the chain's shared caches, which speed up queries."""
+        """`reader` is a snapshot of the store, and must stay open while this object is used.
+
+        `filters` (Bloom filters over image hashes) and `erasures` (known requests to erase files) are
+        optional caches, shared between snapshots, that speed up queries.
+        """
         self.reader = reader
         self._filters = filters or RunFilters(bytes_max=0)
         self._erasures = erasures
@@ -262,9 +276,9 @@ class ChainReader:
         return PrunedBody.decode(row)
 
     def batches_at(self, height: int) -> Iterator[tuple[Place, BatchHeader, Records | None]]:
-        """Yield the position, header and records of each batch in an active block. Pruned records are None.
+        """Yield the position, header and image records of each batch in the active block at `height`.
 
-        Raises the same errors as `statements_at`.
+        The records are None if they were pruned. Raises StoreDamaged or RowDamaged if the block is damaged.
         """
         for index, statement in enumerate(self.statements_at(height)):
             if statement is not None and statement.header.batch is not None:
@@ -276,7 +290,7 @@ class ChainReader:
                     yield Place(height, index), batch, None
 
     def statement_at(self, place: Place) -> Statement | None:
-        """Return the statement at a place, payload included; None when that was pruned."""
+        """Return the statement at a position in the chain, or None if it is a batch whose records were pruned."""
         return pick_statement(self.statements_at(place.height), place)
 
     def header_at(self, place: Place) -> tuple[bytes, StatementHeader]:
@@ -287,7 +301,10 @@ class ChainReader:
         return found.id, found.header
 
     def erasures_of(self, batch: bytes) -> dict[int | None, SignedErasure]:
-        """Return a batch's erasure requests by record index. The key None means the whole batch."""
+        """Return the requests to erase image files of the batch with this id.
+
+        Each is keyed by the image's index in the batch. The key None means all images of the batch.
+        """
         self._erasures = self._erasures or ErasureIndex()
         return self._erasures.of_batch(self, batch)
 
@@ -298,7 +315,7 @@ class ChainReader:
         return None if place is None or found is None else (place, found)
 
     def batches_of(self, author: bytes, records_root: bytes) -> tuple[bytes, ...]:
-        """Return the ids of an author's batches with this records root, oldest first."""
+        """Return the ids of an author's batches whose image records have this Merkle root, oldest first."""
         prefix = author + records_root
         rows = self.reader.scan(Table.BATCHES, start=prefix, stop=prefix_stop(prefix))
         return tuple(value for _, value in rows)

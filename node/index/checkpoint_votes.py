@@ -37,9 +37,10 @@ def voted_blocks(chain: ChainReader, *, newest: int | None = None) -> Iterator[E
 
 
 def votes_above(chain: ChainReader, height: int, block_hash: bytes) -> Iterator[tuple[Statement, ...]]:
-    """For each active block above `height`, yield its checkpoint votes for the given block.
+    """Yield the administrators' votes for making the block `block_hash` at `height` a checkpoint.
 
-    Stops at the tip, or at the first block without undo data.
+    Votes are recorded in later blocks, so one tuple is yielded for each of those, often empty. The search
+    stops at the tip, or at the first block without undo data.
     """
     entry = endorsement_key(height, block_hash)
     payload = Checkpoint(height=height, block_hash=block_hash).encode()
@@ -59,7 +60,7 @@ def votes_above(chain: ChainReader, height: int, block_hash: bytes) -> Iterator[
 
 
 def changed_quorums(chain: ChainReader) -> dict[int, int]:
-    """Return every change of the administrators' quorum, as {height at which it took effect: new quorum}."""
+    """Return each change to the number of administrators who must agree, as {height it took effect: number}."""
     start = proposal_key(b"")
     rows = chain.reader.scan(Table.ROLES, start=start, stop=prefix_stop(start))
     entries = (ProposalEntry.decode(value) for _, value in rows)

@@ -1,8 +1,8 @@
 """Finds and remembers the requests, published in blocks, to erase image files.
 
-They are kept in a file next to the store. Older releases can thus still open the store, requests made while
-one of them ran are found later, and a request stays in force after a reorganisation or a restore. If the file
-is deleted, the blocks are searched again.
+The requests are saved in a separate file next to the store, for three reasons. Older releases can still open
+the store. Requests published while an older release was running are found later. And a request stays in force
+after a reorganisation or a restore. If the file is deleted, the blocks are searched again.
 """
 
 from __future__ import annotations
@@ -26,11 +26,18 @@ from ..store.interface import Reader
 from ..store.schema import Table
 
 SEARCHED_KEPT: Final = 1_024
-"""Number of searched block hashes to remember, so that older snapshots and reorganisations need no new search."""
+"""Number of blocks that are remembered as already searched for erasure requests.
+
+Remembering more than the newest avoids a new search after a reorganisation, or for an older snapshot.
+"""
 SAVED_EVERY_BLOCKS: Final = 256
 
 _ROW: Final = struct.Struct(">B32s32sI")
-"""A row of the file: `_REQUEST`, statement id, batch id and record index; or `_SEARCHED`, a block hash and zeros."""
+"""Layout of one row in the file of erasure requests. Its first byte says which of two kinds it is.
+
+A request row has the statement's id, the batch's id and the image's index in the batch. A progress row has
+the hash of the block up to which the chain was searched, followed by zeros.
+"""
 _REQUEST, _SEARCHED = 1, 2
 _ALL_RECORDS: Final = 2**32 - 1
 
@@ -69,7 +76,7 @@ class SignedErasure:
 
 
 class ErasureIndex:
-    """A thread-safe index of a chain's erasure requests. Each query first searches any new blocks."""
+    """A thread-safe index of the requests to erase image files. Each query first looks for them in new blocks."""
 
     def __init__(self) -> None:
         """Create an empty index, which stays in memory only until `keep_in` is called."""
@@ -78,7 +85,7 @@ class ErasureIndex:
         self._requests: list[SignedErasure] = []
         self._by_batch: dict[bytes, dict[int | None, SignedErasure]] = {}
         self._searched: dict[bytes, None] = {}
-        """Hashes of blocks that have been searched together with all their ancestors, newest last."""
+        """Hashes of the blocks up to which the chain has been searched for erasure requests, newest last."""
         self._unsaved_blocks = 0
         self._saved = 0
 
@@ -101,7 +108,10 @@ class ErasureIndex:
             self._saved = len(self._requests)
 
     def of_batch(self, chain: ErasureSource, batch: bytes) -> dict[int | None, SignedErasure]:
-        """Return a batch's erasure requests by record index. The key None means the whole batch."""
+        """Return the requests to erase image files of the batch with this id.
+
+        Each is keyed by the image's index in the batch. The key None means all images of the batch.
+        """
         with self._lock:
             self._catch_up(chain)
             return dict(self._by_batch.get(batch, {}))
@@ -129,7 +139,7 @@ class ErasureIndex:
             self._save(chain.tip_hash())
 
     def _add(self, item: SignedErasure) -> None:
-        """Add a request, unless there already is one for the same record."""
+        """Remember an erasure request, unless an earlier one covers exactly the same image or batch."""
         of_batch = self._by_batch.setdefault(item.erasure.batch, {})
         if item.erasure.record not in of_batch:
             of_batch[item.erasure.record] = item
@@ -159,7 +169,11 @@ class ErasureIndex:
 
 
 def _erasures_at(chain: ErasureSource, height: int) -> Iterator[SignedErasure]:
-    """Yield the requests in a block that name an earlier batch and come from its author or an administrator."""
+    """Yield the valid requests to erase image files in the block at `height`.
+
+    A request is valid if its batch is already on the chain, and it is signed by that batch's author or by an
+    administrator.
+    """
     block_hash = chain.block_hash(height) or b""
     stored = chain.reader.get(Table.BODIES, block_hash) or chain.reader.get(Table.PRUNED, block_hash) or b""
     if ERASURE_TAG.encode() not in stored:  # avoids decoding nearly every block

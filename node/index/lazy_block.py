@@ -35,14 +35,17 @@ class StoredBlock(Block):
 
 
 class HeldBodies:
-    """Keeps the first `HELD_BODY_BYTES` of a chain update's bodies in memory, and loads later ones on demand."""
+    """Limits the memory that block bodies take up during one change of the tip.
+
+    The first 32 MiB of bodies stay in memory. Later ones are read from the store when they are needed.
+    """
 
     def __init__(self, read: ReadBlock) -> None:
         self._read = read
         self._held = 0
 
     def hold(self, block: Block) -> Block:
-        """Return the block itself if its body fits the memory budget, otherwise a lazy `StoredBlock`."""
+        """Return `block` if its body still fits the memory limit, or else a stand-in that reads it from the store."""
         if isinstance(block, StoredBlock):
             return block
         size = block.body.byte_count()

@@ -1,4 +1,7 @@
-"""Searches perceptual hashes linearly by Hamming distance, for the hashes that `perceptual_index` has no tables for."""
+"""Finds similar images by comparing a perceptual hash with every candidate hash, by Hamming distance.
+
+`perceptual_index` falls back on this for hashes that its faster look-up tables do not cover.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 HASHES_AT_ONCE: Final = 16_384
-"""Number of hashes compared at a time, chosen to fit the CPU cache. Small batches are combined to cut overhead."""
+"""Number of perceptual hashes compared in one numpy operation, chosen to fit the CPU cache."""
 
 _WORDS: Final = HASH_BYTES // 8
 
@@ -37,7 +40,7 @@ class HashMatch:
     distance: int
     place: RecordPlace
     wanted: int
-    """Index of the query hash that the image matched."""
+    """Which of the searched-for hashes this image matched, as an index into the list of queries."""
 
 
 def find_near(
@@ -104,9 +107,10 @@ def _near(
 def _compare(
     hashes: NDArray[np.uint64], wanted: Sequence[HashQuery]
 ) -> tuple[NDArray[np.uint16], NDArray[np.int16]]:
-    """Return each hash's Hamming distance to the closest `wanted` hash, and the index of that one.
+    """For each row of `hashes`, find the closest of the `wanted` perceptual hashes.
 
-    The index is -1 where no `wanted` hash is within its own `max_distance`.
+    Returns two arrays: the Hamming distances, and the closest query's index in `wanted`. The index is -1 for
+    a row that is further from every query than that query allows.
     """
     import numpy as np  # noqa: PLC0415 - loaded at the first search
 

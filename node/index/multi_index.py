@@ -20,25 +20,34 @@ KEYS_PER_WORD: Final = 3
 TABLES: Final = 4 * KEYS_PER_WORD
 KEY_BITS_MAX: Final = 21
 KEY_RADIUS_MAX: Final = 5
-"""Largest Hamming radius probed around a key. Beyond it, a linear scan is cheaper."""
+"""Most bits in which a piece of a hash may differ from the query's when it is looked up in a table.
+
+A search that must tolerate more is done by comparing every hash, which is then cheaper.
+"""
 
 HASHES_PER_CANDIDATE: Final = 8
-"""Cost of checking one candidate from the tables, in hashes that a linear scan reads in the same time."""
+"""How many hashes a plain scan compares in the time it takes to check one that the look-up tables suggest.
+
+The search uses this ratio to choose the faster method.
+"""
 
 CANDIDATES_AT_ONCE: Final = 16_384
 
 
 class MultiIndex:
-    """Look-up tables over a fixed array of hashes. They take 48 bytes per hash, plus up to 100 MB for buckets."""
+    """Look-up tables that find similar perceptual hashes in a fixed array without comparing all of them.
+
+    The tables take 48 bytes per hash, plus up to 100 MB for their buckets.
+    """
 
     def __init__(self, hashes: Hashes) -> None:
         self._hashes = hashes
         count = len(hashes)
         self._bits = min(KEY_BITS_MAX, max(1, count.bit_length() - 1))
         self._rows = np.empty((TABLES, count), np.uint32)
-        """For each table, the row numbers of the hashes, sorted by key."""
+        """For each look-up table, the row numbers of all hashes, sorted by the bits that the table uses as its key."""
         self._starts = np.zeros((TABLES, (1 << self._bits) + 1), np.uint32)
-        """For each table and key value, the offset in the flattened `_rows` where the hashes with that key start."""
+        """For each look-up table and key, where the hashes with that key begin in the flattened array `_rows`."""
         for table in range(TABLES):
             self._fill(table)
 
@@ -59,9 +68,10 @@ class MultiIndex:
         return keys.view(np.int64)
 
     def within(self, look: bytes, max_distance: int) -> tuple[NDArray[np.uint32], NDArray[np.uint32]] | None:
-        """Return the rows within `max_distance` of the perceptual hash `look`, and their distances.
+        """Find the hashes that differ from the perceptual hash `look` in at most `max_distance` bits.
 
-        Rows may repeat. Returns None if a linear scan would be faster.
+        Returns their row numbers, which may repeat, and their distances. Returns None instead if comparing
+        every hash would be faster than using the tables.
         """
         if max_distance // TABLES > KEY_RADIUS_MAX:
             return None

@@ -23,10 +23,16 @@ INDEXED_HASHES_MAX: Final = 16_000_000
 """Maximum number of hashes indexed in memory, which takes 1.5 GB. Further hashes are scanned in the store."""
 
 SEGMENT_HASHES_MIN: Final = 16_384
-"""Minimum number of new hashes for which an in-memory segment is built. Until then they are scanned in the store."""
+"""Number of new perceptual hashes that must accumulate before they are added to the in-memory index.
+
+Until then, each search reads them from the store.
+"""
 
 SEGMENT_GROWTH: Final = 4
-"""Minimum size ratio of an in-memory index segment to the next newer one. Below it, the two are merged."""
+"""How many times larger each segment (range of blocks) of the in-memory index must be than the next one.
+
+A new segment is merged with the previous one if that is smaller than this requires.
+"""
 
 
 class HashIndex:
@@ -64,7 +70,10 @@ class HashIndex:
         return list(nearest.values())[:limit], scanned + sum(segment.count for segment in segments)
 
     def _segments_on(self, chain: ChainReader) -> tuple[Segment, ...]:
-        """Return the index's in-memory segments (ranges of blocks), trimmed to the blocks that are on `chain`."""
+        """Return the parts of the in-memory index that are still valid for `chain`.
+
+        Each part covers a range of blocks. Blocks that a reorganisation has disconnected are cut off.
+        """
         kept = []
         for segment in self._segments:
             part = segment.on(chain)
@@ -94,9 +103,9 @@ def _next_height(segments: Sequence[Segment]) -> int:
 
 
 def _new_blocks(chain: ChainReader, first_height: int, hashes_max: int) -> tuple[int, int]:
-    """Take blocks from `first_height` up while they have at most `hashes_max` perceptual hashes in total.
+    """Work out how many blocks, from `first_height` up, can be indexed within a limit of `hashes_max` hashes.
 
-    Returns the height of the last block taken, and their number of hashes.
+    Returns the height of the last block that fits, and the number of perceptual hashes up to it.
     """
     last_height, count = first_height, 0
     for height, batches in groupby(chain.looks(first_height), key=lambda batch: batch[0].height):

@@ -16,7 +16,7 @@ from .linear_search import HashMatch, HashQuery, scan
 from .multi_index import Hashes, MultiIndex
 
 TABLES_FROM_HASHES: Final = 131_072
-"""Minimum number of hashes for which a segment builds a `MultiIndex`. Below this, a linear scan is as fast."""
+"""Number of perceptual hashes from which look-up tables are built. For fewer, comparing them all is as fast."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -25,9 +25,9 @@ class Segment:
 
     first_height: int
     anchors: tuple[tuple[int, bytes | None], ...]
-    """(height, hash) of sample blocks, used to find how much of the segment a reorganisation has left valid.
+    """The height and hash of a few blocks in this range, to detect how much of it a reorganisation replaced.
 
-    The first is the segment's last valid block, and earlier ones follow at doubling distances.
+    The first is the newest block that is still valid. Older ones follow at doubling distances.
     """
     count: int
     """Number of valid rows in `hashes`. After a reorganisation, the rows beyond it are stale."""
@@ -36,7 +36,7 @@ class Segment:
     heights: NDArray[np.int64]
     statements: NDArray[np.uint32]
     first_rows: NDArray[np.uint32]
-    """Each batch's first row in `hashes`. `heights` and `statements` give the batch's position in the chain."""
+    """For each batch of images, the row of `hashes` at which its perceptual hashes begin."""
 
     @classmethod
     def read(cls, chain: ChainReader, first_height: int, last_height: int, count: int) -> Self:
@@ -66,11 +66,11 @@ class Segment:
 
     @property
     def last_height(self) -> int:
-        """Height of the segment's last valid block."""
+        """Height of the newest block whose hashes this segment covers."""
         return self.anchors[0][0]
 
     def on(self, chain: ChainReader) -> Self | None:
-        """Return the segment, trimmed after a reorganisation to blocks that are on `chain`, or None if none remains."""
+        """Return this range of hashes, cut back to blocks that are still on `chain`, or None if nothing is left."""
         for number, (height, block_hash) in enumerate(self.anchors):
             if chain.block_hash(height) == block_hash:
                 if number == 0:

@@ -20,7 +20,7 @@ from ...consensus.kinds import Kind
 from ...consensus.statement import Statement, StatementHeader
 
 PRUNED_ROWS_KEY: Final = b"pruned-rows"
-"""Key in `Table.META` of the `RowSum` over the index rows of all pruned payloads."""
+"""Store key of the checksum that covers the index rows of all pruned image records (see `RowSum`)."""
 
 _SUM_BYTES: Final = 32
 _COUNT_BYTES: Final = 8
@@ -33,14 +33,14 @@ IndexRow = tuple[str, bytes, bytes]
 
 @dataclass(frozen=True, slots=True)
 class StatementStub:
-    """A statement in a pruned block. Batches lose their payload, and other statements stay complete."""
+    """What remains of a statement after pruning. A batch loses its image records; other statements stay whole."""
 
     header_bytes: bytes
     signature: bytes
     size_bytes: int
     """Length of the whole encoded statement."""
     payload: bytes | None
-    """The statement's payload, or None if it is a batch."""
+    """The statement's content, or None for a batch of images, whose content pruning deletes."""
 
     @classmethod
     def of(cls, statement: Statement) -> StatementStub:
@@ -70,7 +70,7 @@ class StatementStub:
 
 @dataclass(frozen=True, slots=True)
 class PrunedBody:
-    """A block body after pruning, with one stub for each statement."""
+    """What remains of a block body after pruning: all its statements, but without the batches' image records."""
 
     stubs: tuple[StatementStub, ...]
 
@@ -80,18 +80,21 @@ class PrunedBody:
         return cls(tuple(StatementStub.of(item) for item in body.statements))
 
     def root(self) -> bytes:
-        """Return the body root."""
+        """Return the body's root hash, which pruning does not change and the block's header commits to."""
         return body_root(tuple(stub.leaf for stub in self.stubs), sum(stub.size_bytes for stub in self.stubs))
 
     def encode(self) -> bytes:
-        """Return the row: an array of [header bin, signature bin, size uint, payload bin or nil]."""
+        """Encode the pruned body for the store, as MessagePack.
+
+        Each statement becomes an array of its header, signature, original size and payload (nil if pruned).
+        """
         return pack(
             [[[stub.header_bytes, stub.signature, stub.size_bytes, stub.payload] for stub in self.stubs]]
         )
 
     @classmethod
     def decode(cls, data: bytes) -> PrunedBody:
-        """Read a row; raises DecodeError."""
+        """Decode a pruned body from the bytes that `encode` returns. Raises DecodeError."""
         (items,) = as_array(unpack(data, max_bytes=len(data), max_items=len(data)), "pruned body", 1)
         return cls(tuple(_stub(item) for item in as_list(items, "stubs", max_items=len(data))))
 
@@ -123,12 +126,12 @@ class RowSum:
         return RowSum(total, count)
 
     def encode(self) -> bytes:
-        """Return sum (32 bytes) followed by count u64."""
+        """Encode the checksum as 40 bytes: the sum of the rows' hashes (32 bytes), then the number of rows (u64)."""
         return self.total.to_bytes(_SUM_BYTES, "big") + self.count.to_bytes(_COUNT_BYTES, "big")
 
     @classmethod
     def decode(cls, data: bytes | None) -> RowSum:
-        """Read 40 bytes; None is the empty sum. Raises DecodeError."""
+        """Decode a stored checksum. None gives the checksum of no rows. Raises DecodeError."""
         if data is None:
             return cls()
         if len(data) != _SUM_BYTES + _COUNT_BYTES:

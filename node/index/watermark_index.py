@@ -1,7 +1,8 @@
-"""Finds the batches that a watermark refers to, by the prefix of their seed commitment.
+"""Finds the batch in which a watermarked image is registered.
 
-The index exists only in memory. It is built at the first look-up and updated at each later one, so it needs
-no stored rows and no notification of reorganisations.
+A watermark contains the first bytes of its batch's *seed commitment*, a hash of the generator's seed. The
+index exists only in memory. It is built at the first look-up and updated at each later one, so it needs no
+stored rows and no notification of reorganisations.
 """
 
 from __future__ import annotations
@@ -17,21 +18,24 @@ from ...media.watermark.registration_code import COMMITMENT_BYTES, split_code
 from .chain_index import ChainReader, Place
 
 INDEX_AT: Final = 64
-"""Byte offset of the generator index in a record, after the two hashes."""
+"""Where an image's number, as assigned by its generator, starts in the image's record: after two hashes."""
 INDEX_BYTES: Final = 4
 ANY_INDEX: Final = (0, 2**32 - 1)
 
 
 @dataclass(frozen=True, slots=True)
 class _SeededBatch:
-    """The index entry of a batch that has a seed commitment."""
+    """What the index keeps about a batch that watermarks can point to, because it commits to a generator seed."""
 
     place: Place
     block_hash: bytes
     beginning: bytes
-    """The first bytes of the seed commitment, as a watermark contains them."""
+    """The first bytes of the batch's commitment to its generator seed. Its images' watermarks contain them."""
     indices: tuple[int, int]
-    """Lowest and highest generator index in the batch, or `ANY_INDEX` if its records were pruned."""
+    """The lowest and highest number that the generator gave to an image of this batch.
+
+    If the batch's records were pruned, this is the widest possible range.
+    """
 
 
 class WatermarkIndex:

@@ -29,7 +29,10 @@ from .errors import MaintenanceRefused
 from .read_only_store import ReadOnlyStore
 
 FREE_DISK_BYTES_MIN: Final = 2**30
-"""Free disk space recommended for growth, in addition to the store's own size, which an upgrade needs."""
+"""Free disk space that `facechain doctor` recommends for the chain to grow.
+
+It adds the store's current size to this, because an upgrade needs room for a second copy.
+"""
 CHECKPOINT_LAG_BLOCKS: Final = 256
 """Blocks since the last checkpoint after which a warning is given: four times the usual interval."""
 CONNECT_SECONDS: Final = 3.0
@@ -90,7 +93,10 @@ def examine_start(config: NodeConfig, *, now_ms: int) -> Iterator[DoctorFinding]
 
 
 def examine_checkpoint(height: int, checkpoint_height: int | None) -> DoctorFinding:
-    """Check that there is a recent checkpoint. Without one, proof files verify only together with headers."""
+    """Check that administrators have signed a recent checkpoint.
+
+    Proof files for images newer than the last checkpoint can be verified only by someone who has the headers.
+    """
     cure = "each administrator should run: facechain checkpoint witness --key NAME"
     if checkpoint_height is None:
         return warning("checkpoint", "none, so proof files do not verify on other machines", cure)
@@ -101,7 +107,10 @@ def examine_checkpoint(height: int, checkpoint_height: int | None) -> DoctorFind
 
 
 def examine_uploads(uploads: Mapping[str, Any]) -> Iterator[DoctorFinding]:
-    """Check the space for uploaded images, and the bucket, from `uploads` in a running node's status."""
+    """Check that there is space for uploaded images, and that their S3 bucket, if any, is available.
+
+    `uploads` is the section of that name in a running node's status.
+    """
     found = f"{uploads['bytes'] / 2**20:,.1f} of {uploads['capacity_bytes'] / 2**20:,.1f} MiB used"
     if not uploads["nearly_full"]:
         yield good("uploads", found)

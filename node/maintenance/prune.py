@@ -1,8 +1,8 @@
-"""Implements `db prune`, which deletes the records of old batches but keeps headers, state and signatures.
+"""Implements `db prune`, which saves disk space by deleting the image records from old blocks.
 
-Each transaction replaces a group of bodies with their statement stubs, and raises the height below which the
-node neither serves bodies nor reorganises. A crash thus leaves a valid store that is only pruned less far.
-Side branches that fork below that height are deleted first.
+Headers, signatures and the ledger state are kept. Each transaction prunes a group of blocks, and raises the
+height below which the node neither serves bodies nor reorganises. A crash thus leaves a valid store that is
+only pruned less far. Side branches that fork below that height are deleted first.
 """
 
 from __future__ import annotations
@@ -106,7 +106,10 @@ def _drop(start: int, stop: int) -> Callable[[Writer], int]:
 
 
 def _dead_branches(reader: Reader, below: int) -> list[bytes]:
-    """Return the hashes of side-branch blocks that can never be connected once heights under `below` are pruned."""
+    """Return the hashes of the blocks on side branches that pruning up to the height `below` makes useless.
+
+    Switching to such a branch would mean disconnecting a pruned block, which is impossible.
+    """
     headers = sorted(
         (SealedHeader.decode(row[:-1]) for _, row in reader.scan(Table.HEADERS)), key=lambda item: item.height
     )

@@ -20,7 +20,7 @@ from ..store.schema import BUCKETS, OLDEST_SCHEMA, SCHEMA_KEY, SCHEMA_VERSION, T
 from .errors import MaintenanceRefused
 
 SPARE_MAP_BYTES: Final = 1 << 30
-"""Bytes by which LMDB's memory map exceeds twice the data file's size, as a running node may grow the file."""
+"""Extra address space to map, beyond twice the data file's size, because a running node may grow the file."""
 ADDED_LATER: Final = frozenset(
     table.value for table in (Table.PRUNED, Table.RUNS, Table.PIXEL_RUNS, Table.FILE_RUNS)
 ) | {Bucket.RECORD_INDEX.value}
@@ -31,7 +31,7 @@ class TolerantReader(LmdbReader):
     """A reader that treats buckets which an older store lacks as empty."""
 
     def get(self, bucket: str, key: bytes, /) -> bytes | None:
-        """See `port.Reader.get`."""
+        """Return the value under `key`, or None if the key or its whole table is missing."""
         return super().get(bucket, key) if bucket in self._databases else None
 
     def scan(
@@ -44,13 +44,13 @@ class TolerantReader(LmdbReader):
         reverse: bool = False,
         limit: int | None = None,
     ) -> Iterator[tuple[bytes, bytes]]:
-        """See `port.Reader.scan`."""
+        """Yield the (key, value) pairs in a range of keys, or nothing if this store lacks the table."""
         if bucket not in self._databases:
             return iter(())
         return super().scan(bucket, start=start, stop=stop, reverse=reverse, limit=limit)
 
     def count(self, bucket: str, /) -> int:
-        """See `port.Reader.count`."""
+        """Return the number of keys in a table, or 0 if this store lacks the table."""
         return super().count(bucket) if bucket in self._databases else 0
 
 
@@ -128,7 +128,7 @@ def require_store(folder: Path) -> Path:
 
 @contextmanager
 def exclusive_access(folder: Path) -> Iterator[None]:
-    """Hold the store's instance lock; StoreLocked names the process that has it."""
+    """Keep other processes from opening the store during a `with` block. Raises StoreLocked if one has it open."""
     require_store(folder)
     with InstanceLock.acquire(folder):
         yield

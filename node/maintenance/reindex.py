@@ -29,7 +29,7 @@ from .read_only_store import ReadOnlyStore, exclusive_access
 from .replace_data_file import new_file
 
 NAMED_MAX: Final = 20
-"""Maximum number of omitted items that the report lists individually."""
+"""Maximum number of unreadable or invalid items that the report of `db reindex` lists individually."""
 
 
 @dataclass(slots=True)
@@ -41,7 +41,7 @@ class Reindexed:
     side_blocks: int = 0
     left_out: int = 0
     named: list[str] = field(default_factory=list)
-    """A description and reason for each of the first `NAMED_MAX` omitted items."""
+    """For the first few items that could not be copied to the new store, a line that says which and why."""
 
     def leave_out(self, what: str, error: object) -> None:
         """Record that an item was not copied to the new store, and why."""
@@ -158,7 +158,11 @@ def _advance(chain: ChainState, done: Reindexed) -> None:
 def _copy_rest(
     reader: Reader, writer: Writer, refused: list[SealedHeader], checkpoint: int, done: Reindexed
 ) -> None:
-    """Copy the data that blocks do not determine: invalid headers, mempool, peers, bans and checkpoint height."""
+    """Copy to the new store what cannot be rebuilt from blocks.
+
+    That is the headers of invalid blocks, the mempool, the peers, the bans and the highest checkpoint's
+    height.
+    """
     for sealed in refused:
         writer.put(Table.HEADERS, sealed.hash, sealed.encode() + bytes([HEADER_FLAG_INVALID]))
     for leaf, data in reader.scan(Table.MEMPOOL):

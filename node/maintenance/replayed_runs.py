@@ -1,7 +1,8 @@
-"""Rebuilds the record index's runs while `db verify` replays the chain from block 0.
+"""Rebuilds the index of registered pixel hashes while `db verify` replays the chain from block 0.
 
-Blocks commit to the roots of these runs. To bound memory, the pixel hashes of large runs are dropped, and
-read from the store being checked if they are needed again.
+The replay needs it because blocks commit to its Merkle roots. The index consists of *runs*, sorted lists that
+each cover a range of blocks. To limit memory, large runs are dropped, and are read from the store being
+checked if they are needed again.
 """
 
 from __future__ import annotations
@@ -16,11 +17,17 @@ from ..store.interface import Reader
 from ..store.record_runs.merkle_trees import rows_of
 
 KEPT_ROWS_MAX: Final = rules.MAX_RUN_ROWS // rules.MERGE_FAN_IN
-"""Maximum number of rows of a sorted run that stays in memory. Larger runs are unlikely to be merged again."""
+"""Maximum number of pixel hashes in a sorted run that the replay keeps in memory.
+
+Larger runs are unlikely to be needed again for a merge.
+"""
 
 
 class ReplayedRuns:
-    """A `consensus.record_runs.RunSource` that is extended block by block during a replay."""
+    """The index of registered pixel hashes as it was at the block that `db verify` is replaying.
+
+    It implements `consensus.record_runs.RunSource`.
+    """
 
     def __init__(self, reader: Reader) -> None:
         """Start with no records. `reader` reads the store that contains the whole chain."""
@@ -45,11 +52,11 @@ class ReplayedRuns:
             )
 
     def runs(self) -> Sequence[Run]:
-        """See `RunSource.runs`."""
+        """Return the sorted runs of pixel hashes that the blocks replayed so far have produced, oldest first."""
         return tuple(self._live)
 
     def root(self, run: Run) -> bytes:
-        """See `RunSource.root`."""
+        """Return the Merkle root over the pixel hashes in `run`."""
         return run_root(self._hashes.get(run.first) or self._read(run))
 
     def _evict_large_run(self) -> None:

@@ -33,7 +33,11 @@ from .progress import Progress, silent
 from .read_only_store import require_store
 
 DECISIONS: Final = frozenset({Kind.ROLE_PROPOSAL, Kind.ROLE_APPROVAL, Kind.PROTOCOL_UPGRADE})
-"""Kinds of statement that can halt a chain. They are discarded with a refused block, and must be signed again."""
+"""The kinds of statement with which administrators change roles or rules. A mistaken one can halt a chain.
+
+If a rollback marks a block as invalid, such statements in it are discarded instead of returning to the
+mempool.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -147,7 +151,10 @@ def _drop_rows(writer: Writer, dropped: Collection[bytes]) -> None:
 
 
 def _off_chain(reader: Reader, height: int) -> Iterator[bytes]:
-    """Yield the hashes of side-branch blocks above `height`, except invalid ones at `height + 1`."""
+    """Yield the hashes of the side-branch blocks above `height`, which a rollback to that height deletes.
+
+    Invalid blocks directly above `height` are excluded, so that the node remembers not to accept them.
+    """
     for key, row in reader.scan(Table.HEADERS):
         sealed = SealedHeader.decode(row[:-1])
         is_refusal = row[-1] == HEADER_FLAG_INVALID and sealed.height == height + 1

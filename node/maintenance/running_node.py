@@ -37,7 +37,10 @@ def user_of(store: Path) -> str | None:
 
 
 def api_address(layout: DataDir) -> str | None:
-    """Return the API address from the data directory's run file, or None if the node is not running."""
+    """Return the address of a node's API, from the file that a running node writes into its data directory.
+
+    Returns None if there is no such file or it cannot be read.
+    """
     try:
         content = json.loads(layout.run_file.read_bytes())
     except (OSError, ValueError, RecursionError):

@@ -16,7 +16,10 @@ MAP_BYTES: Final = 1 << 38
 
 
 class ScratchState:
-    """A writable, temporary `consensus.base.kv.StateReader`. Create it with :func:`scratch_state`."""
+    """A temporary ledger state on which `db verify` applies and undoes blocks without changing the store.
+
+    Create it with :func:`scratch_state`.
+    """
 
     def __init__(self, transaction: lmdb.Transaction[bytes], databases: dict[str, lmdb._Database]) -> None:
         self._transaction = transaction

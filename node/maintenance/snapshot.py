@@ -52,7 +52,7 @@ _TARGET: Final = struct.Struct(">Q32s32s")
 _HISTORY_SIZE: Final = b"size"
 
 ENTRIES: Final = (*TREES, Bucket.RECORD_INDEX)
-"""The state buckets that a snapshot contains. The others are rebuilt from these and the headers."""
+"""The tables of the ledger state that a snapshot file contains. An import rebuilds the others."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -256,7 +256,10 @@ def _add_entry(imported: _Import, content: bytes) -> None:
 
 
 def _write_state(writer: Writer, imported: _Import) -> None:
-    """Write the state entries, their rebuilt trees, block 0 and the metadata, and check the state root."""
+    """Write a snapshot's ledger state to the new store, and check it against the last header's state root.
+
+    This also rebuilds the state's Merkle trees, and writes block 0 and the store's metadata.
+    """
     for bucket, entries in imported.entries.items():
         writer.put_many(bucket, sorted(entries.items()))
     ancestors = [sealed.hash for sealed in imported.headers[:-1]]
@@ -282,7 +285,10 @@ def _write_state(writer: Writer, imported: _Import) -> None:
 
 
 def _check_producers(store: LmdbStore, imported: _Import) -> None:
-    """Check that each header's producer had that role at its height. Role entries keep their whole history."""
+    """Check that every header in a snapshot was signed by a key that was allowed to mine at that height.
+
+    The snapshot's final state is enough for this, because it records when each key had each role.
+    """
     with store.read() as reader:
         state = StateView(reader)
         for sealed in imported.headers[1:]:

@@ -35,9 +35,9 @@ class SnapshotFrame(IntEnum):
     END = 6
     """SHA-256 of everything before this frame."""
     ROW = 7
-    """MessagePack array of table, key and value: an index row of pruned records."""
+    """One row of the image index, which only a snapshot of a pruned chain needs: MessagePack [table, key, value]."""
     DROPPED = 8
-    """A pruned body. These come in order of height from 1, before the complete bodies."""
+    """What remains of one pruned block body. These frames ascend from height 1, before the complete bodies."""
 
 
 _KINDS: Final = frozenset(map(int, SnapshotFrame))

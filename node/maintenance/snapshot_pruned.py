@@ -1,8 +1,8 @@
-"""Exports and imports the part of a snapshot that represents pruned block bodies.
+"""Exports and imports the blocks of a snapshot whose image records were deleted by pruning.
 
-The remaining statements are checked against each header's body root. The pixel hashes of pruned records are
-checked where the chain commits to them, since protocol version 2. Their file hashes cannot be checked, and
-are taken on trust from the snapshot's author.
+What remains of each block is checked against its header. The deleted records' hashes travel as index rows.
+Their pixel hashes can be checked since protocol version 2, in which the chain commits to them. Their file
+hashes cannot be checked, and are taken on trust from the snapshot's author.
 """
 
 from __future__ import annotations
@@ -27,13 +27,19 @@ from .verify_index import pruned_rows
 from .verify_report import Level, VerifyReport
 
 RUNS: Final = (Table.RUNS, Table.PIXEL_RUNS, Table.FILE_RUNS)
-"""The record index's tables. A pruned snapshot copies them whole, because their rows mix many blocks."""
+"""The tables that index images by hash.
+
+A snapshot of a pruned chain copies them whole, because each stored value mixes images from many blocks.
+"""
 
 Frames = Iterator[tuple[SnapshotFrame, bytes]]
 
 
 def write_dropped(reader: Reader, writer: SnapshotWriter, hashes: Sequence[bytes]) -> int:
-    """Export the remains of pruned bodies. Return the height of the first unpruned block above block 0."""
+    """Write a chain's pruned blocks to a snapshot, with the index rows that can no longer be rebuilt from them.
+
+    Returns the height from which complete bodies must follow, which is 1 if nothing was pruned.
+    """
     below = int.from_bytes(reader.get(Table.META, PRUNED_KEY) or b"", "big")
     if not below:
         return 1

@@ -36,14 +36,14 @@ class StoreStats:
     records: int
     """Number of image registrations."""
     runs: int
-    """Number of sorted runs in the record index, each of which a look-up may have to search."""
+    """Number of separately sorted parts (runs) of the image index. A look-up may have to search each one."""
     file_bytes: int
     used_bytes: int
     """Size of the pages in use, including meta pages."""
     free_bytes: int
     """Size of the free pages, which later transactions reuse."""
     map_bytes: int
-    """How far the file can grow before the node enlarges its map."""
+    """Size of LMDB's memory map. When the data file reaches it, the node enlarges the map."""
     readers: int
     """Number of LMDB reader slots in use, including this tool's."""
     tables: tuple[TableStats, ...]

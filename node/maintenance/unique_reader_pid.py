@@ -20,7 +20,10 @@ LOCK_FILE: Final = "lock.mdb"
 FIRST_PROCESS: Final = 1
 TRIES_MAX: Final = 64
 _TAKEN: Final = 75
-"""Exit status (EX_TEMPFAIL) of a child whose id is also in use. No command exits with it."""
+"""Exit status (EX_TEMPFAIL) with which a forked child tells its parent that its process id is in use too.
+
+No command exits with this status, so it cannot be mistaken for a result.
+"""
 
 
 def take_free_id(folder: Path) -> None:

@@ -70,7 +70,7 @@ def _check_one(job: VerifyContext, tree: BlockTree, sealed: SealedHeader, flags:
 
 
 def _has_body(job: VerifyContext, header: Header) -> bool:
-    """Return whether a block's body is stored, or its pruned form if the block is below the pruned height."""
+    """Return whether the store has a block's body. For a block that should be pruned, the pruned form counts."""
     if job.reader.get(Table.BODIES, header.hash) is not None:
         return True
     was_pruned = 0 < header.height < job.report.pruned_below
@@ -97,7 +97,10 @@ def _check_active(job: VerifyContext, headers: dict[bytes, tuple[SealedHeader, i
 
 
 def _check_marks(job: VerifyContext, tree: BlockTree) -> None:
-    """Check the stored chainwork values of active blocks. Those of disconnected blocks are ignored."""
+    """Check the cumulative work that the store records at regular heights, against the sum over the headers.
+
+    Values left over from disconnected blocks are ignored.
+    """
     for key, value in job.reader.scan(Table.META, start=WORK_PREFIX, stop=prefix_stop(WORK_PREFIX)):
         height = int.from_bytes(key[len(WORK_PREFIX) :], "big")
         node = tree.get(value[:HASH_BYTES])

@@ -38,7 +38,7 @@ def decoded(body: Body) -> list[CheckedStatement]:
 
 
 def pruned_rows(height: int, block_hash: bytes, body: PrunedBody) -> Iterator[IndexRow]:
-    """Yield the index rows of a pruned block, except those that need its batches' payloads."""
+    """Yield the index rows that can still be derived from a pruned block: all but those with image hashes."""
     yield Table.ACTIVE, height_key(height), block_hash
     for index, stub in enumerate(body.stubs):
         place = Place(height, index).encode()
@@ -87,7 +87,11 @@ def check_indexes(job: VerifyContext) -> None:
 
 
 def _block_rows(job: VerifyContext, height: int, block_hash: bytes, runs: RunsCheck) -> Iterable[IndexRow]:
-    """Return the expected index rows of a block, and pass its records to `runs`, which checks them separately."""
+    """Return the index rows that the store should have for a block.
+
+    The rows that find images by pixel or file hash are not returned. The block's images are passed to `runs`,
+    which checks those rows.
+    """
     with damage_at(f"index rows of block {block_hash.hex()}"):
         if 0 < height < job.report.pruned_below:
             kept = PrunedBody.decode(job.reader.get(Table.PRUNED, block_hash) or b"")
@@ -110,7 +114,11 @@ def _check_rows(reader: Reader, height: int, rows: Iterable[IndexRow]) -> Counte
 
 
 def _check_dropped(job: VerifyContext, found: RowSum) -> Counter[str]:
-    """Check the index rows of pruned payloads against the checksum that was stored when they were pruned."""
+    """Check the index rows of pruned images, which cannot be rebuilt, against the checksum saved at pruning.
+
+    `found` already covers their pixel and file hashes. The rows of perceptual hashes are added here, and
+    their number is returned.
+    """
     counted: Counter[str] = Counter()
     if not job.report.pruned_below:
         return counted

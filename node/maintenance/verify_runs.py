@@ -1,6 +1,8 @@
-"""Checks the record index for `db verify` level 3, by rebuilding each run from the bodies and comparing it.
+"""Checks the index that finds images by pixel or file hash, for `db verify` level 3.
 
-Rows of pruned bodies cannot be rebuilt. Only their order and their stored checksum are checked.
+The index consists of *runs*, sorted lists that each cover a range of blocks. Each run is rebuilt from the
+block bodies and compared with the stored one. Rows of pruned bodies cannot be rebuilt, so only their order
+and their stored checksum are checked.
 """
 
 from __future__ import annotations
@@ -40,7 +42,7 @@ class RunsCheck:
         """Checksum over the stored index rows of pruned bodies."""
 
     def add(self, height: int, batches: tuple[PlacedRecords, ...]) -> None:
-        """Add the records of an unpruned block."""
+        """Take the images of the next block, which is not pruned, and expect them in the stored index."""
         from ..store.record_runs.row_arrays import block_rows  # noqa: PLC0415 - numpy
 
         if not batches:
@@ -50,12 +52,15 @@ class RunsCheck:
         self._end_block(height, count_rows(batches))
 
     def add_dropped(self, height: int, count: int) -> None:
-        """Add the record count of a pruned block."""
+        """Note that the next block is pruned and had `count` images, so the stored index must have as many rows."""
         if count:
             self._end_block(height, count)
 
     def finish(self) -> int:
-        """Check the directory of runs and that there are no extra chunks. Return the number of rows checked."""
+        """Finish checking the image index after the last block, and return the number of rows checked.
+
+        The stored list of its sorted runs must be as expected, and its tables must contain nothing else.
+        """
         rows = self._job.reader.scan(Table.RUNS)
         compare_rows("directory of runs", directory_of(self._leaves), rows)
         for table, chunks in self._chunks.items():
@@ -77,7 +82,10 @@ class RunsCheck:
             self._waiting = 0
 
     def _compare(self, table: Table, run: DirectoryRun) -> None:
-        """Compare a stored run with the rows rebuilt from its blocks, and check how it is split into chunks."""
+        """Check one sorted run of the stored image index against the images of the blocks that it covers.
+
+        The rows must also be split into stored values exactly as a node would split them.
+        """
         import numpy as np  # noqa: PLC0415
 
         from ..store.record_runs.row_arrays import chunks, heights_of, is_ascending, order_of  # noqa: PLC0415
@@ -106,9 +114,9 @@ class RunsCheck:
 
 
 def check_committed(reader: Reader) -> int:
-    """Check the run roots in the ledger state against the record index, and return the number of runs.
+    """Check that the image index matches the Merkle roots with which the ledger state commits to it.
 
-    Raises StoreDamage. Under protocol version 1 the state has no run roots.
+    Returns the number of roots checked, which is 0 under protocol version 1. Raises StoreDamage.
     """
     with damage_at("record index of the state"):
         runs = [rooted.run for rooted in record_index(reader).runs()]
@@ -122,7 +130,10 @@ def check_committed(reader: Reader) -> int:
 
 
 def note_runs(job: VerifyContext, rows: int) -> None:
-    """Check the run roots in the state, and add the record index's results to the report."""
+    """Check the image index against the Merkle roots in the ledger state, and add its checks to the report.
+
+    `rows` is the number of index rows that were already compared with the blocks.
+    """
     what = "record index: every run rebuilt from the bodies and compared, its directory, no extra rows"
     job.report.note(Level.INDEXES, what, rows)
     committed = "record index: the root of every run that the chain commits to"

@@ -28,7 +28,10 @@ _HISTORY_SIZE = b"size"
 
 
 class AllVerified:
-    """Marks every statement's signature as already verified during a replay, because level 2 has checked them."""
+    """A stand-in for the cache of verified statements, which claims to contain every statement.
+
+    It lets `db verify` replay blocks without checking signatures again, which its level 2 has already done.
+    """
 
     def __contains__(self, leaf: object, /) -> bool:
         return True
@@ -120,7 +123,10 @@ def _check_base(job: VerifyContext, state: ScratchState, base: int) -> None:
 def rebuild_trees(
     entries: dict[Bucket, dict[bytes, bytes]], ancestors: list[bytes]
 ) -> dict[Bucket, DictNodes]:
-    """Rebuild the state's Merkle trees from its entries, and the history tree from the block hashes `ancestors`."""
+    """Build the ledger state's Merkle trees from scratch, and return the nodes of each.
+
+    One tree covers each table in `entries`. Another covers `ancestors`, the hashes of all earlier blocks.
+    """
     nodes = {tree: DictNodes() for tree in (*TREES.values(), Bucket.HISTORY)}
     for bucket, tree in TREES.items():
         sparse_merkle.update(nodes[tree], {tree_key(key): value for key, value in entries[bucket].items()})

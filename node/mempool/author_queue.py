@@ -21,7 +21,7 @@ class PoolEntry:
     arrival: int
     """A counter that orders the pool's statements by arrival."""
     keys: tuple[Key, ...]
-    """The state keys that the statement would write, for `dry_run.PendingChanges.forget`."""
+    """The ledger state's keys that the statement would change. They are needed to undo it when it leaves the pool."""
 
     @property
     def statement(self) -> Statement:
@@ -42,11 +42,11 @@ class AuthorQueue:
 
     @property
     def following(self) -> int:
-        """The sequence number after the last entry's. The queue must not be empty."""
+        """The sequence number that the author's next statement must have. The queue must not be empty."""
         return self.entries[-1].statement.sequence + 1
 
     def append(self, entry: PoolEntry) -> None:
-        """Add the statement with the next sequence."""
+        """Add a statement at the end of the queue. It must have the author's next sequence number."""
         self.entries.append(entry)
         self.size_bytes += entry.size_bytes
 
@@ -63,14 +63,17 @@ class AuthorQueue:
         return entry
 
     def evictable(self) -> Iterator[PoolEntry]:
-        """Yield the unacknowledged entries, highest sequence number first."""
+        """Yield the entries that a full mempool may evict, highest sequence number first.
+
+        Entries that the node has promised a client to keep are excluded.
+        """
         for entry in reversed(self.entries):
             if entry.statement.sequence < self.protected:
                 return
             yield entry
 
     def up_to(self, sequence: int) -> tuple[PoolEntry, ...]:
-        """Return the entries up to and including a sequence."""
+        """Return the author's entries whose sequence number is at most `sequence`."""
         if not self.entries:
             return ()
         count = sequence + 1 - self.entries[0].statement.sequence

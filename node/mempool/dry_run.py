@@ -1,7 +1,7 @@
-"""Applies pooled statements to an in-memory overlay of the tip's state, to check that they are valid together.
+"""Tracks what the ledger state would be if the mempool's statements were confirmed.
 
-Changes are tracked per statement, so that any statement can be removed again. Nothing is written to the
-store.
+A new statement is checked against this state, so that all pooled statements are valid together. Changes are
+tracked per statement, so that any statement can be removed again. Nothing is written to the store.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from .limits import MempoolRefusal
 Key = tuple[Bucket, bytes]
 
 _PER_BLOCK: Final = frozenset({Bucket.HISTORY, Bucket.META_STATE})
-"""Buckets that the block itself writes, not its statements."""
+"""The parts of the ledger state that every block updates, whatever statements it contains."""
 
 OWN_SEALER: Final = "own-sealer"
 
@@ -58,10 +58,10 @@ class TipState:
     hash: bytes
     state: StateView
     lone_sealer: bytes | None = None
-    """The key of the only active producer, if there is just one.
+    """The key of the network's only active producer (miner), or None if there are several.
 
-    Statements that this key's own blocks may not contain are rejected, since no other producer would mine
-    them.
+    A producer cannot mine a statement that revokes its own role. The mempool rejects such a statement if no
+    other producer is there to mine it.
     """
 
 
@@ -76,7 +76,10 @@ def lone_sealer(tip: HeaderNode, spacing_ms: int) -> bytes | None:
 
 
 def add_to(transition: Transition, checked: CheckedStatement) -> None:
-    """Apply one statement to `transition`, with a clearer error if it revokes the only active producer."""
+    """Apply one statement to the ledger state that `transition` is building. Raises RuleViolation.
+
+    If the statement would revoke the only active producer, the error explains that another must mine it.
+    """
     try:
         transition.add(checked)
     except RuleViolation as error:
@@ -109,10 +112,18 @@ class PendingChanges:
     def __init__(self, params: Params) -> None:
         self._params = params
         self._writes: dict[Key, dict[bytes, bytes | None]] = {}
-        """For each state key, the values written to it by leaf hash. The last write wins."""
+        """For each key of the ledger state, the values that pooled statements write to it.
+
+        The inner dictionary maps each statement's leaf hash to its value. The last entry is the one in
+        effect.
+        """
 
     def begin(self, tip: TipState) -> Transition:
-        """Start a transition on top of the tip and all pending changes. Roles are read from the tip alone."""
+        """Return a `Transition` in which to try a statement as if all pending ones were already confirmed.
+
+        Roles are still read from the tip alone, because a change of roles applies only from the next block
+        on.
+        """
         transition = Transition(
             _Layered(tip.state.reader, self._writes),
             self._params,
@@ -124,7 +135,10 @@ class PendingChanges:
         return transition
 
     def keep(self, leaf: bytes, transition: Transition) -> tuple[Key, ...]:
-        """Record the changes of `transition` for the statement `leaf`, and return the changed keys for `forget`."""
+        """Add the changes made in `transition` to the pending state, as those of the statement with hash `leaf`.
+
+        Returns the changed keys, which `forget` needs to undo them.
+        """
         keys = []
         for bucket, key, new in transition.state.overlay.changed():
             if bucket not in _PER_BLOCK:
@@ -142,7 +156,7 @@ class PendingChanges:
         return self.keep(checked.statement.leaf, transition)
 
     def forget(self, leaf: bytes, keys: tuple[Key, ...]) -> None:
-        """Undo the writes of the statement `leaf`. Later writes to the same keys are kept."""
+        """Remove the pending changes of the statement with hash `leaf`. Other statements' changes are kept."""
         for key in keys:
             written = self._writes[key]
             del written[leaf]

@@ -49,11 +49,14 @@ from .pool import FIXABLE, Mempool
 from .throttle import SubmissionLimits
 
 PARKED: Final = FIXABLE | {"mempool-full", "sequence-gap", "follows-dropped"}
-"""Drop reasons that may be temporary. Such a statement stays stored and is retried at each new tip."""
+"""Error codes for which a statement leaves the mempool only for now. It stays on disk and is retried later."""
 CONFIRMED: Final = "bad-sequence"
-"""Error code of a stored statement whose sequence number the chain has used, usually because it is confirmed."""
+"""The error code assumed for a stored statement that left the mempool without an error: it was confirmed."""
 EXPIRED: Final = "expired-statement"
-"""The only drop reason that is final: a reorganisation is not expected to lower the height and undo an expiry."""
+"""The error code of an expired statement, which is deleted from disk at once and never retried.
+
+A reorganisation is not expected to shorten the chain, so the statement will not become valid again.
+"""
 
 
 OpenTip = Callable[[], AbstractContextManager[TipState]]
@@ -67,7 +70,7 @@ class Submission:
     statement: Statement
     """The mempool's copy of the statement if `queued`, otherwise the statement as it was submitted."""
     queued: bool
-    """Whether the statement is acknowledged: it is in the mempool and on disk."""
+    """Whether the node accepted the statement, which is then both in the mempool and on disk."""
     known: bool = False
     refusal: RuleViolation | MempoolRefusal | None = None
 
@@ -82,11 +85,17 @@ class DurableMempool:
         self._rows: set[bytes] = set()
         """Leaf hashes of all statements that have a stored row."""
         self._live: set[bytes] = set()
-        """Leaf hashes of the stored statements that were in the pool at the last update."""
+        """Leaf hashes of the statements on disk that were also in the in-memory pool at the last update."""
         self._buried: dict[bytes, int] = {}
-        """Confirmed or rejected statements, retried after a reorganisation: leaf hash -> tip height when they left."""
+        """Confirmed or rejected statements that stay on disk in case a reorganisation makes them pending again.
+
+        Maps each statement's leaf hash to the tip's height when it left the pool.
+        """
         self._parked: dict[bytes, int] = {}
-        """Statements to retry at each new tip: leaf hash -> tip height when they left the pool."""
+        """Statements that left the pool for lack of space or of a dependency, and are retried at each new tip.
+
+        Maps each statement's leaf hash to the tip's height when it left the pool.
+        """
 
     @classmethod
     def open(
@@ -116,7 +125,7 @@ class DurableMempool:
         return tuple(answers)
 
     def keep(self, leaves: Iterable[bytes]) -> None:
-        """Store and acknowledge pooled statements that came from peers, as if a client had submitted them."""
+        """Write statements that peers relayed to disk and protect them from eviction, like those of local clients."""
         self._persist([leaf for leaf in leaves if leaf in self.pool])
 
     def select(self, *, blocks: int = 1) -> tuple[Statement, ...]:
@@ -158,7 +167,11 @@ class DurableMempool:
         return drops + tuple(drop for drop in tried if drop.leaf not in buried)
 
     def _admit_all(self, statements: Sequence[Statement], tip: TipState) -> list[Submission]:
-        """Admit statements in order. After a `MempoolFull`, the author's later ones get it too, not a `SequenceGap`."""
+        """Try to add each statement to the pool in order, and return the outcomes.
+
+        Once one is refused because the pool is full, the same author's later ones get that error too.
+        Otherwise they would get a misleading error about a gap in the sequence numbers.
+        """
         limits = self.pool.room(time.monotonic())
         throttled: dict[bytes, MempoolFull] = {}
         answers: list[Submission] = []
@@ -190,7 +203,10 @@ class DurableMempool:
         return Submission(statement=answer.statement, queued=False, refusal=self.pool.full())
 
     def _persist(self, leaves: Sequence[bytes]) -> None:
-        """Store the statements `leaves` and their authors' earlier ones, then acknowledge them."""
+        """Write the statements with the hashes `leaves` to disk, and protect them from eviction.
+
+        Their authors' earlier pooled statements are included, because the later ones depend on them.
+        """
         rows = {
             item.leaf: item.encode()
             for item in self.pool.acknowledged_with(leaves)
@@ -203,9 +219,10 @@ class DurableMempool:
         self.pool.acknowledge(leaves)
 
     def _settle_rows(self, drops: Iterable[Drop], height: int, *, everything: bool) -> None:
-        """Decide for each stored statement that left the pool whether to delete it or when to retry it.
+        """Decide what happens to the disk copy of each statement that has left the pool.
 
-        With `everything`, statements that are stored only in case of a reorganisation are examined too.
+        It is deleted, kept for a retry at the next tip, or kept in case of a reorganisation. Copies of the
+        last kind are reconsidered only if `everything` is set.
         """
         reasons = {drop.leaf: drop.code for drop in drops if drop.leaf in self._rows}
         gone = set()
@@ -230,8 +247,8 @@ class DurableMempool:
     def _due_for_deletion(self, height: int) -> set[bytes]:
         """Return the leaf hashes of stored statements that left the pool long enough ago to be deleted.
 
-        To batch deletions, nothing is returned until the oldest is `SPARE_ROWS_BLOCKS` overdue. Both
-        dictionaries are ordered by height, except after a reorganisation.
+        Nothing is returned until the oldest is several blocks overdue, so that one transaction deletes many.
+        The search relies on the entries being ordered by height, which holds except after a reorganisation.
         """
         tables = [table for table in (self._buried, self._parked) if table]
         if all(
@@ -286,7 +303,7 @@ class DurableMempool:
         self._forget_left_tip()
 
     def _forget_left_tip(self) -> None:
-        """Delete the record of a deep reorganisation's old tip, once its statements are stored again."""
+        """Delete the store's note that a deep reorganisation has left statements for the mempool to recover."""
         with self._store.read() as reader:
             marked = reader.get(Table.META, LEFT_TIP_KEY) is not None
         if marked:

@@ -17,7 +17,10 @@ MIB: Final = 2**20
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MempoolLimits:
-    """The size limits of a mempool. Statements that a reorganisation returns have a separate reserve."""
+    """The size limits of a mempool.
+
+    Statements that come back from disconnected blocks may exceed them by a separate reserve.
+    """
 
     bytes: int = 128 * MIB
     """Maximum number of bytes of encoded statements in the pool."""
@@ -26,25 +29,25 @@ class MempoolLimits:
     author_statements: int = 4_096
     """Maximum number of statements of one author in the pool."""
     returned_bytes: int = 64 * MIB
-    """Extra space beyond `bytes`, reserved for statements from disconnected blocks or reloaded from the store."""
+    """Bytes by which the pool may exceed its limit to take back statements after a reorganisation or restart."""
     returned_statements: int = 20_000
-    """Extra capacity beyond `statements`, reserved for statements from disconnected blocks or the store."""
+    """Number of statements by which the pool may exceed its limit after a reorganisation or restart."""
     stalled_blocks: int = 16
-    """Number of blocks after which an author's next statement is dropped if it still references an unknown one."""
+    """How many blocks a pooled statement may wait for a missing statement that it references, before it is dropped."""
     drops: int = 10_000
-    """Number of recently dropped statements whose reasons are remembered for receipts."""
+    """Number of dropped statements for which the node remembers the reason, to tell clients who ask."""
 
 
 DEFAULT_LIMITS: Final = MempoolLimits()
 
 KEEP_ROWS_BLOCKS: Final = 64
-"""Confirmations after which a statement's stored mempool row may be deleted.
+"""Number of blocks for which the mempool keeps its disk copy of a statement after it was confirmed.
 
-Until then, a crash in the middle of a reorganisation cannot lose the statement.
+During that time, a crash in the middle of a reorganisation cannot lose the statement.
 """
 
 SPARE_ROWS_BLOCKS: Final = 16
-"""Extra blocks for which a stored mempool row may remain, so that deletions are batched into few transactions."""
+"""Number of blocks by which the mempool may delay deleting old disk copies, so as to delete many at once."""
 
 
 class MempoolRefusal(ReportedError):
@@ -86,7 +89,7 @@ class SequenceTaken(MempoolRefusal):
 
 
 class MempoolFull(MempoolRefusal):
-    """Back-pressure: the same statement may be sent again after `retry_after_seconds`."""
+    """The mempool has no room for a statement now. The client may send it again after `retry_after_seconds`."""
 
     def __init__(self, *, what: str, limit: int, retry_after_seconds: int) -> None:
         super().__init__(
@@ -120,7 +123,10 @@ class Admitted:
     """The result of successfully adding a statement to the pool."""
 
     statement: Statement
-    """The pool's copy of the statement. If `known`, its signature may differ from the submitted one."""
+    """The statement as the pool holds it. If it was already there, this is the earlier copy.
+
+    The two copies may have different signatures.
+    """
     known: bool
     """Whether the statement was already in the pool."""
     evicted: tuple[Drop, ...] = ()

@@ -40,7 +40,7 @@ from .selection import BlockCapacity, select_statements
 from .throttle import Allowance, SubmissionLimits
 
 FIXABLE = frozenset({"unknown-reference", "unknown-proposal"})
-"""Codes of rule violations that disappear once a missing statement arrives."""
+"""Error codes that mean only that a statement refers to another one that has not arrived yet."""
 
 
 class Mempool:
@@ -69,7 +69,7 @@ class Mempool:
         self._arrivals = 0
         self._tip_hash: bytes | None = None
         self._stalled: dict[bytes, int] = {}
-        """Tip height at which an author's next statement was first found to lack a dependency, by leaf hash."""
+        """For each statement (by leaf hash) that waits for a missing dependency, the height at which the wait began."""
         self._drops: dict[bytes, Drop] = {}
 
     # Queries
@@ -94,7 +94,7 @@ class Mempool:
         return None if entry is None else entry.statement
 
     def get_by_id(self, statement_id: bytes) -> Statement | None:
-        """Return a statement by id, H(header)."""
+        """Return the pooled statement with this id (the hash of its header), or None."""
         entry = self._by_id.get(statement_id)
         return None if entry is None else entry.statement
 
@@ -114,8 +114,8 @@ class Mempool:
     ) -> MempoolFull | None:
         """Return the error for a client that must wait before submitting, or None if it may submit now.
 
-        `author` is None if it is not known yet. `limits` is the result of `room`. `coming` counts client
-        statements that are about to enter the pool.
+        `author` is None if not known yet. `coming` counts clients' statements that are about to enter the
+        pool.
         """
         crowded = len(self._entries) >= limits.all
         if not crowded and self.allowance.room(author, limits, coming=coming) > 0:
@@ -154,7 +154,7 @@ class Mempool:
     def _admit(
         self, item: Statement | CheckedStatement, tip: TipState, room: Callable[[int], tuple[PoolEntry, ...]]
     ) -> Admitted:
-        """Validate and add a statement. `room` maps its size in bytes to the pool entries to evict for it."""
+        """Validate and add a statement. `room` is called with its size, and returns the entries to evict for it."""
         statement = item.statement if isinstance(item, CheckedStatement) else item
         self._check_sequence(statement, tip)
         transition = self._pending.begin(tip)
@@ -246,7 +246,7 @@ class Mempool:
         return MempoolFull(what=what, limit=limit, retry_after_seconds=self.retry_after_seconds)
 
     def _reserved_room(self, size: int) -> tuple[PoolEntry, ...]:
-        """Raise MempoolFull if `size` bytes exceed even the extra space for re-added statements. Evict nothing."""
+        """Raise MempoolFull unless a returning statement of `size` bytes fits into the pool plus its reserve."""
         limits = self.limits
         if self.size_bytes + size > limits.bytes + limits.returned_bytes:
             raise self._full("bytes", limits.bytes + limits.returned_bytes)
@@ -257,10 +257,9 @@ class Mempool:
     # Acknowledgement
 
     def acknowledged_with(self, leaves: Iterable[bytes]) -> tuple[Statement, ...]:
-        """Return the statements that must be stored before `leaves` can be acknowledged.
+        """Return the statements with the hashes `leaves`, each preceded by its author's earlier pooled ones.
 
-        They include each author's earlier statements, without which the later ones would be invalid after a
-        restart.
+        All must be written to disk together, or the later ones would be invalid after a restart.
         """
         highest: dict[bytes, int] = {}
         for leaf in leaves:
@@ -283,7 +282,7 @@ class Mempool:
                 queue.protected = max(queue.protected, entry.statement.sequence + 1)
 
     def restore(self, statements: Iterable[Statement], tip: TipState) -> tuple[Drop, ...]:
-        """Re-add statements from the store, each author's in sequence order. Return those that were dropped."""
+        """Put statements from disk back into the pool, and return why any failed. Pass them in sequence order."""
         self._check_tip(tip)
         return self._readmit(statements, tip)
 
@@ -325,7 +324,7 @@ class Mempool:
     def _returned(
         self, gone: Iterable[Block], confirmed: Collection[bytes], tip: TipState
     ) -> tuple[list[Statement], list[Drop]]:
-        """Return the unconfirmed statements of the disconnected blocks `gone` that fit, and drops for the rest."""
+        """Split the statements that a reorganisation unconfirmed into those that fit the pool and those dropped."""
         limits = self.limits
         bytes_left = limits.bytes + limits.returned_bytes
         count_left = limits.statements + limits.returned_statements
@@ -345,7 +344,7 @@ class Mempool:
         return returned, lost
 
     def _remove_confirmed(self, queue: AuthorQueue, confirmed: set[bytes], tip: TipState) -> Iterator[Drop]:
-        """Remove an author's statements whose sequence numbers are used up. Yield a `Drop` for each unmined one."""
+        """Remove an author's statements whose sequence numbers the chain has used. Yield a `Drop` if not mined."""
         base = tip.state.next_sequence(queue.entries[0].statement.author)
         while queue.entries and queue.entries[0].statement.sequence < base:
             entry = queue.pop_first()
@@ -354,7 +353,7 @@ class Mempool:
                 yield self._drop(entry.statement, tip, "sequence-taken", "a block used this sequence number")
 
     def _rebuild(self, returned: list[Statement], tip: TipState) -> tuple[Drop, ...]:
-        """Refill the pool after a reorganisation, with `returned` (from disconnected blocks) first. Return drops."""
+        """Validate the whole pool again after a reorganisation, adding `returned` first. Return what was dropped."""
         waiting = [entry.checked for entry in sorted(self._entries.values(), key=lambda item: item.arrival)]
         acknowledged = {author: queue.protected for author, queue in self._authors.items()}
         self._entries.clear()
@@ -370,7 +369,7 @@ class Mempool:
         return drops
 
     def _readmit(self, items: Iterable[Statement | CheckedStatement], tip: TipState) -> tuple[Drop, ...]:
-        """Re-add statements, retrying those with missing dependencies while there is progress. Return the drops."""
+        """Put statements back into the pool, retrying any that came before a dependency. Return what was dropped."""
         drops: list[Drop] = []
         waiting = list(items)
         while True:
@@ -395,7 +394,7 @@ class Mempool:
         return tuple(drops)
 
     def _drop_invalid(self, queue: AuthorQueue, tip: TipState) -> tuple[Drop, ...]:
-        """Find the earliest expired, unauthorised or invalid statement in an author's queue, and drop from there on."""
+        """Drop an author's first statement that is no longer valid at the tip, and all of that author's later ones."""
         first = queue.entries[0].statement
         held = tip.state.roles_at(first.author, tip.height + 1)
         for index, entry in enumerate(queue.entries):
@@ -414,10 +413,9 @@ class Mempool:
         return ()
 
     def _on_unusable(self, queue: AuthorQueue, tip: TipState, error: RuleViolation) -> tuple[Drop, ...]:
-        """Drop an author's queue because its first statement is invalid.
+        """Drop an author's queue because its first statement is invalid, unless that only lacks a dependency.
 
-        If the statement only lacks a dependency, it is kept while that dependency is pooled, or for
-        `stalled_blocks`.
+        Then it waits as long as the dependency is in the pool, or else for a limited number of blocks.
         """
         entry = queue.entries[0]
         if error.code in FIXABLE and any(item in self._by_id for item in references(entry.checked)):

@@ -40,10 +40,11 @@ class _AuthorCursor:
 def select_statements(
     queues: Iterable[AuthorQueue], pending: PendingChanges, tip: TipState, room: BlockCapacity
 ) -> tuple[Statement, ...]:
-    """Select statements round-robin by author, starting with the author who has waited longest.
+    """Choose the mempool statements for the next block, taking one from each author in turn.
 
-    A statement that is not valid yet is retried after the others, because it may reference one that is
-    selected later. An author whose next statement does not fit gets no more turns.
+    The author who has waited longest goes first. A statement that is not valid yet is retried after the
+    others, because it may reference one that is selected later. An author whose next statement does not fit
+    into the block gets no more turns.
     """
     chosen: list[Statement] = []
     left_bytes = room.max_bytes

@@ -20,31 +20,37 @@ from math import ceil
 from typing import Final
 
 BACKLOG_SECONDS: Final = 2.5
-"""Target time in which the chain should confirm the statements that wait in the mempool.
+"""How many seconds' worth of statements may wait in the mempool, at the rate at which the chain confirms them.
 
-On networks where `BACKLOG_SPACINGS` block intervals take longer, that longer time is the target.
+On a network with slow blocks, two block intervals are used instead if that is longer.
 """
 BACKLOG_SPACINGS: Final = 2
 OWN_MIN: Final = 32
-"""Number of waiting statements that a node's clients are always allowed, before rate-based additions."""
+"""Number of unconfirmed statements that a node's clients may have in the mempool however slow the chain is."""
 IDLE_STATEMENTS: Final = 256
-"""Extra burst of statements allowed on an idle network.
+"""Number of extra statements that clients may submit at once while the network is idle.
 
-It is reduced by the statements confirmed in the last `IDLE_SECONDS`, and by those waiting from other nodes.
+Each statement that was confirmed recently, or that another node relayed and still waits, reduces it by one.
 """
 IDLE_SECONDS: Final = 10.0
 POOL_BACKLOG_FACTOR: Final = 4.0
-"""Mempool size at which clients' submissions are refused, as a multiple of the target backlog.
+"""How many times the normal backlog the mempool may hold before this node refuses all its clients.
 
-The target backlog is what the chain confirms in a few seconds, but at least `IDLE_STATEMENTS`. Statements
-relayed by peers count towards the size.
+The normal backlog is what the chain confirms in a few seconds, but at least 256 statements. Statements
+relayed by peers count too.
 """
 RESERVE: Final = 0.5
-"""Extra capacity reserved for authors with few waiting statements, as a fraction of the node's allowance."""
+"""Fraction by which a node's limit on its clients' waiting statements may be exceeded for light users.
+
+Only authors with few waiting statements may use this reserve, so that a busy one cannot lock them out.
+"""
 RATE_BLOCKS: Final = 6
 """Number of recent blocks over which confirmation rates are measured."""
 RATE_SECONDS_MIN: Final = 1.0
-"""Shortest period over which a rate is measured, because blocks arrive almost at once during catch-up."""
+"""Shortest period over which the rate of confirmed statements is measured.
+
+While a node catches up, blocks arrive almost at once, which would give an absurdly high rate.
+"""
 RETRY_SECONDS_MAX: Final = 60
 
 
@@ -103,7 +109,7 @@ class Allowance:
         self._own_left = 0
 
     def keep(self, leaves: Container[bytes]) -> None:
-        """Forget all statements that are not in `leaves`, after the pool has been rebuilt."""
+        """Stop counting the clients' statements that have left the pool. `leaves` has the hashes of those still in it."""
         for leaf in [leaf for leaf in self._own if leaf not in leaves]:
             self.on_left(leaf)
 

@@ -1,6 +1,7 @@
-"""Builds proofs that a pixel hash is not registered, anchored at the newest checkpoint or at the tip.
+"""Builds proofs that no image with a given pixel hash is registered.
 
-Clients verify them with `consensus.audit.absence_file`.
+A proof holds as of one block: the newest checkpoint if possible, otherwise the tip. Clients verify it with
+`consensus.audit.absence_file`.
 """
 
 from __future__ import annotations
@@ -42,10 +43,13 @@ class AbsenceUnprovable(Exception):
 
 
 class AbsenceProver:
-    """Builds proofs of absence one at a time, because the first after start-up reads all records. Thread-safe."""
+    """Builds proofs that an image is not registered. Thread-safe.
+
+    Only one proof is built at a time, because the first one after start-up reads the whole image index.
+    """
 
     def __init__(self, links: LinkProver | None = None) -> None:
-        """`links` supplies the checkpoint chain. By default, a new `LinkProver` is created."""
+        """`links` builds the chain of checkpoints from the genesis that proofs include. By default, one is created."""
         self._links = links or LinkProver()
         self._lock = Lock()
 
@@ -82,7 +86,11 @@ class _AbsenceCollector:
         self._pixel_hash = pixel_hash
 
     def collect(self, state: StateReader, anchor: SealedHeader, links: tuple[CheckpointLink, ...]) -> bytes:
-        """Return the encoded proof anchored at the block `anchor`. `state` must be the state after that block."""
+        """Return an encoded proof that the image was not registered as of the block `anchor`.
+
+        `state` must be the ledger state after that block. `links` are the checkpoints that lead to it, if
+        any.
+        """
         if not has_v2_rules(anchor.header.version) or not anchor.height:
             raise AbsenceUnprovable(
                 "records-not-committed",

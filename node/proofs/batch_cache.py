@@ -1,7 +1,7 @@
 """Caches decoded batches, because audits often ask for many images of the same batch.
 
-An entry contains what all records of a batch share at one tip. Request handlers add the parts that they
-compute.
+An entry also holds results that are the same for all images of the batch, such as most of a proof file.
+Request handlers add these as they compute them, and they are valid until the tip changes.
 """
 
 from __future__ import annotations
@@ -26,12 +26,18 @@ _OWN_BYTES: Final = 4_096
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SharedProofParts:
-    """The encoded parts of a proof file before and after the record, which all records of a batch share."""
+    """The bytes of a proof file that are the same for all images of a batch.
+
+    They come before and after the part that describes the individual image.
+    """
 
     before: bytes
     after: bytes
     counted_at: bytes | None
-    """Hash of the block whose state proves whether an image was withdrawn or attested. None in protocol version 1."""
+    """Hash of the block against which to prove whether each image was withdrawn or attested (reproduced).
+
+    It is None in protocol version 1, which has no such proofs.
+    """
 
     @property
     def byte_count(self) -> int:
@@ -51,13 +57,19 @@ class CachedBatch:
     batch: BatchHeader
     records: Records
     named: frozenset[int]
-    """Indexes of records with their own withdrawal, erasure or attestation. All others share the cached results."""
+    """Positions in the batch of the images that were individually withdrawn, erased or attested (reproduced).
+
+    The cached results apply only to the other images.
+    """
     claim: dict[str, Any] | None = None
-    """The cached API description of a record that is not in `named`."""
+    """The API's description of one image's registration, cached as a model for the batch's other images."""
     told: tuple[str, str] | None = None
-    """The JSON text of `claim`, split into the parts before and after the record's own fields."""
+    """Cached JSON text that describes a registration in this batch: the text before and after the image's fields."""
     around: dict[bool, SharedProofParts] = field(default_factory=dict)
-    """The shared parts of proof files for records not in `named`, keyed by whether a checkpoint chain was requested."""
+    """The cached bytes that the proof files of this batch's images have in common.
+
+    The key says whether they are for proof files that were requested with a chain of checkpoints.
+    """
     _tree: Tree | None = None
     _growing: Lock = field(default_factory=Lock, compare=False)
 
@@ -116,7 +128,10 @@ class BatchCache:
             return kept
 
     def keep(self, place: Place, opened: CachedBatch) -> None:
-        """Cache a new or grown batch, evicting the least recently used ones to stay within the memory limit."""
+        """Put a batch into the cache, or account for results that were added to its entry.
+
+        The least recently used batches are evicted to stay within the memory limit.
+        """
         with self._lock:
             self._kept.pop(place, None)
             self._kept[place] = opened

@@ -1,4 +1,4 @@
-"""Caches old links of the checkpoint chain in a file.
+"""Saves the proofs of old checkpoints in a file, so that a node need not rebuild them after a restart.
 
 Rebuilding them is slow, and impossible once the data is pruned. The file is verified like untrusted input
 when it is read, so damage only costs a rebuild.
@@ -23,13 +23,13 @@ from ...consensus.params import Genesis
 from ...media.files.atomic_write import Durability, write_file
 
 LinkCache = dict[tuple[bytes, AdministratorSet], CheckpointLink]
-"""Checkpoint links by block hash and by the set of administrators whose votes count."""
+"""Proofs of checkpoints, each keyed by its block's hash and the set of administrators whose votes count."""
 
 _MAX_BYTES = MAX_LINKS * (MAX_LINK_BYTES + MAX_KEYS * HASH_BYTES + 16)
 
 
 def read_links(path: Path, genesis: Genesis) -> LinkCache:
-    """Load the cached checkpoint links, stopping at the first invalid one. A missing file gives none."""
+    """Load the saved proofs of checkpoints, stopping at the first invalid one. A missing file gives none."""
     found: LinkCache = {}
     try:
         for item in as_list(unpack(path.read_bytes(), max_bytes=_MAX_BYTES), "links", max_items=MAX_LINKS):

@@ -47,16 +47,22 @@ from .evidence import collect_evidence, collect_linked_evidence
 from .past_state import REVOCATION_BUCKETS, ROOT_KEY, OverlaidState, PastState, SavedPastState
 
 BLOCKS_BACK_MAX: Final = 250_000
-"""Furthest that the state is rewound for the newest checkpoint: a month of blocks, a few seconds of work."""
+"""Maximum number of blocks that are undone to reconstruct the ledger state at the newest checkpoint.
+
+That is a month of blocks, and a few seconds of work.
+"""
 
 OLD_BLOCKS_BACK_MAX: Final = 4_000_000
-"""Furthest that the state is rewound for older checkpoints: over a year of blocks, half a minute of work.
+"""Maximum number of blocks that are undone to find out who the administrators were at an older checkpoint.
 
-Only their administrators are needed, not their whole state.
+That is over a year of blocks, and half a minute of work. The rest of that ledger state is not needed.
 """
 
 PATIENCE_SECONDS: Final = 1.0
-"""How long a request waits while another builds the checkpoint chain, before it is answered without one."""
+"""How long a request for a proof waits while another request is building the chain of checkpoints.
+
+After that, it is answered without that chain.
+"""
 
 CHANGES_MAX: Final = 200_000
 """Maximum number of entries in which a rewound state may differ from the tip's.
@@ -66,25 +72,31 @@ That many take about 60 MB of memory.
 
 
 Linked = tuple[PastState, tuple[CheckpointLink, ...]]
-"""The state after the newest checkpoint, and the checkpoint chain that leads to it."""
+"""The ledger state at the newest checkpoint, and the proofs of the checkpoints that lead there from the genesis."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PlannedLink:
-    """A planned link of the checkpoint chain: a block, and the administrators whose votes count for it."""
+    """A checkpoint that was chosen for a proof file, before its votes are collected.
+
+    `known` are the administrators whom an auditor trusts on reaching it, so only their votes count.
+    """
 
     height: int
     block_hash: bytes
     known: AdministratorSet
     quorum: int
     skipped: frozenset[AdministratorSet] = frozenset()
-    """The administrator sets after checkpoints skipped since the previous link. An auditor may trust any of them."""
+    """The sets of administrators in office at checkpoints that the proof leaves out just before this one.
+
+    An auditor may already trust any of these sets, so each must have a quorum among this checkpoint's voters.
+    """
 
     def is_signed(self, genesis: Genesis, voters: AbstractSet[bytes]) -> bool:
-        """Return whether `voters` suffice to confirm this checkpoint.
+        """Return whether the votes of `voters` are enough to convince an auditor of this checkpoint.
 
-        They must include a quorum of the administrators known before it (`known`), and of each set of
-        administrators in `skipped`.
+        The voters must include a quorum of the administrators at the proof's previous checkpoint. They must
+        also include a quorum of the administrators at each checkpoint that the proof leaves out in between.
         """
         counting = voters & self.known.keys
         return all(
@@ -98,10 +110,11 @@ class PlannedLink:
 
 
 CheckpointPaths = dict[tuple[AdministratorSet, frozenset[AdministratorSet]], tuple[PlannedLink, ...]]
-"""The shortest checkpoint chains from the genesis found so far.
+"""The working table of the search for the fewest checkpoints that lead from the genesis to the newest one.
 
-Each is keyed by the set of administrators after its last checkpoint, and the sets of administrators of the
-later checkpoints that it skips.
+Each value is the shortest sequence of checkpoints found so far for its key. The key has two parts: the
+administrators in office at the end of the sequence, and those in office at later checkpoints that it leaves
+out.
 """
 
 
@@ -113,12 +126,15 @@ def plan_links(
     *,
     for_every_auditor: bool = False,
 ) -> tuple[PlannedLink, ...]:
-    """Return the shortest checkpoint chain from the genesis to the highest reachable checkpoint, lowest first.
+    """Choose the fewest checkpoints with which an auditor can get from the genesis to the newest possible one.
 
-    `endorsed` must ascend by height. `quorums` maps the height of each change of the quorum to the new value.
-    The search keeps the shortest path to each set of administrators and its quorum. With `for_every_auditor`,
-    a step may skip a checkpoint only if a quorum of the administrators after that checkpoint signed it too
-    (`SeenLink.accept`).
+    Each must be signed by a quorum of the administrators in office at the previous one. The result is lowest
+    first.
+
+    `endorsed` lists the blocks that received votes, by ascending height. `quorums` maps the height of each
+    change of the quorum to the new value. `for_every_auditor` also serves auditors who start from a later
+    checkpoint. A checkpoint is then left out only if a quorum of its administrators signed the next chosen
+    one too (see `SeenLink.accept`).
     """
     ways: CheckpointPaths = {(AdministratorSet.of(genesis), frozenset()): ()}
     highest: tuple[PlannedLink, ...] = ()
@@ -152,9 +168,9 @@ def plan_links(
 
 
 def _skipping(ways: CheckpointPaths, board: AdministratorSet) -> CheckpointPaths:
-    """Return the candidate checkpoint chains `ways`, noting that each skips a checkpoint.
+    """Return the candidate sequences of checkpoints in `ways`, updated to leave out one more checkpoint.
 
-    `board` is the set of administrators after the skipped checkpoint.
+    `board` are the administrators in office at that checkpoint. They must approve whichever one comes next.
     """
     found: CheckpointPaths = {}
     for (known, skipped), steps in ways.items():
@@ -174,20 +190,30 @@ def _keep_shorter(
 
 
 class LinkProver:
-    """Builds proof files anchored at the newest checkpoint, and caches the checkpoint chain. Thread-safe."""
+    """Builds proof files that an auditor can verify with only the genesis file. Thread-safe.
+
+    Such a file includes the checkpoints that lead from the genesis to the newest one. They are cached here.
+    """
 
     def __init__(self, kept: Path | None = None) -> None:
-        """`kept`, if given, is the file in which old links are cached across restarts."""
+        """`kept`, if given, is the file in which the proofs of old checkpoints are saved across restarts."""
         self._lock = Lock()
         self._file = kept
         self._planned: tuple[bytes | None, list[tuple[PlannedLink, ...]]] = (None, [])
-        """The root of the parameters tree when the plans were made, and the plans in order of preference."""
+        """The cached choices of checkpoints to include in proofs, best first.
+
+        They are paired with the hash of the state that holds the votes, and are recomputed when that hash
+        changes.
+        """
         self._links: LinkCache | None = None
         self._kept: tuple[SealedHeader, SavedPastState] | None = None
-        """An earlier tip, and the newest checkpoint's state as a difference from that tip's state."""
+        """The cached ledger state at the newest checkpoint, with the tip from which it was reconstructed."""
 
     def prove(self, chain: ChainReader, place: RecordPlace) -> bytes:
-        """Return a record's proof file, anchored at the newest checkpoint if that covers it, else at the tip.
+        """Return the proof file for the image registered at `place`.
+
+        The proof leads to the newest checkpoint if the image was registered by then, and otherwise to the
+        tip.
 
         Raises:
             EvidenceUnavailable: no record is there, or its block's body was pruned.
@@ -198,10 +224,11 @@ class LinkProver:
         return collect_linked_evidence(chain, place, *found).encode()
 
     def newest(self, chain: ChainReader, height: int = 0) -> tuple[Linked | None, bool]:
-        """Return the newest checkpoint's state and chain, and whether this result may be cached for the tip.
+        """Return what a proof needs about the newest checkpoint, and whether that answer may be cached.
 
-        The first value is None if no provable checkpoint covers `height`. The result is (None, False) if
-        another request held the lock for too long.
+        The first value is the ledger state at the checkpoint, with the checkpoints that lead to it. It is
+        None if this node cannot prove a checkpoint at or above `height`. The second value is False only if
+        the call gave up waiting for another request. Otherwise the answer holds until the tip changes.
         """
         if not self._lock.acquire(timeout=PATIENCE_SECONDS):
             return None, False
@@ -233,10 +260,10 @@ class LinkProver:
         return None
 
     def _plans(self, chain: ChainReader) -> list[tuple[PlannedLink, ...]]:
-        """Return the candidate checkpoint chains in order of preference.
+        """Return the possible choices of checkpoints to include in a proof, best first.
 
-        The chain that every auditor can follow comes first, if it reaches as high. The last is the shortest
-        one, for auditors who start from the genesis.
+        The best choice also serves auditors who start from a later checkpoint. It is offered only if it ends
+        at the same height as the fallback, the shortest sequence for auditors who start from the genesis.
         """
         root = chain.reader.get(Table.PARAMETERS_TREE, ROOT_KEY)
         if self._planned[0] != root or not self._planned[1]:
@@ -267,7 +294,10 @@ class LinkProver:
     def _collect(
         self, chain: ChainReader, steps: tuple[PlannedLink, ...], last: PastState
     ) -> tuple[CheckpointLink, ...]:
-        """Build the proof of each checkpoint in `steps` that is not cached. Save all but the newest to disk."""
+        """Return the proof of each checkpoint in `steps`, building those that are not cached.
+
+        `last` is the ledger state at the newest one. The proofs of the older ones are also saved to disk.
+        """
         links, state, is_new = self._links, last, False
         if links is None:
             links = {} if self._file is None else read_links(self._file, _genesis(chain))
@@ -296,10 +326,10 @@ def _genesis(chain: ChainReader) -> Genesis:
 
 
 def _rewind(state: PastState, height: int, blocks_max: int) -> None:
-    """Rewind `state` to `height`.
+    """Turn `state` back to what it was after the block at `height`.
 
-    Raises EvidenceUnavailable if that takes more than `blocks_max` blocks or `CHANGES_MAX` changed entries,
-    or if undo data is missing.
+    Raises EvidenceUnavailable if that would undo more than `blocks_max` blocks or take too much memory, or if
+    undo data is missing.
     """
     if state.height - height > blocks_max:
         raise EvidenceUnavailable(f"the state after block {height}")

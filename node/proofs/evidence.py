@@ -56,7 +56,7 @@ __all__ = ["EvidenceUnavailable", "build_evidence", "collect_evidence", "collect
 
 
 def build_evidence(chain: ChainReader, place: RecordPlace) -> bytes:
-    """Return the encoded proof file for the record at `place`, anchored at the tip.
+    """Return the encoded proof file that shows that the image at `place` is registered as of the current tip.
 
     Raises:
         EvidenceUnavailable: no record is there, or its block's body was pruned.
@@ -65,7 +65,7 @@ def build_evidence(chain: ChainReader, place: RecordPlace) -> bytes:
 
 
 def collect_evidence(chain: ChainReader, place: RecordPlace) -> Evidence:
-    """Return the evidence for the record at `place`, anchored at the tip. Raises EvidenceUnavailable."""
+    """Collect the proof that the image at `place` is registered as of the tip. Raises EvidenceUnavailable."""
     tip = sealed_header(chain, chain.tip_hash())
     return _EvidenceCollector(chain, chain.reader, tip).collect(place)
 
@@ -73,9 +73,10 @@ def collect_evidence(chain: ChainReader, place: RecordPlace) -> Evidence:
 def collect_linked_evidence(
     chain: ChainReader, place: RecordPlace, state: PastState, links: tuple[CheckpointLink, ...]
 ) -> Evidence:
-    """Return the evidence for a record, anchored at the last checkpoint in `links`.
+    """Collect the proof that the image at `place` is registered as of a checkpoint.
 
-    `state` must be the state after that checkpoint's block.
+    `links` are the checkpoints that lead from the genesis to that one. `state` must be the ledger state after
+    its block.
 
     Raises:
         EvidenceUnavailable: no record is there, or its block's body was pruned.
@@ -86,9 +87,10 @@ def collect_linked_evidence(
 
 
 def prove_counts(state: StateReader, batch: bytes, index: int, pixel_hash: bytes) -> Counts:
-    """Prove what the ledger state records about withdrawals and attestations of image `index` in `batch`.
+    """Return Merkle proofs of whether image number `index` in `batch` was withdrawn, and whether it was attested.
 
-    The state has such entries since protocol version 2.
+    An attestation says that somebody generated the same pixels again. The ledger state records both since
+    protocol version 2.
     """
     return Counts(
         withdrawn=_prove(state, Bucket.STAGES, withdrawn_key(batch, index)),
@@ -104,7 +106,7 @@ class _EvidenceCollector:
     """Assembles the evidence for one record, caching the block bodies that it reads."""
 
     def __init__(self, chain: ChainReader, state: StateReader, anchor: SealedHeader) -> None:
-        """All proofs lead to the block `anchor`. `state` must be the state after that block."""
+        """`anchor` is the block against which the auditor will verify everything. `state` is the state after it."""
         self.chain = chain
         self.state = state
         self.mentions = RelatedStatements(chain)
@@ -214,7 +216,10 @@ class _EvidenceCollector:
         return CheckpointProof(entry=entry, path=prove_history(self.state, height))
 
     def _related(self, batch: Statement, record: Record, index: int) -> list[PlacedStatement]:
-        """Return the distinct statements of a record's provenance that fit into a proof file, most important first."""
+        """Return the statements about an image's origin and status to put into its proof file.
+
+        The most important come first, and those that exceed the file's limits are left out.
+        """
         included: dict[bytes, PlacedStatement] = {}
         for found in self._groups(batch, record, index):
             group = tuple(item for item in found if item[0].height <= self.anchor.height)
@@ -228,10 +233,10 @@ class _EvidenceCollector:
         return list(included.values())
 
     def later(self, included: Evidence, link: CheckpointLink) -> tuple[Statement, ...]:
-        """Return the withdrawals above the anchor that target a statement in the evidence.
+        """Return the withdrawals that affect a proof but are newer than the checkpoint on which it is based.
 
-        Only those by the target's author or by an administrator at the anchor are included, because the proof
-        cannot show anyone else's authority.
+        A withdrawal is included only if it is signed by the withdrawn statement's author, or by an
+        administrator as of that checkpoint. The proof cannot show anyone else's authority.
         """
         authors = {
             proof.statement.id: proof.statement.author for proof in (included.batch, *included.statements)
@@ -245,9 +250,11 @@ class _EvidenceCollector:
         return tuple(dict.fromkeys(found))[:MAX_LATER]
 
     def _groups(self, batch: Statement, record: Record, index: int) -> Iterator[tuple[PlacedStatement, ...]]:
-        """Yield related statements in groups that must be included together, such as a stage and its withdrawals.
+        """Yield the statements about an image's origin and status, most important first.
 
-        The batch's own stages and withdrawals come first and always fit. Third parties' statements come last.
+        They come in groups that a proof file must include whole or not at all, such as a training step and
+        its withdrawals. The steps that the batch cites and the batch's own withdrawals come first and always
+        fit. Third parties' statements come last.
         """
         header = batch.header.batch
         named = () if header is None else (header.model, header.clustering, header.filter)
@@ -267,7 +274,10 @@ class _EvidenceCollector:
         yield from map(self._with_retractions, others)
 
     def _naming(self, author: bytes) -> tuple[PlacedStatement, ...]:
-        """Return the statements that gave the author a display name, or none if pruned: the name is optional."""
+        """Return the statements that gave the key `author` its display name.
+
+        If they were pruned, the result is empty, because a proof is valid without the name.
+        """
         found = naming_statements(self.chain, StateView(self.chain.reader), author)
         try:
             for place, _ in found:
@@ -287,7 +297,7 @@ class _EvidenceCollector:
             yield place, self._statement(place)
 
     def _inputs(self, statements: Iterator[Statement]) -> Iterator[PlacedStatement]:
-        """Yield the input stages of `statements` transitively, breadth first."""
+        """Yield all earlier steps of production (stages) that `statements` build on, nearest first."""
         waiting = list(statements)
         seen = {statement.id for statement in waiting}
         while waiting and len(seen) <= MAX_STATEMENTS:

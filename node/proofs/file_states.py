@@ -1,7 +1,8 @@
-"""Determines from the chain whether an image file is public, private, unpublished, withdrawn or erased.
+"""Determines from the chain whether a node may serve an image file.
 
-Anyone can register any hash, so only registrations by the key that registered a file first count. Calls read
-the store, so make them in an executor.
+A file is public, private (served only encrypted), unpublished (registered, but kept by no node), withdrawn or
+erased. Anyone can register any hash, so only registrations by the key that registered a file first count.
+Calls read the store, so make them in an executor.
 """
 
 from __future__ import annotations
@@ -25,16 +26,17 @@ BATCHES_KEPT: Final = 4_096
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchChoice:
-    """A batch's author, and the publication level that the author chose for its files."""
+    """A batch's author, and whether that author wants its image files served openly, encrypted or not at all."""
 
     author: bytes
     publication: Publication
 
     @classmethod
     def of(cls, chain: ChainReader, header: StatementHeader, model: Statement | None = None) -> BatchChoice:
-        """Read a batch's author and publication level from its header and from the model that it references.
+        """Read who signed a batch, and whether its files are to be served openly, encrypted or not at all.
 
-        Pass the statement that registers the model as `model` if it is not on the chain yet.
+        The choice is recorded in the batch's header and in the statement that registers its generator model.
+        Pass that statement as `model` if it is not on the chain yet.
         """
         batch = header.batch
         if model is None and batch is not None and batch.public and batch.model != ABSENT:
@@ -48,7 +50,7 @@ class BatchChoice:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FileStatus:
-    """The publication state of a registered file, and the key that controls it."""
+    """Whether a registered file is public, private, withdrawn and so on, and which key decides that."""
 
     state: FileState
     author: bytes
@@ -61,10 +63,10 @@ class _BatchStatus:
     block_hash: bytes | None
     choice: BatchChoice
     tip: bytes = b""
-    """Hash of the tip at which `withdrawn` and `erased` were read."""
+    """Hash of the chain's tip when this batch's withdrawals and erasures were last looked up."""
     withdrawn: frozenset[int | None] = frozenset()
     erased: frozenset[int | None] = frozenset()
-    """Indexes of the erased records, where None means the whole batch. `withdrawn` has the same form."""
+    """Positions in the batch of the images whose files must be erased. The element None means all of them."""
 
 
 class FileStates:
@@ -105,7 +107,10 @@ class FileStates:
         return None if found is None else found.state
 
     def publication_at(self, chain: ChainReader, place: Place) -> Publication:
-        """Return the publication level of the batch at `place`, ignoring other batches with the same files."""
+        """Return whether the batch at `place` asks for its files to be served openly, encrypted or not at all.
+
+        Other batches that register the same files are ignored.
+        """
         return self._batch(chain, place).choice.publication
 
     def _batch(self, chain: ChainReader, place: Place) -> _BatchStatus:

@@ -29,7 +29,10 @@ class Naming:
 
 
 def names_of(chain: ChainReader, state: StateView) -> dict[bytes, str]:
-    """Return each named key's newest name, ignoring names that resemble another key's older one."""
+    """Return the current display name of each key that has one.
+
+    A name is ignored if it could be confused with one that another key got earlier.
+    """
     names: dict[bytes, str] = {}
     for naming in sorted(_namings(chain, state, b""), key=lambda item: (item.since, item.proposal)):
         others = (name for key, name in names.items() if key != naming.key)

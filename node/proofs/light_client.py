@@ -1,6 +1,7 @@
-"""Builds proofs for light clients: of a key's role at the tip, and that each header's producer was authorised.
+"""Builds proofs for light clients, which follow the chain's headers without downloading its blocks.
 
-Clients verify them with `consensus.audit.state_proof` and `consensus.audit.light_client`.
+One kind proves a key's role at the tip. The other proves that each header was signed by a key that was
+allowed to. Clients verify them with `consensus.audit.state_proof` and `consensus.audit.light_client`.
 """
 
 from __future__ import annotations
@@ -19,11 +20,11 @@ from .past_state import ROOT_KEY, PastState, SavedPastState, sealed_header
 __all__ = ["MARK_BLOCKS", "ROOT_KEY", "HeaderProver", "PastState", "prove_role"]
 
 MARK_BLOCKS: Final = 4_096
-"""Interval, in blocks, at which past states are cached while rewinding from the tip."""
+"""Number of blocks between the cached copies of past ledger states, which speed up proofs for old headers."""
 
 
 def prove_role(chain: ChainReader, role: Role, key: bytes) -> bytes:
-    """Return an encoded proof of the tip's state entry for this role and key.
+    """Return an encoded Merkle proof of whether and when `key` has had `role`, as of the chain's tip.
 
     Raises:
         StoreDamaged: the tip's header is not stored.
@@ -32,10 +33,10 @@ def prove_role(chain: ChainReader, role: Role, key: bytes) -> bytes:
 
 
 class HeaderProver:
-    """Serves pages of active headers, each with proof that its producer was authorised. Thread-safe.
+    """Gives light clients block headers, each with proof that its signer was allowed to mine it. Thread-safe.
 
-    Old headers need the state rewound a long way, so intermediate states are cached. Each is kept as its
-    difference from the state after `_base`, an earlier tip.
+    The proof for an old header needs the ledger state of that time, which is reconstructed by undoing blocks.
+    That is slow, so some past states are cached, each as its difference from the state at a recent tip.
     """
 
     def __init__(self, mark_blocks: int = MARK_BLOCKS) -> None:
@@ -46,9 +47,9 @@ class HeaderProver:
         self._marks: dict[int, SavedPastState] = {}
 
     def prove(self, chain: ChainReader, first: int, count: int) -> tuple[ProvenHeader, ...]:
-        """Return up to `count` proven headers in ascending order, starting at height `first` (1 or more).
+        """Return up to `count` headers from the height `first` (1 or more) up, with proof that their signers may mine.
 
-        A producer's role is proven only once for each root of the roles tree.
+        The proof for a signer is not repeated in later headers, unless the network's roles have changed.
 
         Raises:
             EvidenceUnavailable: undo data is missing, for example because the node started from a later

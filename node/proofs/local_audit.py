@@ -30,10 +30,11 @@ def judge_places(
     change: str = "",
     search: Search | None = None,
 ) -> tuple[Judgement, tuple[RecordPlace, ...]]:
-    """Evaluate an image's registrations, given oldest first. Return the result and the positions evaluated.
+    """Audit an image against this node's chain. `places` are the image's registrations, oldest first.
 
-    Pruned registrations are skipped. The oldest one decides the result, so if it is pruned, none is
-    evaluated. `distance`, `change` and `search` are as in `consensus.audit.judgement.judge`.
+    Returns the result and the registrations that were evaluated. Pruned ones are skipped. The oldest decides
+    the result, so if that is pruned, none is evaluated. `distance`, `change` and `search` are passed on to
+    `consensus.audit.judgement.judge`.
     """
     found: dict[RecordPlace, Evidence] = {}
     for place in islice(places, JUDGED_MAX):

@@ -1,7 +1,7 @@
-"""Reconstructs earlier ledger states by applying undo data to the tip's state, block by block.
+"""Reconstructs the ledger state as it was at an earlier block, by undoing blocks in memory.
 
-The store keeps only the current state. A proof needs a few buckets of an earlier state in full and only the
-tree roots of the others, so nothing else is tracked.
+The store keeps only the current state. A proof needs a few tables (buckets) of the earlier state in full, and
+only the Merkle roots of the others, so nothing else is reconstructed.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ ROOT_KEY: Final = sparse_merkle.node_key(0, 0)
 AUTHORITY_BUCKETS: Final = frozenset(
     {Bucket.ROLES, Bucket.ROLES_TREE, Bucket.META_STATE, Bucket.RECORD_INDEX}
 )
-"""The state buckets needed to prove roles and the set of registered records."""
+"""The tables of the ledger state that are needed to prove who had which role, and which images were registered."""
 
 REVOCATION_BUCKETS: Final = AUTHORITY_BUCKETS | {
     Bucket.STAGES,
@@ -53,19 +53,25 @@ class OverlaidState:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SavedPastState:
-    """A saved past state: its block, and the entries in which it differs from a tip's state."""
+    """A cached copy of the ledger state at an earlier block.
+
+    To save memory, it holds only the entries that differ from the state at the tip when it was saved.
+    """
 
     block: SealedHeader
     changed: dict[tuple[Bucket, bytes], bytes | None]
 
     def on(self, newer: dict[tuple[Bucket, bytes], bytes | None]) -> SavedPastState:
-        """Rebase this state onto a later tip. `newer` is how the old tip's state differs from the new tip's."""
+        """Return this saved state expressed as a difference from a newer tip.
+
+        `newer` has the entries in which the previous tip's state differs from the newer tip's.
+        """
         return SavedPastState(block=self.block, changed={**newer, **self.changed})
 
 
 @dataclass(frozen=True, slots=True)
 class _RawHeader:
-    """A block passed while rewinding. Its header stays encoded, because there may be hundreds of thousands."""
+    """A block header that is kept encoded, because undoing blocks may pass hundreds of thousands of them."""
 
     block_hash: bytes
     sealed: bytes
@@ -90,12 +96,15 @@ class PastState:
     """A partial view of the ledger state after an earlier active block, reached by rewinding from the tip."""
 
     def __init__(self, chain: ChainReader, whole: frozenset[Bucket] = AUTHORITY_BUCKETS) -> None:
-        """Start at the tip of `chain`, which must stay open. Only the buckets in `whole` are tracked in full."""
+        """Start with the ledger state at the tip of `chain`, which must stay open.
+
+        Only the tables in `whole` can be read in full at earlier blocks. Of the others, only the roots can.
+        """
         self._chain = chain
         self._whole = whole
         self._root_only = frozenset(TREES.values()) - whole
         self.changed: dict[tuple[Bucket, bytes], bytes | None] = {}
-        """The tracked entries in which this state differs from the tip's."""
+        """The entries that had another value at this earlier block than at the tip, with that earlier value."""
         self._at = _RawHeader.of(chain, chain.tip_hash())
 
     @property
@@ -128,7 +137,7 @@ class PastState:
         self._at = _RawHeader.of(self._chain, self._at.previous)
 
     def jump(self, mark: SavedPastState) -> None:
-        """Move directly to a saved state, which must be relative to the same tip."""
+        """Go straight to a saved earlier state instead of undoing blocks. It must be a difference from the same tip."""
         self._at, self.changed = _RawHeader(mark.block.hash, mark.block.encode()), dict(mark.changed)
 
     def get(self, bucket: Bucket, key: bytes, /) -> bytes | None:

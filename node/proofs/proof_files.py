@@ -1,6 +1,6 @@
-"""Serves proof files, reusing the parts that all records of a batch share until the tip changes.
+"""Builds proof files quickly, by reusing the bytes that are the same for all images of a batch.
 
-`evidence` and `links` collect the contents.
+Those bytes are cached until the tip changes. `evidence` and `checkpoint_chain` collect the contents.
 """
 
 from __future__ import annotations
@@ -19,14 +19,15 @@ class ProofFiles:
     """Builds proof files, with a cache of their shared parts. Thread-safe."""
 
     def __init__(self, links: LinkProver | None = None, batches: BatchCache | None = None) -> None:
-        """`links` and `batches` are caches to share. By default, new ones are created."""
+        """`links` supplies checkpoint proofs and `batches` caches decoded batches. By default, both are created."""
         self._links = links or LinkProver()
         self._batches = batches or BatchCache()
 
     def prove(self, chain: ChainReader, place: RecordPlace, *, linked: bool) -> bytes:
-        """Return the proof file of the record at `place`.
+        """Return the proof file for the image registered at `place`.
 
-        With `linked`, it is anchored at the newest checkpoint if that covers the record.
+        The proof leads to the tip. With `linked`, it leads to the newest checkpoint instead, if the image was
+        registered by then, and includes the checkpoints from the genesis to that one.
 
         Raises:
             EvidenceUnavailable: no record is there, or its block's body was pruned.

@@ -20,10 +20,10 @@ from ...consensus.statement import ABSENT, Statement
 from ..index.chain_index import ChainReader, Place, pick_statement
 
 ATTESTATIONS_REPORTED: Final = 8
-"""Maximum number of third-party attestations reported for one record, at most one per author."""
+"""Maximum number of third parties' claims to have reproduced an image that are reported, one per author."""
 
 MEASUREMENTS_EACH: Final = 3
-"""Maximum number of measurements of one model that are reported per author and stage type."""
+"""Maximum number of published measurements of a model that are reported for each author and kind of measurement."""
 
 THIRD_PARTY_MEASUREMENTS_REPORTED: Final = 16
 """Maximum number of measurements of one model that are reported from all third parties together."""
@@ -38,7 +38,7 @@ class RelatedStatements:
     """Finds statements that refer to a given one, in one snapshot. The last block read is cached."""
 
     def __init__(self, chain: ChainReader) -> None:
-        """The reader of `chain` must stay open."""
+        """`chain` is a snapshot of the chain, and must stay open while this object is used."""
         self._chain = chain
         self._height = -1
         self._statements: tuple[Statement | None, ...] = ()
@@ -58,7 +58,10 @@ class RelatedStatements:
         return tuple(found.values())
 
     def withdrawals(self, batch: bytes) -> dict[int | None, tuple[Statement, ...]]:
-        """Return all withdrawals in a batch by record index. The key None means the whole batch."""
+        """Return the statements that withdraw a batch or any of its images.
+
+        They are keyed by the image's index in the batch. The key None means the whole batch.
+        """
         found: dict[int | None, dict[bytes, Statement]] = {}
         for _, statement in self._naming(batch, Kind.RETRACT, blocks_max=None):
             payload = statement.decode_payload()
@@ -75,7 +78,10 @@ class RelatedStatements:
         return tuple(item for item in found if item is not None)
 
     def attestations(self, batch: Statement, record: int, pixel_hash: bytes) -> tuple[PlacedStatement, ...]:
-        """Return the attestations of one record with this pixel hash. One by the batch's own author comes last."""
+        """Return the statements in which somebody attests to having generated an image again with the same pixels.
+
+        `record` is the image's index in `batch`. An attestation by the batch's own author comes last.
+        """
         found: dict[bytes, PlacedStatement] = {}
         own: dict[bytes, PlacedStatement] = {}
         for place, statement in self._naming(batch.id, Kind.ATTESTATION, blocks_max=BLOCKS_OPENED_MAX):
@@ -93,7 +99,7 @@ class RelatedStatements:
         return (*islice(found.values(), ATTESTATIONS_REPORTED), *own.values())
 
     def records(self, batch: bytes) -> frozenset[int]:
-        """Return the indexes of a batch's records that have their own withdrawal, erasure or attestation."""
+        """Return the positions in a batch of the images that were individually withdrawn, erased or attested."""
         named = {record for record in self._chain.erasures_of(batch) if record is not None}
         for kind, blocks_max in ((Kind.RETRACT, None), (Kind.ATTESTATION, BLOCKS_OPENED_MAX)):
             for _, statement in self._naming(batch, kind, blocks_max=blocks_max):

@@ -30,7 +30,11 @@ REGISTRATIONS_MAX: Final = 16
 
 @dataclass(frozen=True, slots=True)
 class _BatchFacts:
-    """The revocation facts that all records of a batch share, and its withdrawals by record."""
+    """What is known about a batch for deciding whether its images are withdrawn or disputed.
+
+    `facts` apply to all its images. `withdrawals` is keyed by an image's index, or by None for the whole
+    batch.
+    """
 
     id: bytes
     facts: RevocationFacts
@@ -38,7 +42,10 @@ class _BatchFacts:
 
 
 class RevocationReader:
-    """Reads revocation status from one snapshot of the chain, caching what the records of a batch share."""
+    """Finds out whether registrations are withdrawn or disputed, in one snapshot of the chain.
+
+    Facts that apply to all images of a batch are read only once.
+    """
 
     def __init__(self, chain: ChainReader, state: StateView) -> None:
         """The reader of `chain` must stay open. `state` is the state at its tip."""
@@ -49,7 +56,10 @@ class RevocationReader:
         self._stage_facts: dict[tuple[tuple[bytes, ...], bytes], tuple[StageFact, ...]] = {}
 
     def of_pixels(self, pixel_hash: bytes) -> Outcome | None:
-        """Evaluate all registrations of a pixel hash. Return None if there are none or the oldest was pruned."""
+        """Return the audit outcome for the image with this pixel hash, taking its oldest registrations together.
+
+        Returns None if the image is not registered, or if its first registration was pruned.
+        """
         places = self._chain.claims_of_pixels(pixel_hash, limit=REGISTRATIONS_MAX)
         names = names_of(self._chain, self._state) if len(places) > 1 else {}
         found = []
@@ -63,9 +73,10 @@ class RevocationReader:
         return outcome_of(found) if found else None
 
     def in_list(self, place: RecordPlace, pixel_hash: bytes) -> Result:
-        """Return the result to show for a record in a batch listing.
+        """Return the audit result to show next to one image in the list of a batch's images.
 
-        This is the overall result for the image, unless this particular registration is revoked.
+        If this registration is withdrawn or disputed, the result says so. Otherwise it takes the image's
+        other registrations into account too.
         """
         own = result_of(self.of_record(place) or ())
         if own is not Result.VERIFIED or len(self._chain.claims_of_pixels(pixel_hash, limit=2)) == 1:

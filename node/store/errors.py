@@ -36,7 +36,7 @@ class StoreClosed(StoreMisuse):
 
 
 class StoreBusy(StoreError):
-    """Readers stayed open for longer than the store waits for them."""
+    """The store cannot be used right now, for example because reads stayed open while it had to grow or close."""
 
     code = "store-busy"
 

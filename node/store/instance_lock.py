@@ -30,7 +30,7 @@ class InstanceLock:
 
     @classmethod
     def acquire(cls, folder: Path) -> InstanceLock:
-        """Take the lock of `folder` without waiting; StoreLocked names the process that has it."""
+        """Lock the store in `folder` without waiting. Raises StoreLocked if it is already in use."""
         path = folder / LOCK_NAME
         try:
             descriptor = os.open(path, locks.FILE_FLAGS, 0o600)
@@ -68,7 +68,11 @@ _held: Final[weakref.WeakSet[InstanceLock]] = weakref.WeakSet()
 
 
 def _release_in_child() -> None:
-    """Drop inherited locks: a flock lives until its last descriptor is closed, even after the parent died."""
+    """Close the store locks that a forked child has inherited.
+
+    A `flock` lasts until its last descriptor is closed, so the child would keep it alive after the parent
+    died.
+    """
     for lock in tuple(_held):
         lock.release()
 

@@ -23,7 +23,11 @@ T = TypeVar("T")
 
 
 class Reader(Protocol):
-    """A read-only snapshot of all buckets, usable as a `consensus.base.kv.StateReader`. Returned bytes are copies."""
+    """A read-only snapshot of all the store's tables (buckets).
+
+    The bytes that it returns are copies, which stay valid after the read has ended. It can be used wherever a
+    `consensus.base.kv.StateReader` is expected.
+    """
 
     def get(self, bucket: str, key: bytes, /) -> bytes | None:
         """Return the value under `key`, None when there is none."""

@@ -14,7 +14,10 @@ from .errors import INTACT, StoreBusy, StoreCorrupt, StoreError, StoreFull
 from .lmdb_file import DATA_NAME
 
 ROOM_BYTES_MIN: Final = 16 << 20
-"""With less free space than this, an I/O error is reported as a full disk: LMDB reports short writes as EIO."""
+"""If a write fails with an I/O error and fewer bytes than this are free, the disk is reported as full.
+
+LMDB reports a write that ran out of space as a general I/O error (EIO).
+"""
 
 _FULL: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 _DAMAGE: Final = (

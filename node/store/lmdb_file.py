@@ -23,7 +23,7 @@ _META: Final = struct.Struct("=IIQQ48s48sQQ")
 """Fields of a meta page: magic, version, address, map size, two MDB_db records, last page, transaction id."""
 _HEAD_BYTES: Final = max(_PAGE_HEADER_BYTES) + _META.size
 _PAGE_SIZE: Final = struct.Struct("=I")
-"""LMDB keeps the page size in `md_pad`, the first field of the free list's MDB_db record."""
+"""Layout of the page size in an LMDB file's header: `md_pad`, the first field of the free list's MDB_db record."""
 _PAGE_BYTES: Final = frozenset(1 << power for power in range(8, 17))
 
 
@@ -54,7 +54,10 @@ def check_file(folder: Path) -> None:
 
 
 def find_damage(folder: Path) -> str | None:
-    """Walk every page of the data file (about 4 s per GB) and return the first fault, None when it is sound."""
+    """Check every page of the LMDB file in `folder`, and describe the first fault. Return None if there is none.
+
+    This takes about 4 s per GB.
+    """
     from lmdb import verify  # noqa: PLC0415 - one slow path needs it
 
     try:

@@ -34,7 +34,7 @@ MAP_STEP_BYTES_MAX: Final = 16 << 30
 MAP_BYTES_MAX: Final = 1 << 40
 """Largest size of the memory map. A transaction that needs more fails with StoreFull."""
 OPEN_ROOM_BYTES: Final = 1 << 20
-"""Spare map space beyond the file's size, so that opening a store never fails on a full map."""
+"""Bytes by which LMDB's memory map exceeds the file when a store is opened, so that opening has room to write."""
 READERS_MAX: Final = 512
 """Maximum number of reads that can be open at once, over all threads."""
 DATABASES_MAX: Final = 64
@@ -42,7 +42,7 @@ DATABASES_MAX: Final = 64
 NEW_FORMAT: Final = 0
 """Major LMDB version whose file format new stores use. An existing file keeps its format."""
 _PAGE_BYTES: Final = 64 << 10
-"""Map sizes are multiples of this, the largest page size of the platforms that LMDB runs on."""
+"""The size of LMDB's memory map is rounded up to a multiple of this, the largest page size on any platform."""
 _SCHEMA_BYTES: Final = 4
 
 
@@ -95,7 +95,7 @@ class LmdbStore:
 
     @contextmanager
     def read(self) -> Iterator[Reader]:
-        """See `interface.Store.read`."""
+        """Open a consistent, read-only snapshot of the store for the duration of a `with` block."""
         with self._gate.reading():
             try:
                 transaction = self._environment.begin()
@@ -109,7 +109,10 @@ class LmdbStore:
                 transaction.abort()
 
     def transact(self, change: Callable[[Writer], T], /) -> T:
-        """See `interface.Store.transact`. Runs `change` again, on a larger map, when the map is full."""
+        """Run `change` in a write transaction, commit it to disk, and return its result.
+
+        If LMDB's memory map fills up, the map is enlarged and `change` runs again from the start.
+        """
         with self._gate.writing():
             while True:
                 writer: LmdbWriter | None = None
@@ -123,7 +126,7 @@ class LmdbStore:
                     raise store_error(error, self._folder) from error
 
     def close(self) -> None:
-        """See `interface.Store.close`."""
+        """Wait for open transactions to end, then close the store and release its lock."""
         if self._gate.close():
             self._environment.close()
             self._lock.release()
@@ -146,7 +149,11 @@ class LmdbStore:
             bring_up_to_date(self)
 
     def _attempt(self, change: Callable[[Writer], T], writer: LmdbWriter) -> T:
-        """Run `change` once. Raise MapIsFull if the map filled up, even if `change` caught or replaced that error."""
+        """Run the transaction function `change` once, and return its result.
+
+        Raises MapIsFull if LMDB ran out of mapped space, even if `change` caught that error or raised
+        another.
+        """
         try:
             result = change(writer)
         except Exception as error:

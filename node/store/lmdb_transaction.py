@@ -13,7 +13,7 @@ from .lmdb_errors import store_error
 from .schema import check_bounds, check_bucket, check_key, check_value
 
 SCAN_ROWS: Final = (16, 512)
-"""Rows that a scan copies at a time: in its first step, and at most."""
+"""How many rows a range scan reads from LMDB at a time: at first, and at most. The number doubles each time."""
 SCAN_BYTES_MAX: Final = 1 << 20
 """Maximum number of bytes that a scan copies in one step before it yields them."""
 
@@ -34,7 +34,7 @@ class LmdbReader:
         self._ended = False
 
     def get(self, bucket: str, key: bytes, /) -> bytes | None:
-        """See `interface.Reader.get`."""
+        """Return the value stored under `key` in the table `bucket`, or None."""
         check_key(key)
         database = self._database(bucket)
         try:
@@ -52,7 +52,7 @@ class LmdbReader:
         reverse: bool = False,
         limit: int | None = None,
     ) -> Iterator[tuple[bytes, bytes]]:
-        """See `interface.Reader.scan`."""
+        """Yield up to `limit` (key, value) pairs with `start` <= key < `stop`, ascending unless `reverse` is set."""
         check_bounds(start, stop, limit)
         database = self._database(bucket)
         if limit == 1 and not reverse:
@@ -60,7 +60,7 @@ class LmdbReader:
         return self._rows(bucket, start, stop, reverse=reverse, limit=limit)
 
     def count(self, bucket: str, /) -> int:
-        """See `interface.Reader.count`."""
+        """Return the number of keys in the table `bucket`."""
         database = self._database(bucket)
         try:
             return self._transaction.stat(database)["entries"]
@@ -149,7 +149,7 @@ class LmdbWriter(LmdbReader):
         self.written_bytes = 0
 
     def put(self, bucket: str, key: bytes, value: bytes, /) -> None:
-        """See `interface.Writer.put`."""
+        """Store `value` under `key` in the table `bucket`, replacing any existing value."""
         check_key(key)
         check_value(value)
         database = self._database(bucket)
@@ -160,7 +160,7 @@ class LmdbWriter(LmdbReader):
             raise self._failure(error) from error
 
     def put_many(self, bucket: str, rows: Iterable[tuple[bytes, bytes]], /) -> None:
-        """See `interface.Writer.put_many`."""
+        """Store every (key, value) pair of `rows` in the table `bucket`."""
         database, put = self._database(bucket), self._transaction.put
         try:
             for key, value in rows:
@@ -172,7 +172,7 @@ class LmdbWriter(LmdbReader):
             raise self._failure(error) from error
 
     def delete(self, bucket: str, key: bytes, /) -> None:
-        """See `interface.Writer.delete`."""
+        """Delete `key` from the table `bucket`, if it exists."""
         check_key(key)
         database = self._database(bucket)
         try:

@@ -28,7 +28,10 @@ _INSORT_KEYS_MAX: Final = 16
 
 
 class Operation(StrEnum):
-    """The store operations at which a test can inject a failure. All but `COMMITTED` are reported beforehand."""
+    """The store operations at which a test can inject a failure.
+
+    The test's hook is called just before each operation. `COMMITTED` is the exception: it follows a commit.
+    """
 
     READ = "read"
     TRANSACT = "transact"
@@ -42,7 +45,10 @@ class Operation(StrEnum):
 
 
 FaultHook = Callable[[Operation], None]
-"""A test hook called at each operation. If it raises, the transaction is aborted, except at `COMMITTED`."""
+"""A function that the in-memory store calls at each operation, so that a test can inject a failure.
+
+An exception from it aborts the transaction, unless that has already been committed.
+"""
 
 
 class _Table:
@@ -223,7 +229,7 @@ class MemoryStore:
 
     @contextmanager
     def read(self) -> Iterator[Reader]:
-        """See `interface.Store.read`."""
+        """Open a consistent, read-only snapshot of the store for the duration of a `with` block."""
         with self._gate.reading():
             self._hook(Operation.READ)
             with self._versions:
@@ -240,7 +246,7 @@ class MemoryStore:
                         table.readers -= 1
 
     def transact(self, change: Callable[[Writer], T], /) -> T:
-        """See `interface.Store.transact`."""
+        """Run `change` in a write transaction and return its result. If it raises, no change is kept."""
         with self._gate.writing():
             self._hook(Operation.TRANSACT)
             writer = _MemoryWriter(self._tables, self._hook)
@@ -257,7 +263,7 @@ class MemoryStore:
             return result
 
     def close(self) -> None:
-        """See `interface.Store.close`."""
+        """Wait for open transactions to end, then refuse new ones."""
         self._gate.close()
 
     def __enter__(self) -> Self:

@@ -7,10 +7,16 @@ NETWORK_KEY: Final = b"network"
 GENESIS_KEY: Final = b"genesis"
 """Key of the encoded genesis."""
 CHECKPOINT_KEY: Final = b"checkpoint"
-"""Key of the height (u64) of the highest checkpoint ever in force, kept even if its votes are reorganised away."""
+"""Store key of the height (u64) of the highest checkpoint that this node ever accepted.
+
+The value stays even if a reorganisation removes the blocks with the votes for that checkpoint.
+"""
 PRUNED_KEY: Final = b"pruned"
 """Key of the height (u64) below which bodies were pruned."""
 BASE_KEY: Final = b"base"
 """Key of the height (u64) of the snapshot that the store was imported from. Undo data starts above it."""
 WORK_PREFIX: Final = b"work-"
-"""Key prefix, followed by a height (u64), of a block's hash and chainwork (u256). See `chain.past_headers`."""
+"""Prefix of the store keys that record the chain's cumulative work at regular heights.
+
+The height (u64) follows the prefix. The value is the block's hash and the work (u256).
+"""

@@ -26,13 +26,16 @@ SCHEMA_KEY: Final = b"schema"
 PROBE_KEY: Final = b"probe"
 """Key in `Table.META` of the test row that a node writes to check whether a failed store has recovered."""
 LEFT_TIP_KEY: Final = b"left-tip"
-"""Key in `Table.META` of the tip before a deep reorganisation, kept until the mempool has recovered its statements."""
+"""Store key of the hash that was the tip before a deep reorganisation.
+
+It is kept until the mempool has taken back the disconnected blocks' statements, so a crash cannot lose them.
+"""
 
 KEY_BYTES_MAX: Final = 511
 """Longest key: LMDB's compiled-in limit."""
 
 VALUE_BYTES_MAX: Final = 1 << 30
-"""Longest value; far above any genesis parameter's body limit, far below LMDB's 4 GiB."""
+"""Maximum size of a stored value. It is far above any block body's size, and far below LMDB's 4 GiB limit."""
 
 
 class Table(StrEnum):
@@ -48,23 +51,24 @@ class Table(StrEnum):
     SEQUENCES = Bucket.SEQUENCES.value
     """Authors' sequence numbers in the ledger state: entry key -> encoded entry."""
     SEQUENCES_TREE = Bucket.SEQUENCES_TREE.value
-    """Sparse Merkle tree over `SEQUENCES`, laid out like `ROLES_TREE`."""
+    """The nodes of the sparse Merkle tree over the authors' sequence numbers: depth u16 ‖ path bits -> node."""
     STAGES = Bucket.STAGES.value
-    """Stages and batches in the ledger state: entry key -> encoded entry."""
+    """The ledger state's entries for batches and for stages (steps in making images): key -> encoded entry."""
     STAGES_TREE = Bucket.STAGES_TREE.value
-    """Sparse Merkle tree over `STAGES`, laid out like `ROLES_TREE`."""
+    """The nodes of the sparse Merkle tree over the batches and stages: depth u16 ‖ path bits -> node."""
     PARAMETERS = Bucket.PARAMETERS.value
     """Network-wide values in the ledger state, such as checkpoints: entry key -> encoded entry."""
     PARAMETERS_TREE = Bucket.PARAMETERS_TREE.value
-    """Sparse Merkle tree over `PARAMETERS`, laid out like `ROLES_TREE`."""
+    """The nodes of the sparse Merkle tree over the network-wide values: depth u16 ‖ path bits -> node."""
     HISTORY = Bucket.HISTORY.value
     """Merkle mountain range over the header hashes: level u8 ‖ index u64 -> tree node."""
     META_STATE = Bucket.META_STATE.value
-    """Has one key, `size`: the number of leaves in `HISTORY`."""
+    """Has one key, `size`: the number of block hashes in the Merkle mountain range over past headers."""
     RECORD_INDEX = Bucket.RECORD_INDEX.value
-    """The state's commitment to the record index.
+    """The Merkle roots with which the ledger state commits to all registered pixel hashes.
 
-    Position u32 -> run with its Merkle root ‖ root over the runs up to it. The key `size` -> number of runs.
+    There is one entry for each run (sorted list of the hashes in a range of blocks): position u32 -> run with
+    its Merkle root ‖ root over the runs up to it. The key `size` gives the number of runs.
     """
     META = "meta"
     """Single values by name: schema version, network id, genesis, tip and the others in `meta_keys`."""
@@ -89,18 +93,23 @@ class Table(StrEnum):
     RUNS = "runs"
     """The list of the record index's sorted runs; see `node/store/record_runs/directory.py`."""
     PIXEL_RUNS = "pixel-runs"
-    """The record index by pixel hash: run's first height u64 ‖ chunk's last row -> chunk of sorted rows.
+    """Finds the registrations of a pixel hash. Each value is a chunk of sorted rows from one range of blocks.
 
-    Each row has 48 bytes: pixel hash ‖ height u64 ‖ statement index u32 ‖ record index u32.
+    The key is the range's first height u64 ‖ the chunk's last row. Each row has 48 bytes: pixel hash ‖ height
+    u64 ‖ statement index u32 ‖ record index u32.
     """
     FILE_RUNS = "file-runs"
-    """The record index by file hash, laid out like `PIXEL_RUNS`."""
+    """Finds the registrations of a file hash. It has the same layout as the table for pixel hashes above."""
     LOOKS = "looks"
     """Height u64 ‖ statement index u32 of a batch -> the concatenated perceptual hashes of its images."""
     REFERENCES = "references"
-    """Referenced statement id ‖ height u64 ‖ index u32 of the referring statement -> that statement's kind u8."""
+    """Finds the statements that refer to a given one.
+
+    The key is the given statement's id ‖ the referring statement's height u64 ‖ its index u32. The value is
+    the referring statement's kind u8.
+    """
     MEMPOOL = "mempool"
-    """Leaf hash -> an acknowledged statement that is unconfirmed or was confirmed only recently."""
+    """The mempool's disk copies: leaf hash -> a statement that is unconfirmed or was confirmed only recently."""
     PEERS = "peers"
     """Peer address -> its entry in the address book."""
     BANS = "bans"

@@ -36,7 +36,10 @@ class Backup:
     files: tuple[Copied, ...] = ()
     """The other files and folders that were copied."""
     left_out: tuple[str, ...] = ()
-    """For a backup, the names that it omits. For a restore, the existing items that were not overwritten."""
+    """Names of the files and folders that were not copied.
+
+    A backup omits private keys, logs and unknown files. A restore skips items that already exist.
+    """
     image_store: str | None = None
     """URL of the S3 bucket with the node's uploads, if any. Its contents are not backed up."""
 

@@ -27,10 +27,10 @@ class BackupItem:
     saved_as: str = ""
     """The item's name in the backup, if that differs from `name`."""
     is_merged: bool = False
-    """Whether a restore adds the item's files to an existing folder.
+    """Whether a restore adds this folder's missing files even if the folder already exists.
 
-    Other items are restored only if missing, because the existing one is newer: a revoked token must not come
-    back, and a witness must not forget a vote.
+    Otherwise an existing item is left alone, because it is newer than the backup. For example, a revoked API
+    token must not come back, and an administrator's record of checkpoint votes must not lose one.
     """
 
 
@@ -55,7 +55,10 @@ _DATABASE: Final = ".sqlite"
 _DATABASE_PARTS: Final = (".sqlite-wal", ".sqlite-shm")
 
 _NOT_LISTED: Final = frozenset({"store", "genesis.json", "links", "node.json"})
-"""Names that are not reported as omitted, because they are backed up separately or the node recreates them."""
+"""Files and folders about which a backup does not warn that it skipped them.
+
+They are either copied in a separate step, or recreated by the node.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,9 +1,9 @@
-"""Migrates schema 1 to 2, converting the record index from one key per record to sorted runs.
+"""Migrates a store from schema 1 to 2, which changes how images are indexed by hash.
 
-Rows are taken from the old tables instead of block bodies, so pruned stores can be migrated too. The old keys
-are the new rows, in the same order. They are read in passes of bounded memory, and each run of each table is
-written in one transaction. The migration records the tip, and starts over if an older release has moved it
-since.
+Schema 1 has one key per registered image. Schema 2 packs the same bytes into *runs*, sorted lists that each
+cover a range of blocks. The data comes from the old tables instead of block bodies, so pruned stores can be
+migrated too. The tables are read in several passes to limit memory, and each run of each table is written in
+one transaction. An interrupted migration starts over if an older release has changed the tip since.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ if TYPE_CHECKING:
     from ..record_runs.row_arrays import RowArray
 
 PASS_ROWS: Final = 3 << 19
-"""Rows that one pass over an old table keeps in memory, when a single run is not larger."""
+"""Maximum number of index rows that the migration holds in memory, unless one sorted run alone has more."""
 STEP_ROWS: Final = 1 << 16
 """Number of rows read or deleted at a time."""
 
 MARK: Final = b"\x02"
-"""Key in `Table.RUNS` that records, during a migration, the tip for which the runs are being built."""
+"""Store key under which the migration notes the chain's tip, to tell after an interruption if it can resume."""
 
 _TIP_KEY: Final = b"tip"
 _SCHEMA_2: Final = (2).to_bytes(4, "big")
@@ -42,7 +42,10 @@ _log = logging.getLogger(__name__)
 
 
 def build_runs(store: Store) -> None:
-    """Build the sorted runs and their directory, then set the schema version to 2. Raises StoreError."""
+    """Convert the index of image hashes to the sorted runs of schema 2, and mark the store as migrated.
+
+    Raises StoreError.
+    """
     _begin(store)
     with store.read() as reader:
         leaves = _block_runs(reader)
@@ -94,7 +97,10 @@ def _empty(store: Store, table: Table) -> None:
 
 
 def _block_runs(reader: Reader) -> list[DirectoryRun]:
-    """Return a level-0 run for each block with records. Raises RunsDamaged if the two old tables disagree."""
+    """Count each block's images in the old index, and describe one unmerged run for each block that has any.
+
+    Raises RunsDamaged if the old tables of pixel hashes and of file hashes disagree.
+    """
     pixels, files = (_counts(reader, source) for source in _SOURCES.values())
     if not np.array_equal(pixels, files):
         height = int(np.argmax(pixels != files))
@@ -103,7 +109,7 @@ def _block_runs(reader: Reader) -> list[DirectoryRun]:
 
 
 def _counts(reader: Reader, source: Table) -> NDArray[np.int64]:
-    """Return how many rows of an old table each height has."""
+    """Return an array that gives, for each block height, the number of its images in the old index table `source`."""
     top = reader.count(Table.ACTIVE)
     counts = np.zeros(top, np.int64)
     for rows in _old_rows(reader, source):
@@ -130,7 +136,7 @@ def _steps(rows: Iterable[tuple[bytes, bytes]]) -> Iterator[list[tuple[bytes, by
 
 
 def _passes(live: list[DirectoryRun]) -> Iterator[list[DirectoryRun]]:
-    """Yield groups of adjacent runs with at most `PASS_ROWS` rows in total. A larger run forms its own group."""
+    """Split the runs to be built into groups that are each small enough to convert in memory at once."""
     group: list[DirectoryRun] = []
     for run in live:
         if group and sum(item.rows for item in group) + run.rows > PASS_ROWS:
@@ -142,7 +148,7 @@ def _passes(live: list[DirectoryRun]) -> Iterator[list[DirectoryRun]]:
 
 
 def _write_pass(store: Store, table: Table, group: list[DirectoryRun]) -> None:
-    """Write the runs of `group` that an earlier attempt has not already written."""
+    """Fill the sorted runs in `group` with rows from the old index. Runs written before an interruption are skipped."""
     with store.read() as reader:
         missing = [run for run in group if not _is_written(reader, table, run)]
         found = _select(reader, _SOURCES[table], missing) if missing else None

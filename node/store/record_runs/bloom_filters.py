@@ -1,7 +1,8 @@
-"""Keeps a Bloom filter for each run of the record index, so that look-ups skip most runs.
+"""Speeds up look-ups of image hashes with Bloom filters.
 
-About one in 150 absent hashes is a false positive, which costs one search of the run. Filters exist only in
-memory and are built lazily, at most one per look-up.
+The index of registered images consists of *runs*, sorted lists that each cover a range of blocks. Each run
+gets a filter, so that a look-up can skip most runs. About one in 150 absent hashes is a false positive, which
+costs one search of the run. Filters exist only in memory and are built lazily, at most one per look-up.
 """
 
 from __future__ import annotations
@@ -20,20 +21,26 @@ from .table import checked_live_runs, chunk_rows
 
 BITS_PER_ROW: Final = 12
 FILTER_BYTES_MAX: Final = 1 << 25
-"""Memory limit for all filters, enough for 11 million records in both tables. Runs without one are always searched."""
+"""Memory limit for all Bloom filters together, enough for the pixel and file hashes of 11 million images.
+
+A part of the index whose filter does not fit is searched at every look-up.
+"""
 
 WORDS: Final = 4
-"""Number of filter bits per hash. Hashes are already random, so their first 32-bit words serve as the positions."""
+"""Number of bits that each image hash sets in a Bloom filter.
+
+The hashes are already random, so their first 32-bit words serve as the bit positions.
+"""
 _FIRST_WORDS: Final = struct.Struct(f"={WORDS}I")
 
 
 class RunFilter:
-    """The Bloom filter of one run in one table."""
+    """A Bloom filter that tells whether an image hash may be in one run (sorted part) of the image index."""
 
     __slots__ = ("bits", "run", "size")
 
     def __init__(self, run: DirectoryRun) -> None:
-        """Create the filter without its bits. `read` builds them."""
+        """Create an empty Bloom filter for `run`. It cannot be used until `read` has filled it."""
         self.run = run
         self.size = BITS_PER_ROW * run.rows
         self.bits = b""
@@ -69,7 +76,7 @@ class _TableFilters:
     tip_hash: bytes
     chunks: int
     filters: Sequence[RunFilter]
-    """One filter for each live run, oldest first."""
+    """One Bloom filter for each sorted run that the table currently consists of, oldest first."""
 
 
 class RunFilters:
@@ -81,7 +88,10 @@ class RunFilters:
         self._lock = Lock()
         self._building = Lock()
         self._kept: dict[tuple[Table, int, bytes], RunFilter] = {}
-        """Filters by table, first height and last block hash of the run. That hash identifies all the run's records."""
+        """The cached Bloom filters. Each is keyed by its table, and by the range of blocks that it covers.
+
+        The range is given as the first height and the last block's hash, which determines all images in it.
+        """
         self._present: dict[Table, _TableFilters] = {}
 
     def runs_with(
@@ -104,7 +114,10 @@ class RunFilters:
         return possible
 
     def _read_one(self, without_bits: Sequence[RunFilter], reader: Reader, table: Table) -> None:
-        """Build the first Bloom filter in `without_bits` that fits the memory limit, unless another thread is at it."""
+        """Build one of the Bloom filters that are still empty: the first that fits the memory limit.
+
+        Does nothing if another thread is already building one.
+        """
         if self._building.acquire(blocking=False):
             try:
                 with self._lock:

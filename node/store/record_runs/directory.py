@@ -1,10 +1,10 @@
-"""Maintains `Table.RUNS`, the list of the record index's sorted runs.
+"""Maintains the list of the *runs* that make up the index of registered images.
 
-A run covers a range of heights, and the list depends only on the heights and record counts of the active
-chain. Each block with records appends a run of level 0. Whenever the last `FAN` runs have the same level and
-few enough rows in total, they are merged into one run of the next level. Entries of merged runs are kept, so
-that disconnecting a block can undo a merge exactly. Protocol version 2 commits to these runs and defines the
-merge rule.
+A run is a sorted list of the image hashes in a range of blocks. Each block with images appends a run of level
+0. Whenever the last `FAN` runs have the same level and few enough rows in total, they are merged into one run
+of the next level. The list thus depends only on how many images each block of the active chain has. Entries
+of merged runs are kept, so that disconnecting a block can undo a merge exactly. Protocol version 2 commits to
+these runs and defines the merge rule.
 """
 
 from __future__ import annotations
@@ -24,9 +24,12 @@ is_due = rules.is_merge_due
 """Alias of the consensus rule for when runs are merged, kept for programs written for release 0.1.0."""
 
 LIVE: Final = b"\x00"
-"""Key prefix of a live (unmerged) run. The run's first height follows."""
+"""First byte of the store keys that list the image index's current runs. The run's first height follows."""
 MERGED: Final = b"\x01"
-"""Key prefix of a run that was merged into a larger one. Its level and first height follow."""
+"""First byte of the store keys that remember runs which were merged into larger ones.
+
+The run's level (how many rounds of merging produced it) and its first height follow.
+"""
 
 _VALUE: Final = struct.Struct(">BQQ")
 _LIVE_KEY_BYTES: Final = 9
@@ -45,13 +48,16 @@ class RunsDamaged(StoreError):
 
 
 class DirectoryRun(rules.Run):
-    """A directory entry for one sorted run, which has the same records in the pixel-hash and file-hash tables."""
+    """Describes one run of the image index: a sorted list of the image hashes in a range of blocks.
+
+    One description serves both the table of pixel hashes and the table of file hashes.
+    """
 
     __slots__ = ()
 
     @property
     def live_key(self) -> bytes:
-        """Key of this run's directory row while the run is live (not merged)."""
+        """The store key under which this run is listed until it is merged into a larger one."""
         return LIVE + height_key(self.first)
 
     @property
@@ -60,12 +66,15 @@ class DirectoryRun(rules.Run):
         return MERGED + bytes([self.level]) + height_key(self.first)
 
     def encode(self) -> bytes:
-        """Return level u8, last height u64, rows u64; the first height is in the key."""
+        """Encode the run's description for the store: merge level u8, last height u64, number of rows u64.
+
+        The first height is part of the key instead.
+        """
         return _VALUE.pack(self.level, self.last, self.rows)
 
     @classmethod
     def decode(cls, key: bytes, value: bytes) -> DirectoryRun:
-        """Read a directory row; raises RunsDamaged."""
+        """Decode a run's description from its key and value in the store. Raises RunsDamaged."""
         if len(value) != _VALUE.size or len(key) not in {_LIVE_KEY_BYTES, _MERGED_KEY_BYTES}:
             raise RunsDamaged(
                 f"run {key.hex()}", expected=f"{_VALUE.size} bytes under a key of a run", got=value.hex()
@@ -75,7 +84,11 @@ class DirectoryRun(rules.Run):
 
 
 def directory_of(leaves: Iterable[DirectoryRun]) -> list[tuple[bytes, bytes]]:
-    """Return the sorted directory rows that result from appending these level-0 runs and merging as required."""
+    """Compute from scratch the (key, value) rows that list the image index's runs, sorted by key.
+
+    `leaves` has one run for each block with images, oldest first. They are merged as they would be if the
+    blocks were connected one by one.
+    """
     live: list[DirectoryRun] = []
     rows: dict[bytes, bytes] = {}
     for leaf in leaves:
@@ -88,14 +101,14 @@ def directory_of(leaves: Iterable[DirectoryRun]) -> list[tuple[bytes, bytes]]:
 
 
 def live_runs(reader: Reader) -> list[DirectoryRun]:
-    """Return the runs that have not been merged into larger ones, oldest first."""
+    """Return the sorted runs that the image index currently consists of, oldest first."""
     return [
         DirectoryRun.decode(key, value) for key, value in reader.scan(Table.RUNS, start=LIVE, stop=MERGED)
     ]
 
 
 def newest_runs(reader: Reader, count: int) -> list[DirectoryRun]:
-    """Return the last `count` live runs, oldest first."""
+    """Return the newest `count` of the sorted runs that the image index consists of, oldest first."""
     rows = reader.scan(Table.RUNS, start=LIVE, stop=MERGED, reverse=True, limit=count)
     return [DirectoryRun.decode(key, value) for key, value in rows][::-1]
 
@@ -112,7 +125,7 @@ def put_live(writer: Writer, run: DirectoryRun) -> None:
 
 
 def put_merged(writer: Writer, group: Sequence[DirectoryRun]) -> DirectoryRun:
-    """Record in the directory that the runs of `group` were merged, and return the merged run."""
+    """Update the image index's list of runs to show those in `group` as merged into one, and return that run."""
     for run in group:
         writer.delete(Table.RUNS, run.live_key)
         writer.put(Table.RUNS, run.merged_key, run.encode())
@@ -122,9 +135,9 @@ def put_merged(writer: Writer, group: Sequence[DirectoryRun]) -> DirectoryRun:
 
 
 def take_parts(writer: Writer, whole: DirectoryRun) -> list[DirectoryRun]:
-    """Undo the merge that made the run `whole`, in the list of runs only. Return its parts, oldest first.
+    """Update the image index's list of runs to undo the merge that produced `whole`.
 
-    Raises RunsDamaged.
+    Returns the runs that it was made of, oldest first. Their rows are not moved. Raises RunsDamaged.
     """
     prefix = MERGED + bytes([whole.level - 1])
     rows = writer.scan(

@@ -1,8 +1,11 @@
-"""Builds the Merkle trees over each run's pixel hashes, which blocks commit to since protocol version 2.
+"""Builds the Merkle trees with which a node proves that an image is *not* registered.
 
-The trees prove that an image is *not* registered. Only the root and first row of each group of leaves are
-cached in memory; the rest of a group is recomputed from the store for a proof. A run that the state commits
-to may already be part of a larger stored run, because the tables merge one block earlier than the state.
+There is one tree for each *run*, a sorted list of the pixel hashes in a range of blocks. Blocks commit to the
+roots since protocol version 2. To save memory, leaves are handled in groups. Only each group's root and first
+row are cached, and the rest is recomputed from the store for a proof.
+
+The store merges runs one block earlier than the ledger state does. A run that the state commits to may
+therefore already be part of a larger stored run.
 """
 
 from __future__ import annotations
@@ -29,22 +32,25 @@ if TYPE_CHECKING:
     from .row_arrays import RowArray
 
 GROUP_LEAVES: Final = 32
-"""Leaves per group. It is a power of two, so that a group's root is a node of the run's Merkle tree."""
+"""Number of Merkle leaves for which only their common root is cached.
+
+It is a power of two, so that this root is a node of the whole tree.
+"""
 
 GROUP_ROWS: Final = GROUP_LEAVES * LEAF_HASHES
 
 TREES_KEPT: Final = 16_384
-"""Size of the LRU cache of run trees. All trees for 10 million records take 2 MB."""
+"""Maximum number of Merkle trees over the image index that are cached. Those for 10 million images take 2 MB."""
 
 
 @dataclass(frozen=True, slots=True)
 class RunTree:
-    """The cached upper levels of one run's Merkle tree."""
+    """The upper levels of the Merkle tree over one run, a sorted list of the pixel hashes in a range of blocks."""
 
     tops: tuple[bytes, ...]
-    """The Merkle root of each group of `GROUP_LEAVES` consecutive leaves."""
+    """The roots of the small subtrees into which the leaves are grouped, from left to right."""
     starts: tuple[bytes, ...]
-    """The first record-index row of each group of `GROUP_LEAVES` consecutive leaves."""
+    """The first index row under each small subtree, used to find the subtree in which a pixel hash belongs."""
 
     @classmethod
     def of(cls, rows: RowArray) -> RunTree:
@@ -70,7 +76,7 @@ class RunTrees:
         self._kept: OrderedDict[bytes, RunTree] = OrderedDict()
 
     def tree(self, reader: Reader, run: Run) -> RunTree:
-        """Return the tree of a run of the active chain; raises RunsDamaged."""
+        """Return the Merkle tree over the pixel hashes in `run`, building it if it is not cached. Raises RunsDamaged."""
         # The hash of the run's last block identifies all its records.
         key = height_key(run.first) + (reader.get(Table.ACTIVE, height_key(run.last)) or b"")
         with self._lock:
@@ -103,7 +109,10 @@ class RunTrees:
 
 
 class StoredRuns:
-    """Implements `consensus.record_runs.RunSource` on the store, for connecting the block after its tip."""
+    """Gives the consensus rules access to the stored index of registered images, to validate the next block.
+
+    It implements `consensus.record_runs.RunSource`.
+    """
 
     def __init__(self, reader: Reader, trees: RunTrees) -> None:
         """`reader` must stay open while this object is used."""
@@ -111,7 +120,7 @@ class StoredRuns:
         self._trees = trees
 
     def runs(self) -> Sequence[Run]:
-        """See `RunSource.runs`."""
+        """Return the sorted runs that the stored image index currently consists of, oldest first."""
         return live_runs(self._reader)
 
     def root(self, run: Run) -> bytes:
@@ -122,7 +131,10 @@ class StoredRuns:
 
 
 def rows_of(reader: Reader, run: Run) -> RowArray:
-    """Return the sorted pixel-hash rows of a run, even if it has been merged into a larger stored run."""
+    """Return the index rows for the pixel hashes in the blocks that `run` covers, sorted.
+
+    This also works if the store has already merged `run` into a larger run.
+    """
     from .row_arrays import heights_of  # noqa: PLC0415 - numpy
 
     whole = _containing(reader, run)

@@ -18,7 +18,7 @@ from ..schema import height_key
 from .row_layout import CHUNK_ROWS, HASH_BYTES, ROW_BYTES, PlacedRecords, count_rows
 
 CHUNKS_AT_ONCE: Final = 48
-"""Number of chunks that are copied into memory at a time while a run is written."""
+"""Number of stored values (chunks of 16 KB) that are prepared at a time while index rows are written."""
 
 _PLACE: Final = struct.Struct(">QI")
 
@@ -27,7 +27,10 @@ RowArray = NDArray[np.uint8]
 
 
 def block_rows(height: int, batches: Sequence[PlacedRecords], column: int) -> RowArray:
-    """Return a block's index rows, sorted. `column` is the byte offset of the hash within a record."""
+    """Return one index row for each image in a block, sorted by hash.
+
+    `column` selects the pixel hash or the file hash, by its byte offset in an image's record.
+    """
     rows = np.empty((count_rows(batches), ROW_BYTES), np.uint8)
     start = 0
     for batch in batches:
@@ -71,17 +74,18 @@ def _as_strings(rows: RowArray) -> NDArray[np.bytes_]:
 
 
 def heights_of(rows: RowArray) -> NDArray[np.uint64]:
-    """Return the height in each row."""
+    """Return the block height that each index row points to."""
     return np.ascontiguousarray(rows[:, HASH_BYTES:40]).view(">u8").ravel().astype(np.uint64)
 
 
 def chunks(
     first: int, rows: RowArray, order: NDArray[np.intp] | None = None
 ) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the (key, value) pairs of a run's chunks in ascending order. `order`, if given, sorts `rows`.
+    """Split the index rows of one run into chunks, and yield each as a (key, value) pair for the store.
 
-    The key is the run's first height followed by the chunk's last row. Seeking to a hash therefore finds the
-    first chunk that can contain it.
+    `first` is the run's first block height. `rows` must be sorted, or `order` must give the indexes that sort
+    them. Each key is `first` followed by the chunk's last row, so seeking to a hash finds the first chunk
+    that can contain it.
     """
     prefix = height_key(first)
     step = CHUNKS_AT_ONCE * CHUNK_ROWS

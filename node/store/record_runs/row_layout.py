@@ -15,7 +15,7 @@ ROW_BYTES: Final = 48
 The numbers are big-endian, so rows sort by hash and then by position in the chain.
 """
 CHUNK_ROWS: Final = 341
-"""Rows per chunk, which is one stored value. With LMDB's page header, they fill exactly four pages."""
+"""Number of index rows packed into one stored value. With LMDB's page header, they fill exactly four pages."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +32,10 @@ def count_rows(batches: Sequence[PlacedRecords]) -> int:
 
 
 def plain_rows(height: int, batches: Sequence[PlacedRecords], column: int) -> Iterator[bytes]:
-    """Yield a block's index rows, unsorted. `column` is the byte offset of the hash within a record."""
+    """Yield one index row for each image in a block, unsorted.
+
+    `column` selects the pixel hash or the file hash, by its byte offset in an image's record.
+    """
     for batch in batches:
         place = height.to_bytes(8, "big") + batch.statement.to_bytes(4, "big")
         for number, start in enumerate(range(column, len(batch.packed), RECORD_BYTES)):

@@ -31,15 +31,18 @@ if TYPE_CHECKING:
     from .row_arrays import RowArray
 
 RUN_TABLES: Final[tuple[tuple[Table, int], ...]] = ((Table.PIXEL_RUNS, 0), (Table.FILE_RUNS, 32))
-"""Each run table, with the byte offset in a record of the hash that it indexes."""
+"""The two tables that index images, by pixel hash and by file hash, each with that hash's offset in a record."""
 FEW_ROWS: Final = 32
-"""Blocks with at most this many records are sorted without numpy."""
+"""Number of images in a block up to which its index rows are sorted in plain Python instead of with numpy."""
 LOGICAL_NAMES: Final = {Table.PIXEL_RUNS: Table.PIXELS, Table.FILE_RUNS: Table.FILES}
-"""The schema 1 name of each run table. The stored checksum over pruned rows (`RowSum`) still uses these names."""
+"""The name that each table of the image index had in schema 1.
+
+The stored checksum over the rows of pruned blocks is still computed with these names.
+"""
 
 
 def add_block(writer: Writer, height: int, batches: Sequence[PlacedRecords]) -> None:
-    """Add the records of a connected block, and merge the runs that are due."""
+    """Add a newly connected block's images to the index, as a new sorted run. Merge runs if enough have piled up."""
     count = count_rows(batches)
     if not count:
         return
@@ -59,7 +62,7 @@ def add_block(writer: Writer, height: int, batches: Sequence[PlacedRecords]) -> 
 def _block_chunks(
     height: int, batches: Sequence[PlacedRecords], column: int, count: int
 ) -> Iterable[tuple[bytes, bytes]]:
-    """Return the (key, value) chunks of the run that indexes one block."""
+    """Return the (key, value) pairs to store so that one block's images can be found by hash."""
     if count <= FEW_ROWS:
         rows = sorted(plain_rows(height, batches, column))
         return ((height_key(height) + rows[-1], b"".join(rows)),)
@@ -84,7 +87,10 @@ def remove_block(writer: Writer, height: int) -> None:
 
 
 def checked_live_runs(reader: Reader, table: Table) -> list[DirectoryRun]:
-    """Return the live runs, oldest first. Raises RunsDamaged if the table has the wrong number of chunks for them."""
+    """Return the sorted runs that the image index consists of, oldest first, after a quick check for lost data.
+
+    Raises RunsDamaged if `table` does not have the number of stored values that these runs require.
+    """
     runs = live_runs(reader)
     chunks = sum(-(-run.rows // CHUNK_ROWS) for run in runs)
     if (found := reader.count(table)) != chunks:
@@ -95,10 +101,11 @@ def checked_live_runs(reader: Reader, table: Table) -> list[DirectoryRun]:
 def find(
     reader: Reader, table: Table, digest: bytes, *, limit: int, runs: Sequence[DirectoryRun] | None = None
 ) -> list[bytes]:
-    """Return the chain positions (16 bytes each) of at most `limit` records with this hash, oldest first.
+    """Find where an image hash is registered. Return up to `limit` positions (16 bytes each), oldest first.
 
-    `runs` must come from `checked_live_runs` in the same transaction, and are read if omitted. Raises RunsDamaged if
-    any chunk or run is missing, because it could have contained the hash.
+    `runs` limits the search to those parts of the index, and must come from the same transaction. By default,
+    all are searched. Raises RunsDamaged if part of the index is missing, because it could have contained the
+    hash.
     """
     places: list[bytes] = []
     for run in checked_live_runs(reader, table) if runs is None else runs:
@@ -138,7 +145,10 @@ def _read_into(reader: Reader, table: Table, run: DirectoryRun, target: RowArray
 
 
 def _merge(writer: Writer, group: Sequence[DirectoryRun]) -> None:
-    """Merge adjacent runs into one. The tables are processed one at a time, to limit memory."""
+    """Merge adjacent sorted runs of the image index into one.
+
+    The pixel-hash and file-hash tables are processed one after the other, to limit memory.
+    """
     import numpy as np  # noqa: PLC0415
 
     from .row_arrays import chunks, order_of  # noqa: PLC0415
@@ -173,9 +183,10 @@ def _split(writer: Writer, whole: DirectoryRun) -> DirectoryRun:
 
 
 def pixel_hashes_from(reader: Reader, whole: DirectoryRun, part: RunShape, start: bytes, count: int) -> bytes:
-    """Return up to `count` concatenated pixel hashes of the stored run `whole`, beginning at the row `start`.
+    """Read up to `count` consecutive pixel hashes from the image index, and return them concatenated.
 
-    Only rows in the height range of `part`, a run that was merged into `whole`, are included.
+    Reading begins at the row `start` of the stored run `whole`. Only images in the blocks that `part` covers
+    are included. `part` is `whole` itself, or a smaller run that was merged into it.
     """
     import numpy as np  # noqa: PLC0415
 
@@ -201,7 +212,7 @@ def pixel_hashes_from(reader: Reader, whole: DirectoryRun, part: RunShape, start
 
 
 def chunk_rows(reader: Reader, table: Table, run: DirectoryRun) -> Iterator[tuple[bytes, bytes]]:
-    """Yield (key, value) of the chunks of a run as they are stored."""
+    """Yield the stored (key, value) pairs that hold one sorted run of the image index. Each value has many rows."""
     prefix = height_key(run.first)
     return reader.scan(table, start=prefix, stop=prefix_stop(prefix))
 
