@@ -922,7 +922,6 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "media.files.image_finder": {"holds_many": "is_folder_or_archive", "listed": "join_names"},
     "media.marks.anonymized_guard": {"refusal": "anonymized_image_error"},
     "media.marks.c2pa_reader": {"Store": "C2paStore"},
-    "media.marks.facts.fact_types": {},
     "media.marks.facts.manifest_chain": {"Stated": "StatedOrigin", "shorten": "shorten_name"},
     "media.marks.manifest": {
         "FINGERPRINT_BITS": "media.marks.iscc:FINGERPRINT_BITS",

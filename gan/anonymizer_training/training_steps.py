@@ -46,7 +46,14 @@ ENLARGER_RATES: Final = (2.5e-4, 8e-4, 6e-4)
 CODE_NATS: Final = 55.0
 """Information that a code should carry. More gives odd faces from random codes, and less gives blurred, similar faces."""
 PAINTER_WEIGHTS: Final = {"pixels": 4.0, "edges": 6.0, "features": 1.0, "code": 0.0004, "rim": 0.4}
-ENLARGER_WEIGHTS: Final = {"pixels": 4.0, "features": 1.0, "critic": 0.4, "values": 0.05, "rim": 0.2}
+ENLARGER_WEIGHTS: Final = {
+    "pixels": 4.0,
+    "features": 1.0,
+    "critic": 0.4,
+    "values": 0.05,
+    "rim": 0.2,
+    "grid": 3.0,
+}
 
 _ESTIMATE_WEIGHTS: Final = torch.ones(len(VALUES)).index_fill_(0, torch.tensor([MALE, AGE]), 2)
 _FADE, _DETAILED_FADE = map(torch.from_numpy, (FADE, DETAILED_FADE))
@@ -116,6 +123,13 @@ def _estimate_errors(estimates: Tensor, values: Floats) -> Tensor:
 def _feature_distance(fake: list[Tensor], real: list[Tensor]) -> Tensor:
     pairs = zip(fake, (layer.detach() for layer in real), strict=True)
     return torch.stack([functional.l1_loss(one, two) / (two.abs().mean() + 1e-6) for one, two in pairs]).sum()
+
+
+def _grid_pattern(faces: Tensor) -> Tensor:
+    """Measure the checkerboard that enlarging leaves: the roughness of the mean of neighbouring tiles of 6 x 6 pixels."""
+    tiles = functional.pixel_shuffle(functional.avg_pool2d(functional.pixel_unshuffle(faces, 6), 4), 6)
+    tiles = tiles.unflatten(3, (-1, 6)).unflatten(2, (-1, 6))
+    return tiles.diff(n=2, dim=3).abs().mean() + tiles.diff(n=2, dim=5).abs().mean()
 
 
 def _as_seen(faces: Tensor, skin: Tensor) -> Tensor:
@@ -232,6 +246,7 @@ class EnlargerTrainer:
             ),
             "critic": torch.stack([functional.softplus(margin).mean() for margin in margins]).mean(),
             "values": (errors[:, POSE].sum() + errors[:, ATTRIBUTES].sum()) / len(errors),
+            "grid": _grid_pattern(fake),
             "rim": (opacity * _RIM).mean(),
         }
         torch.autograd.backward(
