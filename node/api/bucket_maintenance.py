@@ -12,7 +12,7 @@ from ..image_store.uploaded import UploadedFiles
 
 STEP_SECONDS: Final = 2.0
 PROBE_SECONDS: Final = 60.0
-"""Interval between health checks of a working bucket. A failing one is checked every `STEP_SECONDS`."""
+"""Seconds between health checks of the S3 bucket while it works. A failing bucket is checked much more often."""
 
 _log = logging.getLogger(__name__)
 

@@ -42,7 +42,10 @@ WRITE_PARAMETERS: Final = {
     for row in ROUTES
     if row.access in {Access.WRITE, Access.ADMIN}
 }
-"""The valid query parameters of each route that writes. Others are rejected, since a write cannot be undone."""
+"""The query parameters that each route with write or admin access accepts, by (method, path).
+
+A request with any other parameter is rejected, because a write made with a misspelt option cannot be undone.
+"""
 OPEN_PATHS: Final = frozenset({"/healthz"})
 EVENTS_PATH: Final = "/v1/events"
 OPEN_POSTS: Final = frozenset(
@@ -138,7 +141,10 @@ async def _run(request: web.Request, handler: Handler, context: ApiContext) -> w
 
 
 def _allowed(request: web.Request, error: web.HTTPException) -> web.Response | None:
-    """Return a 204 response for an OPTIONS request, which load balancers use as a health check; otherwise None."""
+    """Answer an OPTIONS request with 204 and the methods that its path allows, since load balancers send such probes.
+
+    Returns None if the request is not OPTIONS, or if `error` is anything other than "method not allowed".
+    """
     if request.method != "OPTIONS" or not isinstance(error, web.HTTPMethodNotAllowed):
         return None
     return web.Response(status=204, headers={"Allow": ", ".join(sorted({*error.allowed_methods, "OPTIONS"}))})

@@ -118,7 +118,7 @@ def _operation(route: Route) -> dict[str, Any]:
 
 
 def _common_errors(route: Route) -> tuple[int, ...]:
-    """Return the `COMMON_ERRORS` that apply to a route, omitting 401 if it never requires a token."""
+    """Return the general HTTP error statuses to document for a route: 400, 503 and, if it may need a token, 401."""
     return tuple(status for status in COMMON_ERRORS if status != 401 or route.access is not Access.OPEN)
 
 

@@ -39,9 +39,11 @@ ONE_HASH: Final = "^[0-9a-fA-F]{64}$"
 HASH: Final = {"type": "string", "pattern": ONE_HASH}
 ALGORITHM: Final = f"^({'|'.join(map(re.escape, ALGORITHMS))})$"
 BOUND: Final = "^(IQ[c-f][0-9A-Za-z+/]{43}|Mio[wx](M[DT][AE][wx]){22}M[AQ])(==)?$"
-"""OpenAPI pattern for a base64 soft binding value: a 256-bit ISCC Image-Code, or a 68-bit TrustMark of schema 2.
+"""Regular expression, for the OpenAPI document, of the base64 values by which C2PA manifests can be searched.
 
-The node also accepts other schemas, and an Image-Code among other ISCC units.
+It matches a 256-bit ISCC image fingerprint, or a 68-bit TrustMark watermark of schema 2. The node itself is
+more lenient: it also accepts other TrustMark schemas, and an image fingerprint combined with other ISCC
+fingerprints.
 """
 JSON: Final = "application/json"
 OCTETS: Final = "application/octet-stream"

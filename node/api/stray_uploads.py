@@ -22,7 +22,10 @@ log = logging.getLogger(__name__)
 DAY_SECONDS: Final = 86_400
 KEPT_SECONDS: Final = 7 * DAY_SECONDS
 PARTS: Final = 256
-"""Number of steps in the daily check for unregistered uploads: one per first byte of the file hash."""
+"""Number of steps into which the daily search for unregistered uploaded images is divided.
+
+Each step covers the files whose hashes begin with one particular byte.
+"""
 PART_SECONDS: Final = DAY_SECONDS / PARTS
 
 
@@ -41,10 +44,13 @@ async def sweep_uploads(context: ApiContext, objects: ObjectFolder) -> None:
 async def sweep_part(
     context: ApiContext, objects: ObjectFolder, first: int, suspects: dict[int, set[bytes]]
 ) -> int:
-    """Delete old, unregistered uploads whose hash starts with the byte `first`, and return their number.
+    """Delete old uploaded images that no batch registers, and return how many were deleted.
 
-    `suspects` maps each first byte to the files found unregistered in the previous sweep, and is updated. The
-    mempool is read before the snapshot, because a statement leaves it only after its block is stored.
+    Only files whose hash begins with the byte `first` are examined. A file is deleted only if the previous
+    call for that byte also found it unregistered. `suspects` carries those files from one call to the next,
+    and is updated.
+
+    The mempool is read before the chain, so that a batch which is mined in between is not missed.
     """
     before = suspects.pop(first, set())
     if context.node.status().syncing:

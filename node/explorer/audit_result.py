@@ -1,4 +1,7 @@
-"""Builds the template values for the result of checking an uploaded image. `media.verdict.lookup` does the search."""
+"""Prepares the data that the explorer shows after checking whether an uploaded image is registered.
+
+The search itself is done by `media.verdict.lookup`.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,10 @@ __all__ = ["DROPPED", "Upload", "Verdict", "audit", "audit_view", "data_url", "e
 NEAREST_SHOWN: Final = 3
 
 Verdict = StrEnum("Verdict", {**{item.name: item.value for item in Result}, "UNREADABLE": "unreadable"})  # type: ignore[misc]
-"""Values of the page's `data-verdict` attribute: an audit result, or `unreadable` for a file that is no image."""
+"""The outcomes that the explorer can show for an uploaded image, as values of the HTML attribute `data-verdict`.
+
+They are the results of an audit, plus `unreadable` for a file that cannot be decoded as an image.
+"""
 
 
 def data_url(pixels: Pixels) -> str:
@@ -39,7 +45,10 @@ def data_url(pixels: Pixels) -> str:
 
 
 def audit_view(snapshot: ChainSnapshot, upload: Upload, lookup: Lookup | None) -> dict[str, Any]:
-    """Return the template values for an uploaded image's registry result. `lookup` is None if decoding failed."""
+    """Return the template values for the page section that says whether an uploaded image is registered.
+
+    `lookup` is the result of searching the chain for the image, or None if the file could not be decoded.
+    """
     view = {
         "height": snapshot.height,
         "threshold": LOOK_MATCH_DISTANCE,
@@ -72,7 +81,10 @@ def audit_view(snapshot: ChainSnapshot, upload: Upload, lookup: Lookup | None) -
 
 
 def _claims(snapshot: ChainSnapshot, judgement: Judgement) -> list[dict[str, Any]]:
-    """Return the JSON for all registrations of the matched image, starting with the one that decided the result."""
+    """Return the JSON for all registrations of the image that an upload matched.
+
+    The registration on which the verdict `judgement` is based comes first.
+    """
     first = None if judgement.primary is None else judgement.primary.story
     if first is None:
         return []
@@ -82,7 +94,10 @@ def _claims(snapshot: ChainSnapshot, judgement: Judgement) -> list[dict[str, Any
 
 
 def examine(data: bytes) -> Upload:
-    """Hash and decode an uploaded file for `audit`. A malformed file gives an undecoded `Upload`, not an error."""
+    """Decode an uploaded file, and return its hashes, size and thumbnail.
+
+    A file that is not a readable image raises no error. Its result has only the file hash and the reason.
+    """
     try:
         image = examine_image(data, "image")
     except ImageRejected as error:
@@ -91,9 +106,10 @@ def examine(data: bytes) -> Upload:
 
 
 def audit(snapshot: ChainSnapshot, upload: Upload, asked: Search | None = None) -> dict[str, Any]:
-    """Return the audit page's template values using hashes only. Kept for code written against release a9bab1c.
+    """Look up an uploaded image by its hashes alone, and return the template values for the result page.
 
-    No pixels are compared, so a visual match is never confirmed. The explorer itself uses `check_upload`.
+    No pixels are compared, so a similar registered image is never confirmed as the original. This function is
+    kept for code written against release a9bab1c; the explorer itself uses `check_upload`.
     """
     judgement = judge_hashes(
         snapshot, Subject(pixel_hash=upload.pixel_hash, file_hash=upload.file_hash), asked

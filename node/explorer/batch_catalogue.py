@@ -1,6 +1,7 @@
-"""Caches the list of all batches and stages on the chain, in order of height, for the gallery pages.
+"""Keeps a list of all image batches and stages on the chain, oldest first, for the gallery pages.
 
-The list is read from the state once. After that only new blocks are read, unless the chain is reorganised.
+A stage is a signed step in making images, such as training a model. The list is built once from the chain's
+state. After that only new blocks are read, unless the chain is reorganised.
 """
 
 from __future__ import annotations
@@ -19,9 +20,9 @@ from ..api.base.chain_snapshot import ChainSnapshot
 from ..store.schema import Table
 
 BLOCKS_READ_MAX: Final = 200
-"""Maximum number of new blocks read incrementally.
+"""Maximum number of new blocks that are read one by one to update the gallery's list of batches.
 
-If more have arrived, the catalogue is rebuilt from the state.
+If more blocks have arrived, the list is rebuilt from the chain's current state instead.
 """
 
 _ID_BYTES: Final = 32
@@ -29,17 +30,17 @@ _ID_BYTES: Final = 32
 
 @dataclass(frozen=True, slots=True)
 class CatalogueEntry:
-    """A batch or stage on the chain, as listed in the explorer's catalogue."""
+    """One item in the gallery's list: an image batch, or a signed step in making images such as training a model."""
 
     height: int
     id: bytes
     author: bytes
     stage_type: int
-    """The `StageType` of a provenance stage (such as training), or 0 for an image batch."""
+    """The kind of step in making images that this entry describes, as a `StageType` value, or 0 for an image batch."""
 
 
 class Catalogue:
-    """A thread-safe, cached list of the chain's batches and stages."""
+    """A cached list of the chain's image batches and production steps (such as training). It is thread-safe."""
 
     def __init__(self) -> None:
         self._lock = Lock()
@@ -56,9 +57,10 @@ class Catalogue:
         skip: int = 0,
         limit: int,
     ) -> tuple[list[CatalogueEntry], int]:
-        """Return a page of the provenance stages of one `StageType`, newest first, and their total number.
+        """Return one page of entries of one type, newest first, and the total number of such entries.
 
-        A `stage_type` of 0 selects image batches instead.
+        `stage_type` is 0 for image batches, or else the `StageType` of a step in making images, such as
+        training. With `author`, only that key's entries count.
         """
         with self._lock:
             self._follow(snapshot)
@@ -70,7 +72,11 @@ class Catalogue:
         return list(islice(reversed(entries), skip, skip + limit)), len(entries)
 
     def counted(self, snapshot: ChainSnapshot, stage_type: int) -> Counter[bytes]:
-        """Count by author the provenance stages of one `StageType`, or the image batches if `stage_type` is 0."""
+        """Return how many entries of one type each author has signed.
+
+        `stage_type` is 0 for image batches, or else the `StageType` of a step in making images, such as
+        training.
+        """
         with self._lock:
             self._follow(snapshot)
             return Counter(entry.author for entry in self._entries if entry.stage_type == stage_type)

@@ -35,16 +35,19 @@ class BlockList:
     def __init__(self) -> None:
         self._known: dict[bytes, Kinds] = {}
         self._quiet: dict[bytes, int] = {}
-        """Caches sequences of consecutive blocks that are empty or contain only checkpoint votes.
+        """Remembers runs of consecutive blocks with nothing to show, so that the block list can skip them quickly.
 
-        Maps the hash of a sequence's highest block to the lowest height known to belong to it.
+        These blocks are empty or contain only checkpoint votes. Each key is the hash of a run's newest block,
+        and its value is the lowest height that the run is known to reach.
         """
 
     def rows(self, snapshot: ChainSnapshot, before: int | None) -> dict[str, Any]:
-        """Return the block list's rows below height `before`, newest first, and where the next page starts.
+        """Return one page of the block list, newest first, and the value of `before` for the next page.
 
-        A row is either one block with its statement `kinds`, or a run of `folded` quiet blocks from `height`
-        down to `oldest`.
+        Only blocks below the height `before` are listed. Most rows describe one block, and count its
+        statements by type in `kinds`. Consecutive blocks that are empty or have only checkpoint votes share
+        one row. In that row, `folded` is their number, and `height` and `oldest` are their highest and lowest
+        heights.
         """
         height = snapshot.height if before is None else min(before - 1, snapshot.height)
         rows: list[dict[str, Any]] = []

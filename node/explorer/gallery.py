@@ -1,7 +1,7 @@
-"""Builds the template values for the gallery pages: batches, clusters, models and producers.
+"""Prepares the data for the explorer's gallery pages, which show batches, clusters, models and producers.
 
-It chooses the sample images of a batch and the most typical image of a cluster. Withdrawn and disputed images
-are never chosen.
+It chooses sample images for each batch, and the most typical image of each cluster (group of similar images).
+It never chooses an image that was withdrawn, or that was signed by a key later found to be compromised.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ MAKERS: Final = frozenset({Role.PRODUCER, Role.SUBMITTER})
 
 
 class Gallery:
-    """Builds the cards for batches, clusters and models from one snapshot of the chain."""
+    """Prepares the summary boxes ("cards") that gallery pages show for image batches, image clusters and models."""
 
     def __init__(self, snapshot: ChainSnapshot, objects: ObjectFolder | None) -> None:
         self._snapshot = snapshot
@@ -53,7 +53,10 @@ class Gallery:
         self._faces = ImageStatuses(snapshot)
 
     def batch(self, batch: bytes, *, faces: int = FACES_OF_A_BATCH) -> dict[str, Any]:
-        """Return the template values of a batch's card: its counts, and sample images from different clusters."""
+        """Return the data for the gallery's summary of one batch: author, size and up to `faces` sample images.
+
+        For variety, the samples come from different clusters (groups of similar images) where possible.
+        """
         snapshot = self._snapshot
         place, entry = snapshot.chain.place_of(batch), snapshot.state.stage(batch)
         opened = None if place is None else snapshot.batches.open(snapshot.chain, place)
@@ -85,7 +88,11 @@ class Gallery:
         }
 
     def clusters(self, place: Place, opened: CachedBatch) -> list[dict[str, Any]]:
-        """Return the clusters of a batch, largest first, each with its most typical image by perceptual hash."""
+        """Return the data for displaying a batch's clusters (groups of similar images), largest first.
+
+        Each cluster is shown by its most typical image: the one whose perceptual hash is closest to those of
+        the others.
+        """
         column = self._snapshot.chain.reader.get(Table.LOOKS, place.encode())
         looks = None if column is None else np.frombuffer(column, np.uint8).reshape(-1, LOOK_BYTES)
         found = []
@@ -102,7 +109,7 @@ class Gallery:
         return sorted(found, key=lambda item: -item["images"])
 
     def model(self, entry: CatalogueEntry) -> dict[str, Any]:
-        """Return the template values of a model's card: its description, measurements and sample images."""
+        """Return the data for the gallery's summary of a generator model: description, evaluations and sample images."""
         chain = self._snapshot.chain
         stored = chain.statement(entry.id)
         payload = None if stored is None else stored[1].decode_payload()
@@ -139,7 +146,10 @@ class Gallery:
 
 
 def clusters_of(opened: CachedBatch) -> NDArray[np.uint16]:
-    """Return the cluster number of each image in a batch, read from the last two bytes of its record."""
+    """Return, for each image in a batch, the number of the cluster (group of similar images) that it belongs to.
+
+    The number is stored in the last two bytes of the image's record.
+    """
     records = np.frombuffer(opened.records.packed, np.uint8).reshape(-1, RECORD_BYTES)
     return records[:, -2:].copy().view(">u2")[:, 0].astype(np.uint16)
 
@@ -147,10 +157,14 @@ def clusters_of(opened: CachedBatch) -> NDArray[np.uint16]:
 def rank_by_typicality(
     clusters: NDArray[np.uint16], looks: NDArray[np.uint8] | None
 ) -> Iterator[tuple[int, NDArray[np.intp], float | None]]:
-    """Yield (cluster, image indexes from most to least typical, mean distance in bits) for each cluster.
+    """Rank the images in each cluster (group of similar images) from most to least typical.
 
-    Distances are measured to the bitwise majority of the cluster's perceptual hashes, given in `looks`.
-    Without hashes, the images stay in batch order.
+    `clusters` has each image's cluster number, and `looks` has each image's perceptual hash. A cluster's
+    centre is the bitwise majority of its hashes. An image is more typical the fewer bits its hash differs
+    from the centre.
+
+    Yields (cluster number, the images' positions in the batch in ranked order, their mean distance from the
+    centre in bits). If `looks` is None, the images keep their order and the distance is None.
     """
     order = np.argsort(clusters, kind="stable")
     names, starts, sizes = np.unique(clusters[order], return_index=True, return_counts=True)
@@ -170,7 +184,11 @@ def rank_by_typicality(
 def producers_view(
     snapshot: ChainSnapshot, catalogue: Catalogue, names: Mapping[bytes, str], sealed: Counter[bytes]
 ) -> list[dict[str, Any]]:
-    """Return the table rows for all current and former producers and submitters, those with most batches first."""
+    """Return one table row for each key that may, or once could, mine blocks or register images.
+
+    The keys with the most image batches come first. `sealed` counts the recent blocks that each key has
+    mined.
+    """
     roles: dict[bytes, list[dict[str, Any]]] = {}
     for role, key, entry in role_entries(snapshot):
         if role in MAKERS:

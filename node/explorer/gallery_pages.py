@@ -61,7 +61,10 @@ async def gallery(request: web.Request) -> web.Response:
 
 
 async def clusters(request: web.Request) -> web.Response:
-    """Show a batch's clusters with their most typical images, or with `?cluster=N` the images of one cluster."""
+    """Show the clusters (groups of similar images) in a batch, each represented by its most typical image.
+
+    With `?cluster=N`, show the images of that one cluster instead.
+    """
     batch, context = path_hash(request, "batch"), context_of(request)
     number = query_uint(request, "page", 1, maximum=PAGE_MAX, minimum=1)
     text = request.query.get("cluster")

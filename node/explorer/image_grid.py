@@ -43,9 +43,9 @@ def face_page(
     per_page: int,
     snapshot: ChainSnapshot | None = None,
 ) -> Page:
-    """Return page `number`, counted from 1, of the grid of images that these statements register.
+    """Return one page of a grid that shows the images registered by `statements`. `number` counts pages from 1.
 
-    If `snapshot` is given, each image also gets its revocation status.
+    If `snapshot` is given, images that have been withdrawn or disputed are flagged.
     """
     batches = [(item, item.header.batch) for item in statements]
     total = sum(0 if batch is None else batch.record_count for _, batch in batches)
@@ -59,9 +59,10 @@ def face_page(
 
 
 def add_revocation_status(faces: Iterable[dict[str, Any]], standings: ImageStatuses) -> None:
-    """Set the key `against` of each displayed image to its revocation status, such as `withdrawn`.
+    """Flag the displayed images that are no longer trustworthy, so that the page can label them.
 
-    The value is None for a verified image.
+    Each dictionary in `faces` gets the key `against`. Its value is a word such as `withdrawn` or `disputed`,
+    or None if nothing is wrong with the image.
     """
     for face in faces:
         batch, pixels = bytes.fromhex(face["batch"]), bytes.fromhex(face["pixel_hash"])
@@ -75,9 +76,10 @@ def _faces(
     first: int,
     last: int,
 ) -> Iterator[dict[str, Any]]:
-    """Yield the template values for images `first` to `last` - 1, counted across all the given batches.
+    """Yield the display data for the images on one page of an image grid.
 
-    Only the batches that contain those images are decoded.
+    The images of all `batches` are numbered consecutively from 0, and the page has those from `first` up to
+    but not including `last`. Only the batches that contain them are decoded.
     """
     start = 0
     for statement, batch in batches:
@@ -108,7 +110,10 @@ def _face(
 
 
 def face_view(opened: CachedBatch, index: int, objects: ObjectFolder | None) -> dict[str, Any]:
-    """Return the template values for one image of a decoded batch, without its revocation status."""
+    """Return the data for displaying the image at position `index` in a batch.
+
+    This does not check whether the image has been withdrawn or disputed.
+    """
     return _face(opened.records[index], opened.statement, index, objects, public=opened.batch.public)
 
 
@@ -129,7 +134,11 @@ def _verified_faces(snapshot: ChainSnapshot, objects: ObjectFolder | None) -> It
 
 
 def verified_indexes(numbers: Iterable[int], opened: CachedBatch, standings: ImageStatuses) -> Iterator[int]:
-    """Yield those of a batch's image indexes that are neither withdrawn nor disputed, individually or as a batch."""
+    """Yield those of the positions `numbers` in a batch whose images are still trustworthy.
+
+    An image is skipped if it or its whole batch was withdrawn, or was signed by a key later found to be
+    compromised.
+    """
     batch = opened.statement.id
     if standings.of_batch(batch) is not Result.VERIFIED:
         return
@@ -139,5 +148,5 @@ def verified_indexes(numbers: Iterable[int], opened: CachedBatch, standings: Ima
 
 
 def is_held(objects: ObjectFolder | None, digest: bytes) -> bool:
-    """Return whether this node has a displayable file with this hash."""
+    """Return whether this node can show the image file with this hash: it is stored, not hidden and not encrypted."""
     return objects is not None and objects.can_show(digest)

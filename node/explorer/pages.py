@@ -49,7 +49,11 @@ STATIC_CACHE: Final = "public, max-age=31536000, immutable"
 
 @dataclass(slots=True)
 class HomePageCache:
-    """The cached HTML of the home page. It is reused as long as its cache key, `shown`, stays the same."""
+    """The cached HTML of the explorer's home page.
+
+    `shown` records the time and node state for which the page was rendered. The page is rendered again when
+    those change.
+    """
 
     shown: tuple[object, ...] = ()
     body: bytes = b""
@@ -161,9 +165,11 @@ async def image(request: web.Request) -> web.Response:
 
 
 def _deciding_claim(image: Any) -> Any | None:
-    """Return the registration that decided an image's overall result: the oldest one with that same status.
+    """Return the registration to feature on an image's page, out of all registrations of that image.
 
-    Returns None if no such registration is known.
+    It is the oldest one whose own status, such as verified or withdrawn, equals the image's overall status.
+    If there is no such registration, the oldest is used. Returns None if the image has no overall status
+    because this node has pruned its oldest registration.
     """
     if image["result"] is None:
         return None

@@ -62,9 +62,10 @@ def check_proof(snapshot: ChainSnapshot, data: bytes, upload: Upload | None) -> 
 
 
 def _subject(record: Record, upload: Upload | None) -> Subject:
-    """Return the hashes of the uploaded image that a proof file must match, or no hashes if there is no upload.
+    """Return the hashes of a visitor's uploaded image, against which the visitor's proof file is then checked.
 
-    If the upload is byte for byte the registered file, its file hash alone is returned.
+    `record` is the registration that the proof file contains. If the upload is exactly the registered file,
+    only the file hash is returned. Without an upload, the result has no hashes.
     """
     if upload is None:
         return Subject()

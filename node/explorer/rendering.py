@@ -27,7 +27,7 @@ YEAR_9999_MS: Final = 253_402_300_799_000
 
 
 def stage_label(stage: Mapping[str, Any]) -> str:
-    """Return the display name of a provenance stage (such as training). A model's name includes its version."""
+    """Return the name to display for a step in making images, such as a trained model, with its version if it has one."""
     return model_label(stage["name"], stage["details"].get(VERSION_DETAIL))
 
 

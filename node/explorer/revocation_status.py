@@ -1,6 +1,7 @@
-"""Computes the revocation status of the many images on an explorer page, using a shortcut for most.
+"""Works out quickly whether each of the many images on an explorer page has been withdrawn or disputed.
 
-An image that was registered once and that no other statement refers to has the same status as its batch.
+Most images were registered only once, and no other statement refers to them individually. Such an image has
+the same status as its batch, so the batch is checked only once.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from ..proofs.revocation_status import RevocationReader
 
 
 class ImageStatuses:
-    """Computes and caches the revocation status of batches and images while one page is rendered."""
+    """Checks whether batches and images have been withdrawn or disputed, caching the results for one web page."""
 
     def __init__(self, snapshot: ChainSnapshot) -> None:
         self._snapshot = snapshot
@@ -37,7 +38,11 @@ class ImageStatuses:
         return self._opened[batch]
 
     def of_image(self, batch: bytes, index: int, pixel_hash: bytes) -> Result:
-        """Return the revocation status of image `index` in a batch. An unconfirmed or pruned image counts as verified."""
+        """Return the status, such as verified or withdrawn, of the image at position `index` in a batch.
+
+        If this node has no registration of the image to check, as before its batch is mined, the status is
+        verified.
+        """
         opened = self._open(batch)
         chain = self._snapshot.chain
         is_named = opened is None or index in opened.named

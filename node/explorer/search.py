@@ -40,7 +40,11 @@ class SearchResult:
 
 
 async def find(context: ApiContext, text: str) -> list[SearchResult]:
-    """Return the search results for a text. A match as a height or name takes precedence over hash prefixes."""
+    """Return the blocks, statements, images and accounts that match the text in the explorer's search field.
+
+    The text is tried as a block height, then as the name of an account, and last as the beginning of a hash
+    or key.
+    """
     wanted = " ".join(text.split())
     if _HEIGHT.fullmatch(wanted):
         height = int(re.sub(r"\D", "", wanted))

@@ -24,7 +24,10 @@ SIDE_PIXELS: Final = 256
 """Maximum width and height of a thumbnail in pixels. Smaller images are not scaled, so they stay exact."""
 
 EXACT_SIDE_PIXELS: Final = 64
-"""Maximum side length in pixels of a PNG thumbnail. Larger ones are JPEG, which takes a tenth of the bytes."""
+"""Thumbnails whose width and height are at most this many pixels are saved losslessly, as PNG.
+
+Larger ones are saved as JPEG, which takes a tenth of the bytes.
+"""
 
 JPEG_QUALITY: Final = 82
 KEPT_BYTES: Final = 16 << 20
@@ -73,7 +76,7 @@ class Thumbnails:
     _thread: ThreadPoolExecutor = field(default_factory=lambda: ThreadPoolExecutor(1, "thumbnails"))
     _making: asyncio.Lock = field(default_factory=asyncio.Lock)
     uploads: UploadDecoder = field(default_factory=UploadDecoder)
-    """The limiter shared with uploads, so that only one large image is decoded at a time."""
+    """Ensures that only one large image is decoded at a time, whether for a thumbnail or for an upload."""
 
     async def get(self, objects: ObjectFolder, digest: bytes) -> Thumbnail | None:
         """Return the thumbnail of a stored image by file hash, or None if the image is not available.

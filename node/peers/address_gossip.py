@@ -76,7 +76,10 @@ class AddressGossip:
         return [Send(link.id, ShareAddresses(addresses=(address,)))]
 
     def _note_listener(self, link: PeerLink) -> Sequence[Action]:
-        """Add an inbound peer's claimed listening address to the address book, and forward it if it is new."""
+        """Record the address at which an inbound peer says that it accepts connections.
+
+        If the address is new, the returned actions pass it on to a few other peers.
+        """
         port = link.connection.peer.listen_port
         if not port:
             return []
@@ -86,7 +89,11 @@ class AddressGossip:
         return self._forward(added, link)
 
     def on_get_addresses(self, link: PeerLink, _message: GetAddresses) -> Sequence[Action]:
-        """Answer only an inbound peer's first `GetAddresses`, so that the address book cannot be harvested."""
+        """Answer a peer's request for the addresses of other nodes.
+
+        Only a peer that connected to this node gets any, and only once per connection. Other requests get an
+        empty list, so that nobody can collect the whole address book.
+        """
         if link.dialed is not None or link.has_addresses or link.blocks_only:
             return [Send(link.id, Addresses(addresses=()))]
         link.has_addresses = True
@@ -100,7 +107,7 @@ class AddressGossip:
         return []
 
     def on_share_addresses(self, link: PeerLink, message: ShareAddresses) -> Sequence[Action]:
-        """Add unsolicited addresses to the address book, and forward the new ones."""
+        """Record node addresses that a peer sent without being asked, and pass the new ones on to other peers."""
         return [] if link.blocks_only else self._forward(self._add_addresses(link, message.addresses), link)
 
     def on_clock(self, link: PeerLink, message: Clock) -> Sequence[Action]:

@@ -102,9 +102,10 @@ class PeerAdmin:
         return is_new
 
     async def remove(self, host: str, port: int) -> bool:
-        """Remove a manual peer and disconnect from its address. Return whether there was a peer or a connection.
+        """Remove a peer that the operator added, and close any connection to or from its address.
 
-        The address may be the one that the peer listens on or the one that it connected from.
+        The address may be the one that the peer listens on or the one that it connected from. Returns False
+        if there was neither such a peer nor such a connection.
         """
         address = (host, port)
         was_named = self._admission.book.remove_manual(host, port)

@@ -24,7 +24,7 @@ from .rules.counts import PeerCounts
 from .rules.eviction import InboundPeer, choose_to_evict
 
 KEYS_MAX: Final = 1_024
-"""Maximum number of addresses for which the node key seen there is remembered."""
+"""Maximum number of peer addresses for which this node remembers the public key of the node that answered."""
 
 _log = logging.getLogger(__name__)
 
@@ -89,7 +89,10 @@ class PeerAdmission:
         return self.bans.find(host, None, self._clock_ms()) is None
 
     def may_dial(self, endpoint: Endpoint) -> bool:
-        """Return whether an address may be dialed, given its host and the node key last seen there."""
+        """Return whether the allow list, the deny list and the bans let this node connect to an address.
+
+        A ban on the key of the node that last answered at the address counts too.
+        """
         host, key = endpoint[0], self._keys.get(endpoint)
         if not self.admits_host(host):
             return False
@@ -149,15 +152,20 @@ class PeerAdmission:
     # Misbehaviour.
 
     def on_refused(self, remote: tuple[str, int], error: HandshakeError) -> None:
-        """Mark an address as first to be evicted, because it broke the protocol during the handshake.
+        """Handle an incoming connection whose handshake failed.
 
-        Its node key is not known at that point, and so cannot be banned.
+        If the peer broke the protocol, connections from its IP address are for a while the first to be closed
+        when the node is full. The peer cannot be banned, because its key is not known before the handshake
+        ends.
         """
         if error.misbehaviour:
             self.bans.discourage(remote[0], self._clock_ms() + PROTOCOL_BAN_SECONDS * 1_000)
 
     def on_offence(self, link: PeerLink, reason: str, detail: str) -> None:
-        """Log and score a peer's misbehaviour, and ban it if the score is high enough. Manual peers are never banned."""
+        """Log a peer's misbehaviour, give the peer penalty points, and ban it if it has too many.
+
+        A peer that the operator added gets no points and is never banned automatically.
+        """
         host = link.connection.remote[0]
         _log.warning("peer %s:%d misbehaved: %s: %s", *link.connection.remote, reason, detail)
         self.counts.offences[reason] += 1

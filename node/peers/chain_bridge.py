@@ -36,16 +36,20 @@ ADMIT_GROUP = 256
 TICK_SECONDS = 0.25
 
 ANNOUNCE_PEERS_MIN = 2
-"""Minimum number of peers that get statement announcements in each round.
+"""Minimum number of peers to which new statements are announced at a time.
 
-Those peers relay the statements, so most need not be announced by the time the other peers get their turn.
+The peers take turns. Those that come first pass the statements on, so later peers often have them already and
+need no announcement.
 """
 
 ANNOUNCE_PEERS_DIVISOR = 16
-"""Each round of statement announcements goes to one in this many peers, so that no peer waits too long."""
+"""New statements are announced to 1/N of the connected peers at a time, where N is this number.
+
+The peers take turns, and a fixed fraction keeps the wait short however many peers there are.
+"""
 
 FLUSH_SECONDS = 0.3
-"""Minimum interval between rounds of statement announcements. Statements that arrive meanwhile are batched."""
+"""Minimum seconds between two announcements of new statements. Statements that arrive meanwhile are sent together."""
 
 STORE_RETRY_SECONDS = 2.0
 """Interval between retries after the store has failed."""
@@ -158,10 +162,13 @@ class ChainBridge:
     async def _take_votes(
         self, refused: Iterable[tuple[Statement, RuleViolation | MempoolRefusal]]
     ) -> Sequence[Statement]:
-        """Pick out and relay administrators' checkpoint votes for other branches, which the mempool rejected.
+        """Rescue administrators' checkpoint votes from the statements that the mempool rejected.
 
-        Do not call this while catching up, when the current administrators are unknown. Peers will announce
-        the votes again.
+        A vote for a block on another branch cannot enter the mempool, but this node must still count it and
+        pass it on to peers. Returns the votes that were kept.
+
+        Do not call this while the node is catching up, because it does not know the current administrators
+        then. Peers will announce the votes again.
         """
         candidates = [
             item for item, error in refused if not (isinstance(error, RuleViolation) and error.rule.punish)
@@ -183,7 +190,10 @@ class ChainBridge:
             link.last_block = time.monotonic()
 
     def _on_relayed(self, results: Sequence[Relayed]) -> None:
-        """Announce the peers' statements that the mempool accepted, and check them for equivocation."""
+        """Pass on to other peers the received statements that the mempool accepted.
+
+        Each is also checked for a conflict with an earlier statement by the same author.
+        """
         taken = [statement for statement, error in results if error is None]
         self.equivocations.on_admitted(taken)
         self.announce_statements(taken)

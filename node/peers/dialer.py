@@ -30,10 +30,17 @@ FRUITLESS_SEARCHES = 4
 """Number of consecutive searches that find nothing to dial, after which the dialer searches less often."""
 
 QUIET_SECONDS = 2.0
-"""Interval between address book searches while nothing changes, as in a small, fully connected network."""
+"""Seconds between searches for a peer to dial, once several searches in a row have found none.
+
+This is the normal state of a small network in which every node is already connected to every other.
+"""
 
 STEADY_SECONDS = 10.0
-"""A connection that ends sooner counts as a failure, so that the dialer backs off from peers that reject it."""
+"""Seconds that an outbound connection must last in order to count as a success.
+
+A shorter one counts as a failure, so that this node waits longer before redialing a peer that keeps dropping
+it.
+"""
 
 _log = logging.getLogger(__name__)
 
@@ -78,7 +85,10 @@ class Dialer:
         self._busy: dict[peer_entry.Endpoint, DialKind] = {}
         self._own: set[peer_entry.Endpoint] = set()
         self._last_state: object = None
-        """The connections, pending attempts and address count at the last search, used to detect changes."""
+        """The open connections, connection attempts and number of known addresses when a peer to dial was last sought.
+
+        While these stay the same, the dialer searches less often.
+        """
         self._searches = 0
         """Number of address book searches since the connections or addresses last changed."""
         self._search_at = 0.0
@@ -105,9 +115,10 @@ class Dialer:
                 await asyncio.sleep(POLL_SECONDS)
 
     def _should_search(self) -> bool:
-        """Return whether to search the address book now for a peer to dial, and if so count the search.
+        """Return whether it is time to look in the address book for another peer to dial.
 
-        Searches become less frequent while the connections and the number of addresses stay the same.
+        A True result is counted as one search. Searches become less frequent while the connections and the
+        number of known addresses stay the same.
         """
         now = time.monotonic()
         state = tuple(self._hub.links), tuple(self._busy), len(self._book)
@@ -191,7 +202,10 @@ class Dialer:
         return self._local
 
     def _on_connected_already(self, dial: Dial) -> None:
-        """Record a success for an address whose node is already connected; the existing connection is kept."""
+        """Handle a dialed address that turned out to belong to a node that is already connected.
+
+        The address is recorded as working, and the existing connection is kept.
+        """
         self._door.counts.feelers_worked += dial.kind is DialKind.FEELER
         self._book.on_success(*dial.endpoint, self._clock_ms())
 

@@ -52,7 +52,7 @@ class EquivocationWatch:
         return self._chain.tree.tip.height + 1
 
     def on_block(self, block_hash: bytes) -> None:
-        """Check a block mined by this node for equivocation."""
+        """Check whether the key that signed a block mined by this node has signed another block with the same parent."""
         node = self._chain.tree.get(block_hash)
         if node is not None:
             self.found.on_header(node, self._now_ms())
@@ -68,7 +68,7 @@ class EquivocationWatch:
         self.found.forget((drop.author, drop.sequence, drop.id) for drop in drops if drop.code not in TAKEN)
 
     def on_admitted(self, statements: Iterable[Statement]) -> None:
-        """Check statements that have just entered the mempool for equivocation."""
+        """Check whether the author of each new mempool statement has signed another with the same sequence number."""
         self._take(statements, self._next_height)
 
     async def on_submitted(self, answers: Iterable[Submission]) -> None:
@@ -80,9 +80,11 @@ class EquivocationWatch:
     async def on_refused(
         self, refused: Iterable[tuple[Statement, RuleViolation | MempoolRefusal]]
     ) -> list[Statement]:
-        """Check whether statements rejected for a used sequence number prove that their author signed twice.
+        """Check whether rejected statements prove that their author signed two statements with one sequence number.
 
-        Returns those of the conflicting statements whose signature is invalid.
+        Only statements that were rejected because their sequence number was taken are examined. Their
+        signatures are verified first. The ones with a forged signature are returned, so that the caller can
+        punish the sender.
         """
         suspects = []
         for statement, error in refused:
@@ -96,7 +98,10 @@ class EquivocationWatch:
         return await self._check(suspects, self._next_height)
 
     async def on_stale(self, blocks: Iterable[Block]) -> None:
-        """Check the statements of stale blocks for equivocation, verifying their signatures first."""
+        """Look for double-signed statements in those of `blocks` that did not become part of this node's chain.
+
+        The statements of such blocks have not been validated, so their signatures are verified first.
+        """
         for block in blocks:
             node = self._chain.tree.get(block.hash)
             if node is None or not node.linked or self._chain.tree.is_active(node):

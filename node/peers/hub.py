@@ -1,8 +1,9 @@
-"""Serves the open peer connections and drives the protocol state machines.
+"""Reads and answers the messages on all open peer connections.
 
-For each connection, the hub reads messages, dispatches them through `message_dispatch`, and carries out the returned
-actions. `door` decides which peers are admitted, `dialer` opens outbound connections, and `work` passes
-received blocks and statements to the chain and the mempool.
+Each message goes through `message_dispatch` to the code for its part of the protocol, which returns actions
+such as sending a reply. The hub carries out those actions. `admission` decides which peers may connect,
+`dialer` opens outbound connections, and `chain_bridge` passes received blocks and statements to the chain and
+the mempool.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ PROBE_SECONDS = 5.0
 """Seconds within which an existing connection must respond after the same peer has opened a second one."""
 
 SMALL_BYTES = 64 * 2**10
-"""Size of one peer's send queue above which the limit on the total of all send queues is checked."""
+"""When more than this many bytes wait to be sent to one peer, the node checks the limit for all peers together."""
 
 _log = logging.getLogger(__name__)
 
@@ -123,7 +124,7 @@ class PeerHub:
         self._closing: set[asyncio.Task[None]] = set()
 
     def _intake_capacity(self) -> int:
-        """Return how many statements may currently be on their way from peers to the mempool."""
+        """Return how many statements this node may request from peers at a time, given the free space in its mempool."""
         pool = self._runner.mempool.pool
         return max(REQUESTED_WHEN_FULL, pool.limits.statements - len(pool))
 
@@ -227,7 +228,10 @@ class PeerHub:
         )
 
     def make_room(self, newcomer: PeerConnection) -> bool:
-        """Return whether to accept an inbound peer although all slots are taken, evicting another if necessary."""
+        """Try to make room for a peer that connects while all inbound slots are taken.
+
+        Another inbound peer is disconnected if necessary. Returns whether the new connection may proceed.
+        """
         if self._refusal(newcomer, None) is not None:
             return True  # `serve` rejects it and sends the reason
         inbound = [link for link in self.links.values() if link.dialed is None and not link.is_ended]
@@ -319,7 +323,10 @@ class PeerHub:
             self._keep_within_total()
 
     def _keep_within_total(self) -> None:
-        """Drop the peers with the largest send queues until the total is within `SEND_TOTAL_BYTES`."""
+        """Disconnect slow readers until the data waiting to be sent to all peers fits the node's memory limit.
+
+        The peer with the most unsent data goes first.
+        """
         waiting = {link: link.waiting_bytes for link in self.links.values()}
         total = sum(waiting.values())
         while total > SEND_TOTAL_BYTES:

@@ -44,10 +44,13 @@ OUTBOX_PAUSE_BYTES = 4 * 2**20
 """Payload bytes queued for a peer above which the node stops reading that peer's requests."""
 
 OUTBOX_BUSY_MESSAGES = 16
-"""Number of queued messages at which statement announcements are held back, to be sent in larger batches."""
+"""Length of a peer's send queue from which the node postpones announcing new statements to that peer.
+
+The announcements are later sent in larger batches.
+"""
 
 DIRECT_BYTES_MAX = 64 * 2**10
-"""Largest payload that bypasses an empty send queue and goes straight to the connection."""
+"""Maximum payload size of a message that is sent at once, without being queued, when no other message waits."""
 
 INBOUND = "inbound"
 """Kind of a connection that the peer opened."""

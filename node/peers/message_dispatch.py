@@ -45,7 +45,10 @@ from .address_gossip import AddressGossip
 from .link import PeerLink
 
 HEADERS_CHECKED_ON_LOOP = 8
-"""Maximum number of header signatures verified on the event loop. Larger messages are verified in a thread."""
+"""Maximum number of new headers in a peer's message whose signatures are verified on the event loop.
+
+If the message has more, they are verified in a thread, so that the loop is not blocked.
+"""
 
 HEADERS_READ_ON_LOOP = 64
 """Maximum number of headers read from the store on the event loop. Larger replies are read in a thread."""
@@ -54,7 +57,10 @@ STATEMENTS_READ_IN_A_TURN = 64
 """Maximum number of statements decoded before yielding to the event loop: about 4 ms of work."""
 
 STATEMENT_BYTES_READ_IN_A_TURN = 256 * 2**10
-"""Bytes of statements decoded before yielding to the event loop. The last statement may exceed this limit."""
+"""Bytes of a peer's statements that are decoded before other asyncio tasks get a turn.
+
+A statement is never split, so the last one may go beyond this limit.
+"""
 
 _log = logging.getLogger(__name__)
 
@@ -174,7 +180,10 @@ class Inbox:
         return self._relay.on_get_statements(link.id, message)
 
     async def _on_statements(self, link: PeerLink, message: Statements) -> Sequence[Action]:
-        """Decode a `Statements` message in parts, yielding to the event loop between them, and dispatch it."""
+        """Decode the statements that a peer sent, and pass them to statement relay and block download.
+
+        They are decoded a few at a time, so that a large message does not block the event loop.
+        """
         read = ReadStatements()
         for part in _parts(message.statements):
             if read.statements:

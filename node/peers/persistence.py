@@ -26,7 +26,10 @@ from .rules.bans import Ban, BanList
 
 SECRET_BYTES: Final = 32
 SECRET_KEY: Final = b"secret"
-"""Key in `Table.PEERS` of the address book's hashing secret. It cannot clash with address keys, which contain `|`."""
+"""The key, in the store's table of peers, of the secret that randomises the layout of the address book.
+
+It cannot clash with the key of a peer address, because those contain `|`.
+"""
 ANCHORS_KEY: Final = b"anchors"
 
 _MAX_ROW_BYTES: Final = 4_096
@@ -45,7 +48,10 @@ class StoredPeers:
     bans: BanList
     anchors: tuple[Endpoint, ...]
     trouble: StoreError | None = None
-    """The store error that prevented deleting the saved list of peers to reconnect to after loading it, if any."""
+    """The error from a failed write to the store during loading, or None.
+
+    The only write is the deletion of the list of peers to reconnect to, which is meant to be used once.
+    """
 
 
 def load_stored_peers(store: Store, *, random: RandomSource, new_secret: Callable[[], bytes]) -> StoredPeers:

@@ -13,7 +13,7 @@ from collections import OrderedDict
 from ..sync.actions import BlockReady, PeerId, StatementReceived
 
 BACKLOG_BYTES_MAX = 32 * 2**20
-"""Size of the backlog above which the node stops reading from peers."""
+"""Bytes of received but unprocessed blocks and statements above which the node stops reading from peers."""
 
 TAKE_BYTES_MAX = 16 * 2**20
 """Maximum bytes of blocks dequeued for processing at once, so that stored blocks leave memory promptly."""
@@ -22,7 +22,10 @@ STATEMENTS_TAKEN = 256
 """Maximum number of statements dequeued at once, so that a new block does not wait behind them all."""
 
 GATHER_SECONDS = 0.1
-"""Minimum interval between two batches of received statements, unless a full batch is waiting."""
+"""Seconds for which statements from peers are collected, so that the mempool can check many at once.
+
+The wait ends early if a block arrives or enough statements for a full batch are waiting.
+"""
 
 SOURCES_MAX = 4_096
 """Maximum number of blocks whose sending peer is remembered until they are connected or rejected."""
@@ -40,7 +43,7 @@ class Backlog:
         self._enough = asyncio.Event()
         """Set while a block, or at least `STATEMENTS_TAKEN` statements, are waiting to be processed."""
         self._statements_at = 0.0
-        """Monotonic time from which queued statements are processed even if there are fewer than `STATEMENTS_TAKEN`."""
+        """Monotonic time at which the node stops waiting for a full batch of statements and processes those it has."""
         self._room = asyncio.Event()
         self._sources: OrderedDict[bytes, PeerId] = OrderedDict()
 
@@ -68,7 +71,7 @@ class Backlog:
                 await self._enough.wait()
 
     async def take(self) -> tuple[list[BlockReady], list[StatementReceived]]:
-        """Wait for work, then dequeue up to `TAKE_BYTES_MAX` of blocks and one batch of statements."""
+        """Wait until blocks or statements from peers are queued, then remove and return a limited batch of each."""
         await self._work.wait()
         await self._gather()
         blocks, taken_bytes = list[BlockReady](), 0

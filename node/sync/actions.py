@@ -28,7 +28,7 @@ class Punish:
 
     peer: PeerId
     reason: str
-    """The code of the broken consensus rule, or a reason from :mod:`facechain.node.wire.errors`."""
+    """A short code for the peer's offence: a consensus rule's code, or one from :mod:`facechain.node.wire.errors`."""
     detail: str
 
 

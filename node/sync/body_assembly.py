@@ -26,12 +26,15 @@ class BodyAssembly:
         self.leaves: tuple[bytes, ...] | None = None
         self._collected: dict[bytes, Statement] = {}
         self._missing: dict[bytes, int] = {}
-        """Maps each missing statement's leaf hash to its first index in the body, in body order."""
+        """The statements that this block body still lacks, in the order in which the block lists them.
+
+        Each key is a statement's Merkle leaf hash. Its value is the statement's first position in the block.
+        """
         self.byte_count = 0
         self.received_bytes = 0
         """Total size of the statements received from peers for this body."""
         self.reused = 0
-        """Number of statements that were found locally instead of being downloaded."""
+        """Number of the block's statements that this node already had, and so did not need to download."""
 
     def set_leaves(self, leaves: tuple[bytes, ...], byte_count: int) -> None:
         """Check the body's leaf hashes against the header's Merkle root, and store them.
@@ -52,7 +55,10 @@ class BodyAssembly:
             self._missing.setdefault(leaf, index)
 
     def fill(self, source: StatementByLeaf) -> None:
-        """Add to this block body each missing statement that `source`, a local lookup by Merkle leaf hash, finds."""
+        """Fill this block body with statements that the node already has, to avoid downloading them.
+
+        `source` looks up a statement by its Merkle leaf hash, and returns None if the node lacks it.
+        """
         for leaf in list(self._missing):
             statement = source(leaf)
             if statement is not None:
@@ -93,15 +99,15 @@ class BodyAssembly:
         self._collected[statement.leaf] = statement
 
     def lacks(self, leaves: Iterable[bytes]) -> bool:
-        """Return whether this body still lacks a statement with any of these leaf hashes."""
+        """Return whether this block body is still missing any of the statements with the Merkle leaf hashes `leaves`."""
         return any(leaf in self._missing for leaf in leaves)
 
     def missing_leaves(self) -> tuple[bytes, ...]:
-        """Return the distinct leaf hashes of the missing statements, in body order."""
+        """Return the Merkle leaf hashes of the statements that this block body still lacks, each once, in order."""
         return tuple(self._missing)
 
     def next_start(self) -> int:
-        """Return the index of the first missing statement, where the next requested chunk should start."""
+        """Return the position in the block of the first missing statement, from which the download should continue."""
         return next(iter(self._missing.values()), 0)
 
     @property

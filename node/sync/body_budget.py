@@ -13,7 +13,10 @@ from ..wire.limits import CHUNK_BYTES
 from .body_assembly import BodyAssembly
 
 UNKNOWN_BODY_BYTES: Final = CHUNK_BYTES
-"""Size assumed for a body until its real size is known: the most that one reply can carry."""
+"""Size in bytes assumed for a block body whose real size is not known yet.
+
+It equals the most that a peer can send in one reply.
+"""
 
 
 def expected_bytes(assembly: BodyAssembly) -> int:

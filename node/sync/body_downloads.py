@@ -38,7 +38,10 @@ class Download:
     Replies that arrive while this is None are ignored.
     """
     owner: PeerId | None = None
-    """The peer currently responsible for the rest of the body. Slower peers may have requests pending too."""
+    """The peer from which the rest of this block body is being downloaded, or None if no peer is assigned.
+
+    Peers that were asked earlier and were too slow may still answer too.
+    """
     ready: ReadyBlock | None = None
 
     @property
@@ -55,12 +58,15 @@ class Downloads(dict[bytes, Download]):
         self.assemblies: Mapping[bytes, BodyAssembly] = _AttributeView(self, attrgetter("assembly"))
         """Live view of the bodies still being assembled, by block hash."""
         self.owners: Mapping[bytes, PeerId] = _AttributeView(self, attrgetter("owner"))
-        """Live view of the peer responsible for each requested body, by block hash."""
+        """The peer from which each block body is being downloaded, by block hash. This view updates itself."""
         self.ready: Mapping[bytes, ReadyBlock] = _AttributeView(self, attrgetter("ready"))
         """Live view of the complete blocks waiting to be connected, by block hash."""
 
     def begun(self, sealed: SealedHeader) -> Download:
-        """Return the download in progress for a block header, or a new one that the caller must add to this mapping."""
+        """Return the download of the block with the header `sealed`, creating one if none is in progress.
+
+        A newly created download is not stored in this mapping. The caller must add it.
+        """
         return self.get(sealed.hash) or Download(assembly=BodyAssembly(sealed))
 
     def drop(self, block_hash: bytes) -> None:
@@ -71,7 +77,10 @@ class Downloads(dict[bytes, Download]):
 
 
 class _AttributeView(Mapping[bytes, T], Generic[T]):
-    """A live, read-only mapping from block hash to one attribute of `Download`, omitting None values."""
+    """A read-only view that shows one attribute of every block download, keyed by block hash.
+
+    The view follows changes to the downloads. A download whose attribute is None is left out.
+    """
 
     def __init__(self, downloads: Downloads, pick: Callable[[Download], T | None]) -> None:
         self._downloads = downloads
@@ -94,7 +103,7 @@ class _AttributeView(Mapping[bytes, T], Generic[T]):
         return sum(1 for _ in self)
 
     def items(self) -> ItemsView[bytes, T]:
-        """Return a view of the items that reads each download only once."""
+        """Return the (block hash, attribute value) pairs, without the second lookup per key that `Mapping.items` does."""
         return _Items(self)
 
     def each(self) -> Iterator[tuple[bytes, T]]:

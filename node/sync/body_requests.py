@@ -51,7 +51,11 @@ class BodyRequester:
     # Requests.
 
     def schedule(self, now: float) -> list[Action]:
-        """Request the lowest missing block bodies, as far as the download window and per-peer limits allow."""
+        """Return the requests to send to peers for the next missing block bodies, lowest height first.
+
+        Only a limited number of blocks after the first missing one are requested, and each peer gets a
+        limited number of requests.
+        """
         waiting = sum(ready.size_bytes for ready in self.downloads.ready.values())
         limit = self._limits.in_flight_per_peer
         free: dict[int, Iterator[HeaderNode]] = {}
@@ -93,9 +97,9 @@ class BodyRequester:
         return BlockReady(block, peer)
 
     def _unrequested(self, path: ChainPath) -> Iterator[HeaderNode]:
-        """Yield the next blocks of a peer's chain (`path`) whose bodies have not been requested yet.
+        """Yield the next blocks of a peer's chain (`path`) that still have to be requested.
 
-        Only the download window is examined: `window_blocks` blocks from the first missing body.
+        The search starts at the first block whose body is missing, and covers at most `window_blocks` blocks.
         """
         return (node for node in path.window(self._limits.window_blocks) if self._is_unrequested(node))
 
@@ -140,7 +144,7 @@ class BodyRequester:
         return Send(peer, GetBody(block_hash=block_hash, start=start, with_leaves=assembly.leaves is None))
 
     def _ask_leaves(self, peer: PeerId, sealed: SealedHeader, now: float) -> Action:
-        """Request only the list of leaf hashes of a new block's body."""
+        """Ask a peer which statements a new block contains, as a list of Merkle leaf hashes without the statements."""
         download = self.downloads[sealed.hash] = self.downloads.begun(sealed)
         deadline = now + self._peers[peer].timeout
         ask = BodyRequest(
@@ -174,9 +178,10 @@ class BodyRequester:
         return bool(late)
 
     def _overdue_body(self, peer: PeerId, state: SyncPeer, now: float) -> list[bytes]:
-        """Return a list with the block hash of a peer's oldest body request if it timed out, or else an empty list.
+        """Check whether a peer's oldest request for a block body has timed out.
 
-        A large body that is slow but has not timed out is also made available for requests to other peers.
+        Returns a list that contains the block's hash if so, and an empty list if not. A large body gets extra
+        time, but during that time other peers may be asked for it too.
         """
         block_hash, ask = next(iter(state.in_flight.items()))
         size_bytes = 0 if ask.download is None else ask.download.size_bytes
@@ -199,7 +204,10 @@ class BodyRequester:
         return stall[0]
 
     def _release(self, peer: PeerId, block_hash: bytes) -> None:
-        """Allow a body assigned to `peer` to be requested elsewhere. A late reply is still accepted."""
+        """Stop waiting for `peer` to deliver a block body, so that another peer can be asked for it.
+
+        If `peer` still replies, its reply is accepted.
+        """
         download = self.downloads.get(block_hash)
         if download is not None and download.owner == peer:
             download.owner = None

@@ -39,7 +39,11 @@ class ServedBody:
         )
 
     def chunk(self, start: int, *, with_leaves: bool) -> BodyChunk:
-        """Return as many statements from index `start` as fit in one frame. Raise `ValueError` if `start` is too high."""
+        """Return one network message with as many of the block's statements as fit, beginning at position `start`.
+
+        With `with_leaves`, the message also lists the Merkle leaf hashes of all the block's statements.
+        Raises `ValueError` if `start` is beyond the last statement.
+        """
         return cut_body_chunk(
             block_hash=self.block_hash,
             leaves=self.leaves if with_leaves else (),
@@ -50,7 +54,7 @@ class ServedBody:
 
 
 class ServedBodies:
-    """An LRU cache of encoded block bodies, which answers `GetBody` and `GetLeaves`."""
+    """Answers peers' requests for block bodies, and caches the most recently requested bodies in encoded form."""
 
     def __init__(self, block: Callable[[bytes], Block | None], max_bytes: int = SERVED_BYTES_MAX) -> None:
         """`block` loads a stored block by its hash, and must be thread-safe."""
@@ -77,7 +81,11 @@ class ServedBodies:
             self._bytes -= oldest.byte_count
 
     def answer(self, peer: PeerId, message: GetBody) -> Action:
-        """Answer `GetBody` with a chunk or `NotFound`, or punish the peer if its start index is out of range."""
+        """Answer a peer's request for the statements of a block, from a given position onwards.
+
+        The answer is `NotFound` if this node lacks the block's body. A peer that asks for a position beyond
+        the last statement is punished.
+        """
         body = self.get(message.block_hash)
         if body is None:
             return Send(peer, NotFound(missing=Missing.BODY, hashes=(message.block_hash,)))

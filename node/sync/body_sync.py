@@ -31,7 +31,11 @@ class BodySync(BodyRequester):
         limits: SyncLimits,
         counts: RelayCounts,
     ) -> None:
-        """`source` looks up a locally available statement by its leaf hash."""
+        """Set up the download of block bodies from `peers`.
+
+        `source` looks up a statement by its Merkle leaf hash among those that the node already has. Such
+        statements are not downloaded.
+        """
         super().__init__(chain, peers, limits, counts)
         self._source = source
         self.assemblies, self.asked = self.downloads.assemblies, self.downloads.owners
@@ -74,7 +78,11 @@ class BodySync(BodyRequester):
     def _ask_for_leaves(
         self, peer: PeerId, node: HeaderNode, sealed: SealedHeader, now: float
     ) -> list[Action]:
-        """Request the leaf hashes of a block announced by header only; its statements are probably in the mempool."""
+        """Ask a peer which statements are in a block of which it announced only the header.
+
+        The statements are probably in the mempool already, so only their Merkle leaf hashes are requested. If
+        that request is not possible or useful now, the block is left to the regular download.
+        """
         state = self._peers[peer]
         is_better = node.chainwork > self._chain.tree.tip.chainwork
         has_room = len(state.in_flight) < self._limits.in_flight_per_peer
@@ -84,7 +92,10 @@ class BodySync(BodyRequester):
         return [self._ask_leaves(peer, sealed, now)]
 
     def _has_pending_request(self, download: Download, block_hash: bytes) -> bool:
-        """Return whether a request for this block's statements, not just its leaf hashes, is pending."""
+        """Return whether a peer has been asked for this block's statements and has not answered yet.
+
+        A request for only the list of the statements' hashes does not count.
+        """
         if download.owner is None:
             return False
         ask = self._peers[download.owner].in_flight.get(block_hash)
@@ -136,7 +147,11 @@ class BodySync(BodyRequester):
         return self._continue_download(peer, ask, now)
 
     def on_leaves(self, peer: PeerId, message: Leaves, now: float) -> list[Action]:
-        """Verify a body's leaf hashes against its header, then request missing statements or finish the block."""
+        """Handle a peer's list of the statements in a block, given as Merkle leaf hashes.
+
+        The list is checked against the block's header. The statements that this node lacks are then
+        requested. If it lacks none, the block is passed to the chain.
+        """
         ask = self._peers[peer].in_flight.get(message.block_hash)
         self._counts.block_bytes += leaves_bytes(len(message.leaves))
         if ask is None or not ask.is_leaves:
@@ -231,9 +246,10 @@ class BodySync(BodyRequester):
     # Feedback from the chain.
 
     def on_refused(self, block_hash: bytes) -> None:
-        """Download a rejected block's body again, unless the block has been marked invalid.
+        """Prepare to download a block again after the chain has rejected it, unless it is marked invalid.
 
-        An empty body is requested too; otherwise it would be rebuilt and rejected in an endless loop.
+        This time the body is requested from a peer even if the header shows it to be empty. Otherwise the
+        node would rebuild and reject the empty block in an endless loop.
         """
         if block_hash not in self.downloads.ready:
             return
@@ -247,9 +263,11 @@ class BodySync(BodyRequester):
         return node is None or node.has_body or node.invalid
 
     def forget_settled(self, now: float) -> PeerId | None:
-        """Discard downloads of blocks that are stored, invalid, no longer needed, or not connected in time.
+        """Discard the block downloads that are finished or no longer useful.
 
-        Returns the peer that delivered the current tip, if that download is among those discarded.
+        These are the downloads of blocks that are stored, are invalid, are no longer wanted, or have waited
+        too long to be added to the chain. If one of them is the download of the chain's newest block, the
+        peer that delivered it is returned; otherwise None.
         """
         tip_source: PeerId | None = None
         wanted = {node.hash for node in self.paths.windows(self._peers.values())}

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 
 class ByteAllowance:
-    """A token bucket of bytes. It starts full and can be overdrawn, in which case the debt is repaid first."""
+    """Limits the bytes transferred per second, using a token bucket that starts full.
+
+    A transfer may take more bytes than the bucket holds. The bucket is then empty until the excess has been
+    refilled.
+    """
 
     def __init__(self, burst_bytes: int, bytes_per_second: float, now: float) -> None:
         self._burst_bytes = burst_bytes
@@ -13,7 +17,7 @@ class ByteAllowance:
         self._filled_at = now
 
     def has_left(self, now: float) -> bool:
-        """Add the bytes earned since the last call to this rate limiter, and return whether any are available."""
+        """Return whether the rate limit allows more bytes to be transferred at the monotonic time `now`."""
         self._left = min(self._left + max(now - self._filled_at, 0.0) * self._per_second, self._burst_bytes)
         self._filled_at = now
         return self._left > 0

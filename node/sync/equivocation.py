@@ -61,7 +61,10 @@ class EquivocationCounts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EquivocationLimits:
-    """Memory limits of equivocation detection. Equivocations beyond them go unrecorded."""
+    """Limits on the memory used to detect keys that sign two conflicting blocks or statements.
+
+    Conflicts that do not fit within these limits are not recorded.
+    """
 
     keys: int = MAX_EQUIVOCATORS
     """Maximum number of keys for which evidence is kept.
@@ -71,13 +74,19 @@ class EquivocationLimits:
     per_key: int = MAX_EQUIVOCATIONS_PER_KEY
     """Maximum number of equivocations recorded for one key."""
     seen: int = MAX_STATEMENTS_SEEN
-    """Maximum number of statements remembered for comparison. The oldest are evicted first."""
+    """Maximum number of statements remembered in order to detect a later, conflicting one.
+
+    The oldest are forgotten first.
+    """
 
 
 DEFAULT_LIMITS = EquivocationLimits()
 
 _Position = tuple[EquivocationKind, int, bytes]
-"""The position that a key signed twice: kind, height or sequence number, and parent hash."""
+"""Identifies the place in the chain for which a key signed two conflicting blocks or statements.
+
+For blocks this is (kind, height, parent hash). For statements it is (kind, sequence number, empty bytes).
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +111,7 @@ class Equivocations:
     def __init__(self, limits: EquivocationLimits = DEFAULT_LIMITS) -> None:
         self._limits = limits
         self._keys: OrderedDict[bytes, dict[_Position, Equivocation]] = OrderedDict()
-        """Evidence by key, with the most recent offender last."""
+        """The recorded cases of double-signing, by the signer's public key. The most recent offender comes last."""
         self._seen: OrderedDict[tuple[bytes, int], _SeenStatement] = OrderedDict()
         """Recently seen statements, by author and sequence number."""
         self.counts = EquivocationCounts()
@@ -124,7 +133,10 @@ class Equivocations:
     # Blocks.
 
     def on_header(self, node: HeaderNode, now_ms: int) -> Equivocation | None:
-        """Record and return an equivocation if a new header has an earlier sibling from the same producer."""
+        """Check whether the producer of a new block header has already signed another block with the same parent.
+
+        If so, and the conflict is new, the evidence is recorded and returned. Otherwise the result is None.
+        """
         other = node.older_sibling
         while other is not None and other.producer != node.producer:
             other = other.older_sibling
@@ -145,9 +157,10 @@ class Equivocations:
     # Statements.
 
     def is_suspect(self, statement: Statement, height: int) -> bool:
-        """Return whether an unverified statement would be a new equivocation, should its signature be valid.
+        """Return whether a statement appears to be a new case of its author signing two conflicting statements.
 
-        `height` is that of the block containing the statement, or of the next block if it is unconfirmed.
+        The signature is not checked here. `height` is the height of the statement's block, or of the next
+        block if the statement is in no block yet.
         """
         held = self._conflict(statement, height)
         return held is not None and self._has_room(statement.author, _position_of(statement))
@@ -177,19 +190,26 @@ class Equivocations:
         )
 
     def knows(self, statement: Statement) -> bool:
-        """Return whether this statement is the one remembered for its author and sequence number."""
+        """Return whether the detector has already seen this exact statement and still remembers it."""
         seen = self._seen.get((statement.author, statement.sequence))
         return seen is not None and seen.id == statement.id
 
     def forget(self, places: Iterable[tuple[bytes, int, bytes]]) -> None:
-        """Forget statements, given as (author, sequence, id), that became invalid and may be replaced freely."""
+        """Forget statements that have become invalid, so that replacing them does not count as double-signing.
+
+        `places` identifies each statement as (author's key, sequence number, statement id).
+        """
         for author, sequence, statement_id in places:
             seen = self._seen.get((author, sequence))
             if seen is not None and seen.id == statement_id:
                 del self._seen[author, sequence]
 
     def _conflict(self, statement: Statement, height: int) -> _SeenStatement | None:
-        """Return a different remembered statement with the same author and sequence, if their validity overlaps."""
+        """Return the earlier statement that conflicts with `statement`, or None if there is none.
+
+        Two different statements conflict if they have the same author and sequence number, and neither had
+        expired when the other was first seen.
+        """
         if statement.header.kind is Kind.CANCEL:
             return None
         seen = self._seen.get((statement.author, statement.sequence))

@@ -28,7 +28,10 @@ ZERO_HASH = bytes(32)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ScreenedHeaders:
-    """The outcome of checking the work of received block headers: the headers to store, or else actions to take."""
+    """The result of checking the proof of work of block headers that a peer sent.
+
+    It contains either the headers to store, or actions to take instead, such as punishing the peer.
+    """
 
     headers: tuple[SealedHeader, ...] = ()
     """The headers to store, oldest first. Their signatures are not yet verified."""
@@ -62,11 +65,11 @@ class HeaderSync:
     # The anti-spam work threshold.
 
     def worth_storing(self) -> int:
-        """Return the chainwork that a chain needs for its headers to be stored without presync.
+        """Return the total proof of work that a peer's chain needs for its headers to be stored right away.
 
-        This is the tip's chainwork minus `margin_blocks` blocks, so that short forks near the tip are stored,
-        but at least the configured minimum. While a checkpoint on another branch is pending, only that
-        minimum applies.
+        The threshold is the work of this node's own chain, less `margin_blocks` blocks' worth, so that short
+        recent forks pass. It is never below the configured minimum. Only that minimum applies while the node
+        is trying to switch to a branch that administrators have signed as final.
         """
         if self._rules is None:
             return 0
@@ -91,10 +94,11 @@ class HeaderSync:
     # Requests.
 
     def ask(self, peer: PeerId, now: float, after: HeaderNode | None = None) -> Action:
-        """Return the action that asks a peer for the block headers after this node's best known header.
+        """Return the action that asks a peer for more block headers.
 
-        If the header `after` is not on that header's chain, the request starts there instead. A two-pass
-        download (presync) in progress continues from its own last header.
+        The request normally continues from the best header that this node knows. If `after` is a header on a
+        different branch, the request continues from `after`. While the peer's chain is being checked for
+        enough work (presync), the request continues from the last header checked.
         """
         tree, state = self._chain.tree, self._peers[peer]
         start = tree.best_header
@@ -107,7 +111,11 @@ class HeaderSync:
         return Send(peer, GetHeaders(locator=tuple(dict.fromkeys(locator)), stop_hash=ZERO_HASH))
 
     def serve(self, peer: PeerId, message: GetHeaders) -> Action:
-        """Answer `GetHeaders` with the active chain's headers after the first locator hash that is known."""
+        """Answer a peer's request for block headers.
+
+        The request lists block hashes from the peer's chain. The answer contains the headers of this node's
+        chain that follow the first of those blocks that this node recognises.
+        """
         return Send(peer, Headers(sealed_headers=self._chain.sealed_headers(self.wanted(message))))
 
     def wanted(self, message: GetHeaders) -> Sequence[HeaderNode]:
@@ -116,7 +124,10 @@ class HeaderSync:
         return tree.after(tree.locate(message.locator), limit=MAX_HEADERS, stop=message.stop_hash)
 
     def on_tick(self, peer: PeerId, state: SyncPeer, now: float) -> tuple[list[Action], bool]:
-        """Send a peer any header request that is due. Return the actions, and whether its last request timed out."""
+        """Ask a peer for block headers if a request or a retry is due.
+
+        Returns the actions to carry out, and whether the previous header request to that peer has timed out.
+        """
         if state.headers_deadline is not None and now >= state.headers_deadline + self._waited(state):
             state.headers_deadline = None
             return [self.ask(peer, now)], True
@@ -176,7 +187,11 @@ class HeaderSync:
         )
 
     def _stored_parent(self, headers: Sequence[SealedHeader]) -> HeaderNode | None:
-        """Return the stored parent of the first of `headers` that is not stored yet, or None if there is none."""
+        """Return the stored header to which the new headers in `headers` attach, or None.
+
+        That is the parent of the first header that this node has not stored. The result is None if the parent
+        is unknown, or if no header is new.
+        """
         tree = self._chain.tree
         fresh = next((item for item in headers if tree.get(item.hash) is None), None)
         return None if fresh is None else tree.get(fresh.header.previous)
@@ -214,11 +229,11 @@ class HeaderSync:
     def store(
         self, peer: PeerId, sifted: ScreenedHeaders, *, now: float, now_ms: int, seals_checked: bool
     ) -> tuple[list[Action], HeaderNode | None, bool]:
-        """Add screened headers to the block tree, in order.
+        """Store a peer's block headers whose proof of work :meth:`sift` has checked.
 
-        Returns the actions, the last accepted header, and whether the peer has no more headers to send. The
-        sender is blamed for a broken rule or a bad signature, but not for a missing parent or a future
-        timestamp.
+        Returns three values: the actions to carry out, the last header that was accepted, and whether the
+        peer has no more headers to send. The peer is blamed for a header that breaks a rule or has a bad
+        signature. It is not blamed for a missing parent or a timestamp in the future.
         """
         state = self._peers[peer]
         last: HeaderNode | None = None
@@ -247,6 +262,9 @@ class HeaderSync:
         return ([] if state.is_ahead else [self.ask(peer, now, after=last)]), last, False
 
     def wait_for_time(self, state: SyncPeer, error: ConsensusError, now: float) -> None:
-        """If a header's timestamp was in the future, request it again later; it may never be announced again."""
+        """Schedule another header request to a peer if `error` says that a header's timestamp is in the future.
+
+        The header may be valid by then, and the peer might never announce it again.
+        """
         if error.code == "time-too-new" and state.ask_again is None:
             state.ask_again = now + self._limits.future_retry

@@ -14,9 +14,10 @@ from .actions import PeerId
 
 
 class HighBandwidthPeers:
-    """The peers that this node has asked to announce blocks in high-bandwidth mode.
+    """The few peers that this node has asked to list a block's statement hashes when they announce the block.
 
-    Methods return the changes to send, as pairs of a peer and its new high-bandwidth setting.
+    This is the "high-bandwidth mode" of Bitcoin's BIP 152. Methods that change the selection return a pair
+    `(peer, is_high_bandwidth)` for each peer that must be notified.
     """
 
     def __init__(self, places: int, swap_seconds: float) -> None:
@@ -24,7 +25,10 @@ class HighBandwidthPeers:
         self._slots = places
         self._swap_seconds = swap_seconds
         self._chosen: dict[PeerId, bool] = {}
-        """Maps each chosen peer to whether it is outbound, ordered from least to most recent block delivery."""
+        """The peers chosen to announce blocks in high-bandwidth mode, each with whether this node dialed it.
+
+        The peer that has gone longest without delivering a block comes first.
+        """
         self._next_swap = 0.0
 
     def __contains__(self, peer: object) -> bool:
@@ -51,7 +55,12 @@ class HighBandwidthPeers:
         return self._chosen.pop(peer, None) is not None
 
     def on_delivered(self, peer: PeerId, now: float, *, outbound: bool) -> list[tuple[PeerId, bool]]:
-        """Give a high-bandwidth slot to a peer that was the first to deliver a new block, if a swap is allowed."""
+        """Choose a peer for high-bandwidth block announcements, because it was the first to deliver a new block.
+
+        If all slots are taken, it replaces the peer that has gone longest without delivering one. No peer is
+        added if the last change was too recent. Returns `(peer, is_high_bandwidth)` for each peer whose mode
+        changes.
+        """
         if peer in self._chosen:
             self._chosen[peer] = self._chosen.pop(peer)
             return []

@@ -39,9 +39,12 @@ class FetchLimits:
     requests: int = MAX_FILE_REQUESTS
     """Maximum number of peers with a pending file request at one time."""
     first_request: int = 64
-    """Number of files in the first request to a peer. Later requests ask for twice as many as it last sent."""
+    """Number of image files asked for in the first request to a peer.
+
+    Each later request asks for twice as many files as the peer's previous reply contained.
+    """
     held_timeout: float = 10.0
-    """Timeout for a peer's reply to `GetHeldFiles`."""
+    """Seconds to wait for a peer to say which of a block's image files it has."""
     files_timeout: float = 30.0
     """Timeout for a peer's reply to `GetFiles`, not counting time queued behind earlier requests."""
 
@@ -49,12 +52,15 @@ class FetchLimits:
 DEFAULT_LIMITS = FetchLimits()
 
 Place = tuple[bytes, int]
-"""Identifies a list of wanted files by block hash and the index of its first image in that block."""
+"""Identifies one search for image files, as (block hash, position in the block of the first image covered)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WantedFiles:
-    """The image files that this node lacks from one range of a block's images, indexed as in `GetHeldFiles`."""
+    """A list of image files that this node lacks and wants to fetch from peers.
+
+    The files all belong to one block, and come from its images at position `start` and later.
+    """
 
     block_hash: bytes
     start: int
@@ -62,26 +68,35 @@ class WantedFiles:
     time_s: int
     """The block's Unix time. Files of older blocks are evicted first."""
     missing: Mapping[int, bytes]
-    """The distinct hashes of the missing image files, keyed by the image's index in the block minus `start`."""
+    """The SHA-256 hashes of the missing image files, each listed once.
+
+    The key is the image's position in its block, counted from the position `start`.
+    """
     private: frozenset[bytes] = frozenset()
     """Hashes of the missing files that belong to private batches and are therefore encrypted."""
     is_single: bool = False
-    """Whether this is one file that a client is waiting for. Peers are then asked without `GetHeldFiles` first."""
+    """Whether this search is for one image file that a client is waiting for.
+
+    Such a file is requested directly, without first asking peers whether they have it.
+    """
 
     @property
     def place(self) -> Place:
-        """The key of this search: block hash and start index, or the file hash for a single file."""
+        """The key under which the search for these image files is tracked.
+
+        It is (block hash, `start`) for a block's files, and (file hash, -1) for a single file.
+        """
         return (self.missing[0], -1) if self.is_single else (self.block_hash, self.start)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FetchResult:
-    """The result of a finished search for a block's files or a single file: how many arrived and how many are left."""
+    """The outcome of asking peers for missing image files: `got` files arrived, and `left` are still missing."""
 
     wanted: WantedFiles
-    """The files that the finished search was for.
+    """The list of image files that peers were asked for.
 
-    A block's files may be split over several `WantedFiles`; this is then the one that finished last.
+    If a block's files were split into several lists, this is the list whose search finished last.
     """
     got: int
     left: int
@@ -104,14 +119,18 @@ class _Search:
     wanted: WantedFiles
     missing: dict[int, bytes]
     asked: set[int] = field(default_factory=set)
-    """Indexes of the images with a pending request."""
+    """Positions in `missing` of the image files that have been requested from a peer and have not arrived yet."""
     held: dict[PeerId, set[int]] = field(default_factory=dict)
-    """Indexes of the wanted images that each peer claims to have."""
+    """For each peer, the wanted image files that it claims to have, given as keys of `missing`."""
     questions: dict[PeerId, float] = field(default_factory=dict)
-    """Send time of each unanswered `GetHeldFiles`, by peer."""
+    """For each peer that has not yet said which image files it has, the monotonic time at which it was asked."""
 
     def of(self, peer: PeerId, most: int) -> dict[bytes, int]:
-        """Return up to `most` missing, unrequested files that a peer has, as a map from hash to image index."""
+        """Choose up to `most` image files to request from `peer`.
+
+        The files are still missing, are not yet requested from anyone, and the peer claims to have them. The
+        result maps each file's hash to its key in `missing`.
+        """
         free = ((name, item) for item, name in self.missing.items() if self.is_free(peer, item))
         return dict(islice(free, most))
 
@@ -124,7 +143,10 @@ class _Search:
 class _ImageRequest:
     place: Place
     files: dict[bytes, int]
-    """Maps each requested file's hash to its image index, in request order."""
+    """The hashes of the requested image files, in the order of the request.
+
+    Each maps to the file's key in `WantedFiles.missing`.
+    """
     asked: float
     is_late: bool = False
 
@@ -160,25 +182,36 @@ class _FetchPeer:
 
 
 class FileFetch:
-    """Decides which peer to ask for which file. Driven by `on_*` calls with a monotonic clock in seconds."""
+    """Decides which peer to ask for which missing image file, and verifies the files that arrive.
+
+    The caller reports each event by calling an `on_*` method, and carries out the returned actions. Times are
+    monotonic seconds.
+    """
 
     def __init__(
         self, clocks: Mapping[PeerId, ReplyClock] | None = None, limits: FetchLimits = DEFAULT_LIMITS
     ) -> None:
-        """`clocks` tracks each peer's latest reply, for timeouts. Block sync and statement relay share it."""
+        """Start with no peers and no wanted files.
+
+        `clocks` records when each peer last replied to any request, including those for blocks and
+        statements. A file request then does not time out merely because it is queued behind those.
+        """
         self._clocks = {} if clocks is None else clocks
         self._limits = limits
         self._peers: dict[PeerId, _FetchPeer] = {}
         self._searches: dict[Place, _Search] = {}
         self._turn = 0
         self._ended: dict[int, tuple[int, int]] = {}
-        """Numbers of files (received, missing) so far, by height, for blocks whose image search is partly finished."""
+        """Running totals of (files received, files still missing) for each block, by height.
+
+        A block has an entry while some of the searches for its image files have finished and others have not.
+        """
         self.finished: list[FetchResult] = []
         """Results of finished searches. The caller removes them from this list."""
 
     @property
     def searches(self) -> int:
-        """Number of lists of wanted files being searched for."""
+        """Number of searches for missing image files that are in progress."""
         return len(self._searches)
 
     @property
@@ -215,14 +248,20 @@ class FileFetch:
         return [*(Send(peer, question) for peer in search.questions), *self._ask(now)]
 
     def _next_peers(self) -> Iterable[PeerId]:
-        """Return the next peers to ask which files they have, rotating through all responsive peers."""
+        """Choose the next few peers to ask which image files they have.
+
+        The peers take turns. A peer whose file request has timed out is skipped.
+        """
         peers = [peer for peer, state in self._peers.items() if not state.is_late]
         first = self._turn % max(len(peers), 1)
         self._turn = first + self._limits.peers_asked
         return islice((*peers[first:], *peers[:first]), self._limits.peers_asked)
 
     def drop(self, heights: range) -> None:
-        """Cancel the searches for the blocks at these heights. Searches for single files continue."""
+        """Stop fetching the image files of the blocks at these heights.
+
+        A single file that a client is waiting for is still fetched.
+        """
         for place, search in list(self._searches.items()):
             if search.wanted.height in heights and not search.wanted.is_single:
                 del self._searches[place]
@@ -298,7 +337,11 @@ class FileFetch:
     def _update_holdings(
         self, peer: PeerId, state: _FetchPeer, request: _ImageRequest, message: Files, search: _Search
     ) -> None:
-        """Record that the peer lacks the files that its reply skipped, and set the size of its next request."""
+        """Update what is known about a peer after it has answered a request for image files.
+
+        Requested files that the reply skipped are no longer expected from this peer. The peer's next request
+        will ask for twice as many files as this reply contained.
+        """
         order = list(request.files)
         last = order.index(message.files[-1]) if message.files else len(order)
         lacks = {request.files[name] for name in order[:last] if name not in message.files}
@@ -336,9 +379,10 @@ class FileFetch:
             search.asked.difference_update(request.files.values())
 
     def _ask(self, now: float) -> list[Action]:
-        """Request unassigned files from idle peers: single files first, then those of the newest blocks.
+        """Return requests for missing image files to the peers that are not busy.
 
-        Fast peers are asked first, so that slow ones do not occupy every request slot.
+        Files that a client is waiting for come first, then the files of the newest blocks. Fast peers are
+        asked first, because only a few peers may have a request at a time and slow ones would block the rest.
         """
         actions: list[Action] = []
         order = sorted(
@@ -357,7 +401,11 @@ class FileFetch:
         return actions
 
     def _busy_peers(self) -> int:
-        """Count the peers with a pending request that has not timed out, or with a reply still being stored."""
+        """Count the peers that are busy delivering image files.
+
+        A peer is busy while this node waits for its reply, up to the timeout, and while the files it sent are
+        being stored.
+        """
         return sum(
             state.is_storing or (state.request is not None and not state.is_late)
             for state in self._peers.values()
@@ -415,7 +463,10 @@ def _is_set(held: bytes, item: int) -> bool:
 
 
 def set_bits(items: Iterable[int]) -> bytes:
-    """Encode image indexes as the bitmap of `HeldFiles.held`, most significant bit first."""
+    """Return a bitmap in which the bits at the positions `items` are set, most significant bit first.
+
+    A node sends such a bitmap to tell a peer which of a block's image files it has.
+    """
     held = bytearray()
     for item in items:
         held.extend(bytes(max(0, (item >> 3) + 1 - len(held))))

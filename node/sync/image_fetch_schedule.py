@@ -11,22 +11,25 @@ from heapq import nlargest
 from typing import Final
 
 UPLOAD_SECONDS: Final = 10.0
-"""Age that a block must reach before its images are fetched, so as not to slow the producer's upload."""
+"""Seconds that the node waits after a block was made before it fetches the block's images from peers.
+
+Fetching earlier would slow down the producer, which is still uploading them.
+"""
 FIRST_PAUSE_SECONDS: Final = 0.5
 SECONDS_PER_FILE: Final = 1e-3
-"""Seconds allowed for a block's producer to upload one image.
+"""Seconds that a block's producer is assumed to need to upload one image.
 
-This is also the minimum retry delay per missing file, because each search checks the disk for every such
-file, on this node and on its peers.
+Before asking peers for a block's images again, the node also waits at least this long per missing file. Each
+attempt makes this node and its peers look on disk for every missing file.
 """
 PAUSE_SECONDS_MAX: Final = 600.0
 TRIES_MAX: Final = 20
-"""Maximum number of consecutive searches for a block's images that find nothing.
+"""Number of attempts in a row to fetch a block's images that may yield no file before the node gives up.
 
-Together they span about two hours, which is enough for any upload.
+Together the attempts span about two hours, which is enough for any upload.
 """
 MERGE_WINDOW_SECONDS: Final = 1.0
-"""New blocks whose searches are due within this time of each other are searched together."""
+"""If the images of two new blocks are due to be fetched within this many seconds, they are fetched together."""
 RETRIED_FOR_NEW_PEER: Final = 16
 """Number of recent blocks whose missing images are searched for again as soon as a new peer connects."""
 PENDING_RETRIES_MAX: Final = 1_024
@@ -46,18 +49,28 @@ class ImageFetchSchedule:
 
     def __init__(self) -> None:
         self._new_blocks: list[tuple[float, int, int]] = []
-        """New blocks awaiting their first search, as (due time, lowest height, highest height), all ascending."""
+        """Ranges of new blocks whose images will be fetched after a short wait, in ascending order.
+
+        Each entry is (monotonic time at which the wait ends, lowest height, highest height).
+        """
         self._ranges: list[tuple[int, int]] = []
-        """Height ranges (lowest, highest) that are ready for their first search, with the newest range last."""
+        """Ranges of blocks whose images can now be fetched for the first time, as (lowest height, highest height).
+
+        The range with the newest blocks comes last.
+        """
         self._retries: dict[int, _Retry] = {}
         self._tries: dict[int, int] = {}
-        """Number of fruitless searches so far for each block being searched now, by height."""
+        """For each block whose images are being fetched again, the number of earlier attempts that yielded no file.
+
+        The key is the block's height.
+        """
 
     def on_news(self, lowest: int, highest: int, *, age: float, now: float) -> None:
-        """Schedule the first image search for the new blocks at heights `lowest` to `highest`.
+        """Plan to fetch the images of the new blocks at heights `lowest` to `highest`, after a short wait.
 
-        The search is due when the highest block, now `age` seconds old, reaches the age `UPLOAD_SECONDS`.
-        Lower blocks that are still waiting become due by then too.
+        The wait gives the producer time to upload them. It ends when the highest block is `UPLOAD_SECONDS`
+        old; `age` is that block's present age in seconds. Earlier blocks that are still waiting wait no
+        longer than that.
         """
         due = now + min(max(UPLOAD_SECONDS - age, 0.0), UPLOAD_SECONDS)
         self._new_blocks = [
@@ -78,7 +91,10 @@ class ImageFetchSchedule:
         return bool(ready)
 
     def on_blocks(self, lowest: int, highest: int) -> None:
-        """Queue a range of heights for an image search, replacing all entries from `lowest` upwards."""
+        """Queue the blocks at heights `lowest` to `highest` to have their missing images fetched.
+
+        Ranges and retries that were queued before for height `lowest` or above are discarded.
+        """
         for height in [height for height in self._retries if height >= lowest]:
             del self._retries[height]
         below = [(low, min(high, lowest - 1)) for low, high in self._ranges if low < lowest]
@@ -99,10 +115,11 @@ class ImageFetchSchedule:
         self._schedule_retry(height, pause, tries=tries, left=left, now=now)
 
     def leaves_time(self, height: int, *, missing: int, age: float, now: float) -> bool:
-        """Postpone a block's search if its images may still be uploading, and return whether it was postponed.
+        """Postpone fetching a block's images if its producer may still be uploading them.
 
-        Blocks are uploaded one after another, so the time allowed covers the missing files of all waiting
-        blocks.
+        Returns whether the fetch was postponed. `missing` is the number of files that this node lacks, and
+        `age` is the block's age in seconds. Producers upload one block after another, so the wait also allows
+        for the files of other waiting blocks.
         """
         coming = missing + sum(rest.left for rest in self._retries.values() if not rest.tries)
         pause = min(SECONDS_PER_FILE * coming, PAUSE_SECONDS_MAX) - age
@@ -131,14 +148,20 @@ class ImageFetchSchedule:
         self._retries = {height: rest for height, rest in self._retries.items() if height >= below}
 
     def next_due(self, now: float) -> int | None:
-        """Remove and return the height of the newest block whose image search is due for a retry, or None."""
+        """Return the height of the newest block whose images should be asked for again now, or None.
+
+        The block is removed from the list of retries.
+        """
         height = max((height for height, rest in self._retries.items() if rest.due <= now), default=None)
         if height is not None:
             self._tries[height] = self._retries.pop(height).tries
         return height
 
     def next_range(self) -> tuple[int, int] | None:
-        """Remove and return the newest range of heights that has not been searched yet, as (lowest, highest)."""
+        """Return the next range of blocks whose images should be fetched, as (lowest height, highest height).
+
+        The newest range comes first, and is removed from the queue. Returns None if the queue is empty.
+        """
         return self._ranges.pop() if self._ranges else None
 
     def put_back(self, lowest: int, highest: int) -> None:

@@ -21,7 +21,11 @@ class ChainPath:
         self._position = 0
 
     def window(self, limit: int) -> Iterator[HeaderNode]:
-        """Yield the blocks that still need a body in the download window: `limit` blocks from the first missing one."""
+        """Yield the next blocks of this chain whose bodies have to be downloaded.
+
+        Only `limit` blocks are examined, starting at the first one whose body is missing. Invalid blocks are
+        skipped.
+        """
         self._skip()
         for node in islice(self._nodes, self._position, self._position + limit):
             if not node.has_body and not node.invalid:
@@ -43,23 +47,30 @@ class ChainPath:
 
 
 class ChainPaths:
-    """Caches the `ChainPath` to each peer's best block. Peers with the same best block share one."""
+    """Works out, for each peer, which blocks this node must download to reach that peer's best block.
+
+    The results are cached, and peers with the same best block share one.
+    """
 
     def __init__(self, chain: ChainPort, limits: SyncLimits) -> None:
         self._chain = chain
         self._limits = limits
         self._paths: dict[HeaderNode, ChainPath] = {}
         self._refused: dict[HeaderNode, tuple[int, bool]] = {}
-        """Cached results of `is_refused`, by block: the lowest allowed fork height at the time, and the result."""
+        """Remembers, for each chain's last block, whether the chain is rejected for forking below a checkpoint.
+
+        Each value is (lowest height at which a fork was allowed at the time, whether the chain is rejected).
+        """
 
     def __len__(self) -> int:
         return len(self._paths)
 
     def goal(self, state: SyncPeer) -> HeaderNode | None:
-        """Return the block on a peer's chain to download towards, or None if that chain is not worth downloading.
+        """Return the last block to download from a peer, or None if the peer's chain is not worth downloading.
 
-        The block normally needs more work than the local tip. If the peer's chain contains a checkpoint that
-        the active chain lacks, the configured minimum work is enough.
+        The chain normally needs more proof of work than this node's own. The exception is a chain with a
+        checkpoint (a block that administrators have signed as final) that this node's chain lacks. Such a
+        chain needs only the configured minimum of work.
         """
         chain = self._chain
         called = None if chain.call is None else chain.call.node
@@ -93,7 +104,10 @@ class ChainPaths:
         return self._paths[goal]
 
     def windows(self, peers: Iterable[SyncPeer]) -> Iterator[HeaderNode]:
-        """Yield the blocks in the download window of every peer's best chain, and evict unused paths from the cache."""
+        """Yield the blocks that are next in line for download from any of `peers`.
+
+        As a side effect, cached results for chains that no peer has any more are discarded.
+        """
         states = tuple(peers)
         alive = {node for state in states for node in (state.best, state.shown)}
         self._paths = {goal: path for goal, path in self._paths.items() if goal in alive}
@@ -102,7 +116,7 @@ class ChainPaths:
             yield from path.window(self._limits.window_blocks)
 
     def each(self, peers: Iterable[SyncPeer]) -> tuple[ChainPath, ...]:
-        """Return the sequences of blocks to download to reach these peers' best blocks, without duplicates."""
+        """Return one list of blocks to download for each distinct chain that `peers` offer."""
         return tuple({id(path): path for state in peers if (path := self.path(state))}.values())
 
     def can_follow(self, state: SyncPeer) -> bool:

@@ -35,36 +35,49 @@ SALT_BYTES: Final = 32
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PresyncLimits:
-    """Memory limits for presyncing one peer's header chain."""
+    """Limits on the memory used to check that a peer's header chain has enough work before storing it."""
 
     period: int = 128
-    """Number of headers for each 1-bit hash (commitment) that is kept to detect a peer swapping its chain."""
-    held_back: int = MAX_PRESYNC_HEADERS
-    """Number of headers buffered during a chain's second download before any is stored.
+    """One header in this many is sampled, to detect a peer that swaps its chain between two downloads.
 
-    At the default `period`, they cover 24 of the 1-bit hashes that detect a swapped chain.
+    A 1-bit hash of each sampled header is kept from the first download and compared in the second.
+    """
+    held_back: int = MAX_PRESYNC_HEADERS
+    """Number of later headers that must arrive, in a chain's second download, before a header is stored.
+
+    The delay gives the node time to notice that the peer is sending a different chain than the first time. At
+    the default `period`, 24 sampled headers are compared during it.
     """
     bits: int = MAX_PRESYNC_BITS
-    """Maximum number of 1-bit header hashes kept for one chain: 128 KiB, which covers 134 million headers."""
+    """Maximum number of headers of one chain that are sampled for comparison with its second download.
+
+    Each sample takes one bit. The default needs 128 KiB and covers a chain of 134 million headers.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HeaderRules:
-    """The consensus parameters, secret salt and limits that presync uses to check headers."""
+    """The settings for checking that a peer's header chain is valid and has enough work before storing it."""
 
     params: Params
     salt: bytes = field(repr=False)
-    """32 random bytes, kept secret so that peers cannot predict the commitments."""
+    """32 secret random bytes that are mixed into the 1-bit hashes by which a header chain is recognised again.
+
+    Without knowing them, a peer cannot forge a different chain with the same hashes.
+    """
     versions: Container[int] = SUPPORTED_VERSIONS
     limits: PresyncLimits = PresyncLimits()
 
 
 class ChainEnded(Exception):
-    """The peer's chain ended, or exceeded the presync limit, before reaching enough work. This is not misbehaviour."""
+    """A peer's header chain cannot be stored because it has too little proof of work.
+
+    The chain either ended or grew too long to keep checking. This is not misbehaviour by the peer.
+    """
 
 
 class ChainChanged(Exception):
-    """The peer switched to a different header chain during presync."""
+    """A peer switched to a different header chain while this node was checking that the chain has enough work."""
 
 
 def check_own_work(sealed: SealedHeader, params: Params) -> int:
@@ -87,7 +100,10 @@ def check_own_work(sealed: SealedHeader, params: Params) -> int:
 
 
 class HeaderCommitments:
-    """Salted 1-bit commitments to every `period`-th header, with which presync detects a swapped chain."""
+    """A compact fingerprint of a header chain, to check that a peer sends the same chain when asked again.
+
+    The fingerprint consists of a salted 1-bit hash of every `period`-th header.
+    """
 
     def __init__(self, salt: bytes, period: int) -> None:
         """Keep a 1-bit hash of every `period`-th header. The secret `salt` hides from peers which heights those are."""
@@ -102,7 +118,7 @@ class HeaderCommitments:
         return self._count
 
     def is_due(self, height: int) -> bool:
-        """Return whether the header at this height is one of those sampled with a 1-bit hash."""
+        """Return whether the header at this height is one of the samples by which the chain is recognised again."""
         return height % self._period == self._offset
 
     def _bit(self, block_hash: bytes) -> int:
@@ -140,9 +156,16 @@ class Presync:
         self._rules = rules
         self._commitments = HeaderCommitments(rules.salt + start.hash, rules.limits.period)
         self._ancestors: deque[HeaderNode] = deque()
-        """The recent ancestors needed to validate the next header, during the chain's first download."""
+        """The latest headers of the chain being checked, which are needed to validate the next one.
+
+        They are kept only during the first of the chain's two downloads.
+        """
         self._buffered: deque[SealedHeader] = deque()
-        """Headers of the chain's second download, held back until enough later ones have matched the first download."""
+        """Headers that have been downloaded for the second time but may not be stored yet.
+
+        They wait until enough later headers have shown that the peer is sending the same chain as the first
+        time.
+        """
         self._last_hash, self._work = start.hash, start.chainwork
         self.height = start.height
         """Height of the last header processed in the current (first or second) download of the chain."""
@@ -156,12 +179,12 @@ class Presync:
 
     @property
     def is_done(self) -> bool:
-        """Whether the chain's second download has reached enough work and all its headers were returned for storage."""
+        """Whether this check of a peer's header chain has succeeded and has handed over all its headers for storage."""
         return self._releases_all and not self._buffered
 
     @property
     def kept(self) -> tuple[int, int]:
-        """The numbers of headers and of commitment bits in memory."""
+        """How much memory this check uses, as (number of whole headers kept, number of 1-bit header hashes kept)."""
         return len(self._ancestors) + len(self._buffered), len(self._commitments)
 
     def take(

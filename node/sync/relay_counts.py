@@ -14,7 +14,7 @@ from ...consensus.block import SEALED_HEADER_BYTES
 
 
 def leaves_bytes(leaves: int) -> int:
-    """Return the size in bytes of `leaves` Merkle leaf hashes, each of which identifies a statement."""
+    """Return the size in bytes of a list that identifies statements by hash. `leaves` is the number of hashes."""
     return leaves * HASH_BYTES
 
 

@@ -1,8 +1,8 @@
-"""Measures how long a request was queued behind earlier requests to the same peer.
+"""Keeps a request from timing out merely because the peer is still answering earlier requests.
 
-A peer answers in order, so that time must not count towards a request's timeout. A request that the peer
-skips gains no time from replies to later requests. Block sync, statement relay and image fetching share one
-clock per peer.
+A peer answers requests in order, so the time that a request spends waiting for its turn is not counted. If
+the peer skips a request and answers later ones, the skipped request gets no extra time. Requests for blocks,
+statements and image files share one `ReplyClock` per peer.
 """
 
 from __future__ import annotations

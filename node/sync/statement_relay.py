@@ -16,7 +16,7 @@ Further announcements wait in a bounded queue per peer. After a partial reply, t
 After a timeout, the hashes go to other peers that announced them, or else to the back of the same peer's
 queue. A peer that times out several times in a row is disconnected without a penalty.
 
-`node.peers.address_gossip` connects this machine to the mempool, and `synchronizer` relays blocks.
+`node.peers.chain_bridge` connects this machine to the mempool, and `synchronizer` relays blocks.
 """
 
 from __future__ import annotations
@@ -44,7 +44,10 @@ class RelayLimits:
     """Limits and timeouts of statement relay. Times are in seconds."""
 
     known_per_peer: int = 50_000
-    """Maximum number of statement hashes remembered as known to one peer, to avoid announcing them again."""
+    """Maximum number of statements that this node remembers a peer to have.
+
+    The node does not announce those statements to that peer.
+    """
     offers_per_peer: int = 20_000
     """Maximum number of statements announced by one peer that may wait to be requested.
 
@@ -55,7 +58,10 @@ class RelayLimits:
     groups_per_peer: int = 4
     """Maximum number of pending requests to one peer, so that a slow peer cannot delay many statements."""
     request_timeout: float = 15.0
-    """Time after which a request goes to another peer, not counting time queued behind earlier requests."""
+    """Seconds after which statements that a peer has not delivered are requested from another peer.
+
+    Time that the request spent waiting behind earlier requests to the same peer is not counted.
+    """
     request_size: int = 1_000
     """Maximum number of statements in one request."""
     stalls_until_drop: int = 4
@@ -68,7 +74,10 @@ OVERDUE_GROUPS_MAX: Final = 16
 """Maximum number of timed-out requests remembered per peer, so that late replies are still accepted."""
 
 UNBOUNDED: Final = 2**32
-"""The default intake capacity of the mempool, in statements: effectively unlimited."""
+"""A number of statements so large that it means "no limit".
+
+It is the default for how many more statements the mempool can accept.
+"""
 
 
 @dataclass(slots=True)
@@ -103,7 +112,10 @@ class _RelayPeer:
 
 @dataclass(slots=True)
 class ReadStatements:
-    """The statements decoded from one message, up to the first that is malformed or has a wrong payload."""
+    """The statements decoded from one peer message.
+
+    Decoding stops at the first statement that is malformed or whose payload does not match its hash.
+    """
 
     statements: list[Statement] = field(default_factory=list)
     error: ConsensusError | None = None
@@ -176,7 +188,11 @@ class Relay:
         return self._ask_all(now)
 
     def on_inventory(self, peer: PeerId, message: Inventory, now: float) -> list[Action]:
-        """Request the announced statements that are new. For those requested elsewhere, keep this peer as a fallback."""
+        """Handle a peer's announcement of statements, by requesting those that this node lacks.
+
+        A statement that is already requested from another peer is not requested twice. This peer is asked for
+        it only if the other one fails to deliver.
+        """
         state = self._peers[peer]
         if state.blocks_only:
             return []
@@ -226,7 +242,11 @@ class Relay:
         return [*actions, *self._ask(peer, now)]
 
     def _is_overdue(self, state: _RelayPeer, leaf: bytes) -> bool:
-        """Return whether a statement is still missing and belongs to one of this peer's timed-out requests."""
+        """Return whether to accept a statement that a peer has delivered late.
+
+        That is so if a request to this peer for the statement has timed out, and this node still lacks the
+        statement.
+        """
         return any(leaf in group.leaves for group in state.overdue) and not self._has_statement(leaf)
 
     def _on_answer(self, peer: PeerId, state: _RelayPeer, leaves: Collection[bytes], now: float) -> None:
@@ -248,7 +268,11 @@ class Relay:
     def _close(
         self, state: _RelayPeer, is_answered: Callable[[_StatementRequest], bool], now: float
     ) -> list[_StatementRequest]:
-        """Remove the requests that a reply answers, and return those that had not already timed out."""
+        """Remove the statement requests that a peer's reply has answered, as judged by `is_answered`.
+
+        Returns the removed requests. If the reply answers a request that had already timed out, only that one
+        is removed and the list is empty.
+        """
         late = next(filter(is_answered, state.overdue), None)
         groups = list(filter(is_answered, state.groups)) if late is None else [late]
         for group in groups:
@@ -266,7 +290,10 @@ class Relay:
         return self._ask_all(now)
 
     def on_checked(self, statements: Iterable[Statement]) -> None:
-        """Record that the mempool has checked these statements, so that a rejected one can be requested again."""
+        """Record that the mempool has finished checking these received statements.
+
+        They no longer count as in progress, so a rejected one can be requested from a peer again.
+        """
         for statement in statements:
             self._checking.pop(statement.leaf, None)
 
@@ -281,7 +308,10 @@ class Relay:
                 self._announce(state, leaf)
 
     def offer_again(self, leaves: Iterable[bytes]) -> None:
-        """Queue statements for announcement to all peers again, because a full mempool may have dropped them."""
+        """Queue the statements with these hashes to be announced to all peers again.
+
+        A peer whose mempool was full may have dropped them the first time.
+        """
         for leaf in leaves:
             for state in self._peers.values():
                 state.known.pop(leaf, None)
@@ -379,7 +409,11 @@ class Relay:
         return actions
 
     def _take_offers(self, state: _RelayPeer, size: int) -> list[bytes]:
-        """Dequeue up to `size` of a peer's announced hashes that are still missing and not requested elsewhere."""
+        """Choose up to `size` statements to request from a peer, and return their hashes.
+
+        They are removed from the queue of statements that the peer announced. Statements that this node
+        already has, or has requested from another peer, are skipped.
+        """
         wanted: list[bytes] = []
         while state.offers and len(wanted) < size:
             leaf, _ = state.offers.popitem(last=False)

@@ -27,11 +27,14 @@ class SyncLag:
     bodies: int
     """Number of block bodies of the best chain that remain to be downloaded."""
     checked_height: int
-    """Height reached in checking a low-work header chain before storing it (presync), or 0 if none is checked."""
+    """Height up to which a peer's headers have been checked without being stored yet, or 0 if there are none.
+
+    A chain's headers are stored only after the chain has proved to have enough work.
+    """
 
     @property
     def progress(self) -> float:
-        """Fraction of the best chain's block bodies that need no further download, from 0 to 1."""
+        """How much of the best known chain has been downloaded, as a fraction of its blocks from 0 to 1."""
         return 1.0 if not self.height else 1.0 - min(self.bodies, self.height) / self.height
 
 

@@ -30,13 +30,16 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PendingCheckpoint:
-    """A pending checkpoint: a block outside the active chain that a quorum of administrators has signed."""
+    """A block that a quorum of administrators has signed as final, but that is not yet part of this node's chain."""
 
     block_hash: bytes
     node: HeaderNode | None
     """The checkpointed block's entry in the block tree, or None if its header has not been received."""
     is_away: bool
-    """Whether reaching the checkpointed block needs a reorganisation. If False, it extends the active chain."""
+    """Whether the checkpointed block is on another branch, so that this node must undo blocks to reach it.
+
+    If False, the block lies further ahead on this node's own chain.
+    """
     is_refused: bool
     """Whether this node refuses to switch to the block's branch despite the checkpoint."""
 
@@ -58,7 +61,10 @@ class ChainPort(Protocol):
 
     @property
     def call(self) -> PendingCheckpoint | None:
-        """The pending checkpoint outside the active chain, if any. The node follows it regardless of work."""
+        """The block that administrators have signed as final but that this node's chain does not contain yet, or None.
+
+        The node downloads that block's branch even if it has less work than its own.
+        """
         ...
 
     def accept_header(self, sealed: SealedHeader, *, now_ms: int, seal_checked: bool = False) -> HeaderNode:
@@ -77,7 +83,7 @@ class ChainPort(Protocol):
         ...
 
     def sealed_headers(self, nodes: Sequence[HeaderNode]) -> tuple[bytes, ...]:
-        """Return the encoded headers of connected blocks."""
+        """Return the signed, encoded headers of the blocks `nodes`, for sending to a peer."""
         ...
 
 
@@ -100,46 +106,55 @@ class SyncLimits:
     minimum_chainwork: int = 0
     """Chains with less work than this are not downloaded."""
     margin_blocks: int = 144
-    """Number of blocks' worth of work by which a chain may trail the tip and still have its headers stored at once.
+    """How far a peer's chain may trail this node's chain and still have its headers stored right away.
 
-    The headers of a weaker chain are first checked without being stored (presync).
+    The distance is an amount of proof of work, given as a number of blocks. The headers of a chain that
+    trails further are first checked without being stored.
     """
     headers_ahead: int = MAX_HEADERS_AHEAD
-    """Number of blocks by which a peer's headers may exceed the tip before header requests pause for the bodies."""
+    """How far the downloaded headers may run ahead of this node's chain, in blocks.
+
+    At this distance the node stops asking the peer for headers until the block bodies have caught up.
+    """
     announcers: int = MAX_ANNOUNCERS
-    """Number of peers asked to announce blocks in high-bandwidth mode."""
+    """Number of peers that are asked to include the hashes of a block's statements when they announce the block."""
     announcer_swap: float = 10.0
     """Minimum seconds between two changes of the peers that announce blocks in high-bandwidth mode (BIP 152)."""
     headers_timeout: float = 20.0
     body_timeout: float = 20.0
-    """Initial time that a peer may stay silent while a body request is pending.
+    """Seconds that a peer may stay silent after being asked for a block body, before the request times out.
 
-    It doubles with each timeout, up to `body_timeout_max`, and halves with each chunk received.
+    This is the starting value. A peer's timeout doubles each time it expires, up to `body_timeout_max`, and
+    halves again with each reply.
     """
     body_timeout_max: float = 120.0
-    """Upper bound in seconds of `body_timeout`, which doubles after each timeout.
+    """The most seconds that a peer may ever stay silent after being asked for a block body.
 
-    It is also the time allowed for a whole block body of ordinary size, not counting time queued behind other
-    requests.
+    It is also the time allowed for delivering a whole body of ordinary size. Time spent waiting behind other
+    requests to the same peer is not counted.
     """
     body_bytes_per_second: int = 32 * 2**10
-    """Minimum download rate, which extends the time allowed for very large bodies."""
+    """Slowest acceptable download rate for a block body. A very large body gets as much time as it needs at this rate."""
     window_timeout: float = 2.0
-    """Initial time that one peer may stall a full download window before its body is requested elsewhere.
+    """Seconds that one slow peer may hold up the whole block download before another peer is asked instead.
 
-    It doubles with each stall, up to `window_timeout_max`, and halves with each body received.
+    This is the starting value. It doubles each time it expires, up to `window_timeout_max`, and halves again
+    with each block body received.
     """
     window_timeout_max: float = 64.0
     future_retry: float = 30.0
     """Seconds to wait before requesting again the headers whose timestamps were in the future."""
     seek_again: float = 10.0
-    """Interval between header requests for a checkpointed branch that no peer has shown yet."""
+    """Seconds between requests for headers while the node looks for a peer that has a checkpointed block.
+
+    The node does this when administrators have signed a block on another branch as final.
+    """
     overdue: int = 64
     """Maximum number of timed-out body requests remembered per peer, so that late replies are recognised."""
     status_seconds: float = 10.0
     """Minimum interval between the `Status` messages that report a new tip to peers."""
     announce_known: int = 512
-    """Maximum number of block hashes remembered as known to one peer, to avoid announcing them back."""
+    """Maximum number of blocks that this node remembers a peer to have, so as not to announce them to that peer."""
     stalls_until_drop: int = 3
     """Number of timeouts, with no complete body in between, after which a peer is disconnected."""
 
@@ -163,7 +178,10 @@ class BodyRequest:
     It is moved forward by any time spent queued behind other requests.
     """
     start: int | None
-    """Index in the block body of the first requested statement, or None if no consecutive range was requested."""
+    """Position in the block of the first statement requested.
+
+    None if the request names single statements by hash, or asks only for the list of their hashes.
+    """
     is_leaves: bool = False
     """Whether only the Merkle leaf hashes of the block's statements were requested, not the statements."""
     asked: float = 0.0
@@ -171,7 +189,7 @@ class BodyRequest:
     leaves: frozenset[bytes] = frozenset()
     """Leaf hashes of the statements requested individually, if any."""
     download: Download | None = None
-    """The download that the reply belongs to."""
+    """The block download to which the peer's reply will be added."""
 
     def is_late(
         self, now: float, limits: SyncLimits, clock: ReplyClock | None = None, size_bytes: int = 0
@@ -204,9 +222,12 @@ class SyncPeer:
     best: HeaderNode | None = None
     """The block with the most chainwork that the peer is known to have."""
     vouched: HeaderNode | None = None
-    """The block with the most chainwork that the peer has claimed as part of its active chain."""
+    """The best block that the peer has claimed to have accepted into its own chain, judged by total proof of work.
+
+    A block that the peer has only announced does not count.
+    """
     shown: HeaderNode | None = None
-    """The block that the peer most recently presented as the end of its active chain, regardless of work."""
+    """The block that the peer last reported as the end of its chain, even if an earlier report had more work."""
     tip_hash: bytes = b""
     """The tip hash in the peer's last `Status` message."""
     pruned_below: int = 0
@@ -216,18 +237,24 @@ class SyncPeer:
     has_get_leaves: bool = False
     """Whether the peer's protocol version supports `GetLeaves`."""
     presync: Presync | None = None
-    """The presync of the peer's header chain, while that chain has too little work to be stored."""
+    """The check in progress of whether this peer's header chain has enough work to be stored, or None."""
     is_ahead: bool = False
     """Whether header requests to this peer are paused until the body download catches up."""
     headers_deadline: float | None = None
     ask_again: float | None = None
     """Time at which to request again the headers that had future timestamps."""
     headers_end: HeaderNode | None = None
-    """The last header of the peer's most recent full `Headers` message."""
+    """The last header of the peer's latest reply that had the maximum number of headers.
+
+    The next request for headers continues from here.
+    """
     in_flight: dict[bytes, BodyRequest] = field(default_factory=dict)
     """Pending body requests to this peer, by block hash, oldest first."""
     overdue: OrderedDict[tuple[bytes, int], int] = field(default_factory=OrderedDict)
-    """Number of cancelled requests for each (block hash, start index), whose replies may still arrive."""
+    """Requests for block bodies that this node has given up on, but that the peer may still answer.
+
+    Each key is (block hash, position of the first statement requested). Its value counts such requests.
+    """
     lacks: set[bytes] = field(default_factory=set)
     """Hashes of the blocks whose bodies the peer reported as not found."""
     known: OrderedDict[bytes, None] = field(default_factory=OrderedDict)
@@ -267,7 +294,10 @@ class SyncPeer:
                 self.overdue.popitem(last=False)
 
     def take_overdue(self, block_hash: bytes, start: int) -> bool:
-        """Return whether a received chunk answers a cancelled request, and if so forget that request."""
+        """Return whether a received piece of a block body is a late answer to a request that was cancelled.
+
+        If so, that request is forgotten. `start` is the position in the block of the piece's first statement.
+        """
         times = self.overdue.pop((block_hash, start), 0)
         if times > 1:
             self.overdue[block_hash, start] = times - 1

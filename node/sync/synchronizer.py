@@ -99,9 +99,11 @@ class Synchronizer:
     def on_connected(
         self, peer: PeerId, now: float, *, outbound: bool = False, version: int = 1
     ) -> list[Action]:
-        """Add a peer, send it this node's status, request headers, and fill any free high-bandwidth slot.
+        """Start synchronising with a newly connected peer.
 
-        `version` is the wire protocol version negotiated for this connection.
+        The returned actions report this node's tip to the peer and ask it for headers. If too few peers
+        announce blocks together with their statements' hashes, more are asked to. `version` is the wire
+        protocol version of this connection.
         """
         self.clocks[peer] = ReplyClock()
         self._peers[peer] = SyncPeer(
@@ -193,12 +195,12 @@ class Synchronizer:
         return []
 
     def on_send_announcements(self, peer: PeerId, message: SendAnnouncements) -> list[Action]:
-        """Record whether a peer wants high-bandwidth block announcements."""
+        """Record whether a peer wants this node's block announcements to list the hashes of the block's statements."""
         self._peers[peer].high_bandwidth = message.high_bandwidth
         return []
 
     def on_get_headers(self, peer: PeerId, message: GetHeaders) -> list[Action]:
-        """Answer `GetHeaders` with the active chain's headers after the first locator hash that is known."""
+        """Answer a peer's request for block headers with those of this node's chain that follow the last shared block."""
         return [self.headers.serve(peer, message)]
 
     def sift_headers(
@@ -279,7 +281,10 @@ class Synchronizer:
         return [self.served.answer_leaves(peer, message)]
 
     def on_leaves(self, peer: PeerId, message: Leaves, now: float) -> list[Action]:
-        """Verify a body's leaf hashes against its header, and request the statements that this node lacks."""
+        """Handle a peer's list of the statements in a block, given as Merkle leaf hashes.
+
+        The list is checked against the block's header, and the statements that this node lacks are requested.
+        """
         return self._bodies.on_leaves(peer, message, now)
 
     def on_body_chunk(self, peer: PeerId, message: BodyChunk, now: float) -> list[Action]:
@@ -304,9 +309,10 @@ class Synchronizer:
     # Local events and timers.
 
     def announce(self, block: Block) -> list[Action]:
-        """Announce a block to the peers that neither have it nor have a chain with as much work.
+        """Announce a block to the peers that may need it.
 
-        The caller must have checked the block's proof of work, signature and body.
+        A peer is skipped if it already has the block, or has a chain with at least as much work. The caller
+        must have checked the block's proof of work, signature and body.
         """
         node = self._chain.tree.get(block.hash)
         work = 0 if node is None else node.chainwork
@@ -369,7 +375,11 @@ class Synchronizer:
         return actions + self._seek_checkpoint(now) + self._bodies.schedule(now)
 
     def _seek_checkpoint(self, now: float) -> list[Action]:
-        """Periodically ask all peers for headers until one shows the branch of a checkpoint outside the active chain."""
+        """Look for a peer that has a block which administrators have signed as final on another branch.
+
+        All peers are asked for headers at intervals, until one of them reports a chain that contains the
+        block.
+        """
         call = self._chain.call
         if call is None or not call.is_away:
             self._seek_at = 0.0
@@ -400,5 +410,8 @@ class Synchronizer:
 
 
 def _announcement_modes(changes: Iterable[tuple[PeerId, bool]]) -> list[Action]:
-    """Return the `SendAnnouncements` actions that switch peers into or out of high-bandwidth mode."""
+    """Return the messages that tell peers whether to list statement hashes in their block announcements.
+
+    `changes` has a pair (peer, whether to list them) for each peer to notify.
+    """
     return [Send(peer, SendAnnouncements(high_bandwidth=high)) for peer, high in changes]

@@ -1,8 +1,12 @@
-"""Detects a peer that stalls the block download by not delivering the lowest body of a full window.
+"""Detects a slow peer that holds up the whole block download.
 
-That body is then requested from another peer, long before its normal timeout. The slow peer is not penalised
-here; a silent one will reach the normal timeout. The stall timeout doubles each time, in case the whole
-network is slow. Near the end of a chain, where the window is not full, `body_timeout` applies instead.
+The node requests only a limited number of blocks beyond the first missing one: the download window. Once all
+of those are requested, the download cannot advance until the first missing block arrives.
+
+If that takes too long, the block is requested from another peer, long before its normal timeout. The slow
+peer is not penalised here; a silent one will reach the normal timeout. The time allowed doubles each time, in
+case the whole network is slow. Near the end of a chain, where the window is not full, `body_timeout` applies
+instead.
 """
 
 from __future__ import annotations
@@ -38,7 +42,10 @@ class WindowStall:
         self.timeout = limits.window_timeout
 
     def on_body(self) -> None:
-        """Halve the stall timeout, down to its initial value, after a complete body has arrived."""
+        """Record that a block body has arrived, which halves the time that a slow peer may hold up the download.
+
+        The time never falls below its initial value.
+        """
         self.timeout = max(self._limits.window_timeout, self.timeout / 2)
 
     def find(self, now: float) -> tuple[PeerId, bytes] | None:
@@ -58,9 +65,10 @@ class WindowStall:
         return None
 
     def _lowest(self, path: ChainPath) -> bytes | None:
-        """Return the hash of the lowest block still being downloaded in the download window of `path`.
+        """Return the hash of the block that the download of the chain `path` is waiting for, or None.
 
-        Returns None if there is none, or if some missing body in that window has not been requested yet.
+        That is the lowest block that has been requested but has not arrived. The result is None while further
+        blocks of the chain can still be requested, because the download is then not held up.
         """
         missing = (node.hash for node in path.window(self._limits.window_blocks))
         under_way = [block_hash for block_hash in missing if block_hash not in self._ready]

@@ -27,7 +27,10 @@ class AdminAccess:
     """The token and the client addresses that give access to the admin routes."""
 
     token: str = ""
-    """The admin token. If it is empty, only named tokens with the admin scope are accepted."""
+    """The secret that a client must send to use the admin routes.
+
+    If it is empty, only tokens that the operator created by name with the scope `admin` are accepted.
+    """
     networks: Sequence[PeerPattern] = ()
     """Networks from which admin requests are accepted, in addition to loopback."""
 
@@ -58,9 +61,10 @@ class AdminAccess:
 
 
 def token_required(code: str, what: str, given: str) -> ApiProblem:
-    """Return the 401 error with error code `code` for a request whose token is missing or invalid.
+    """Return the HTTP 401 error for a request whose API token is missing or invalid.
 
-    `what` names the required token and its file in the message. `given` is empty if the client sent no token.
+    `code` is the error code of the response. `what` describes the required token for the error message.
+    `given` is the request's Authorization header, which is empty if the client sent none.
     """
     return ApiProblem(
         401,

@@ -50,7 +50,7 @@ _SUFFICIENT_SCOPES: Final = {
     Scope.SUBMIT: {Scope.SUBMIT},
     Scope.ADMIN: {Scope.ADMIN},
 }
-"""Maps the scope that a request needs to the token scopes that satisfy it."""
+"""For each level of access that a request may need, the scopes of the API tokens that grant it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,7 +62,10 @@ class NamedToken:
     digest: bytes
     """SHA-256 of the token. A fast hash is enough, because the token is random and cannot be guessed."""
     signer: EncryptedSigner | None = None
-    """The encrypted key that signs the registrations of images sent with this token, if any."""
+    """The private key with which the node signs the images that a client registers using this token, if any.
+
+    The key is stored encrypted, and only the token can decrypt it.
+    """
 
 
 class Tokens:
@@ -75,7 +78,7 @@ class Tokens:
         self._known: dict[bytes, NamedToken] = {}
 
     def open(self, authorization: str, needed: Scope) -> bool:
-        """Return whether an Authorization header carries a named token whose scope covers `needed`."""
+        """Return whether a request's Authorization header has a stored API token that grants the access `needed`."""
         given = given_token(authorization)
         token = None if given is None else self._find(given)
         return token is not None and token.scope in _SUFFICIENT_SCOPES[needed]

@@ -31,7 +31,7 @@ def load_or_create_token(path: Path) -> str:
 
     Raises:
         TokenFileError: the token is too short, too long, or not ASCII.
-        TooOpen: other users can read the file.
+        UnsafePermissions: other users can read the file.
         OSError: the file cannot be read or created.
     """
     if not path.exists():
@@ -49,7 +49,10 @@ def load_or_create_token(path: Path) -> str:
 
 
 def carries_token(authorization: str, token: str) -> bool:
-    """Return whether an Authorization header has `token` as its Bearer token or, for browsers, Basic password."""
+    """Return whether the HTTP Authorization header `authorization` contains the secret `token`.
+
+    The secret may be sent as a Bearer token or, as browsers do, as the password of Basic authentication.
+    """
     given = given_token(authorization)
     return given is not None and hmac.compare_digest(given, token.encode())
 

@@ -24,7 +24,10 @@ NONCE: Final = bytes(12)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EncryptedSigner:
-    """A signing key encrypted under an API token: its public key, and the ciphertext in `box`."""
+    """A private signing key, encrypted with an API token.
+
+    `public` is the matching public key, and `box` is the encrypted private key.
+    """
 
     public: bytes
     box: bytes

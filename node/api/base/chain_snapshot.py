@@ -66,7 +66,11 @@ class CountsCache:
 
 
 class NeedsSlowRead(Exception):
-    """Raised when a chain query that was run as a quick lookup needs slow work. Repeat it in a reader thread."""
+    """Raised when a chain query that was expected to be fast turns out to need slow work.
+
+    Fast queries may run on the event loop, which slow work would block. The query must be run again in a
+    thread.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,10 +87,17 @@ class ChainSnapshot:
     hashes: HashIndex = field(default_factory=HashIndex)
     files: FileStates = field(default_factory=FileStates)
     is_quick: bool = False
-    """Whether this snapshot is for quick lookups, which may run on the event loop and so may read only a few rows."""
+    """Whether queries on this snapshot must be fast, reading only a few database rows.
+
+    Such queries may run directly on the event loop, where slow work would delay every other request.
+    """
 
     def take_time(self) -> None:
-        """Declare that slow work follows. Raises `NeedsSlowRead` if this snapshot is meant only for quick lookups."""
+        """Announce that the current query is about to do slow work, such as decoding a whole batch.
+
+        Raises `NeedsSlowRead` if the query was started as a fast one, which may be running on the event loop.
+        The query is then run again in a thread.
+        """
         if self.is_quick:
             raise NeedsSlowRead
 
@@ -145,10 +156,11 @@ class SnapshotReader:
             raise RowDamaged("a row of the store", error.diagnostics()) from error
 
     async def look(self, compute: Callable[[ChainSnapshot], T]) -> T | None:
-        """Call `compute` with a chain snapshot as a quick lookup, batched with others, and return its result.
+        """Run the query `compute` on a snapshot of the chain, expecting it to read only a few database rows.
 
-        Returns None if `compute` needs slow work (see `ChainSnapshot.take_time`). The caller should then use
-        `view`.
+        This is cheaper than `view`, because concurrent queries share one snapshot and may skip the thread
+        pool. Returns the query's result, or None if the query turns out to need slow work. The caller should
+        then repeat it with `view`.
         """
         if self._chain.tree.tip is not self._tip:
             self._tip = self._chain.tree.tip
@@ -174,7 +186,11 @@ class SnapshotReader:
             return compute(snapshot)
 
     def _run_fast_batch(self, group: Sequence[Callable[[ChainSnapshot], object]]) -> list[object]:
-        """Run a batch of fast queries on one snapshot. Each result is a value, an exception, or None if too slow."""
+        """Run several small chain queries on one shared snapshot, and return their results in order.
+
+        A query that fails gives its exception as its result. A query that turns out to need slow work gives
+        None.
+        """
         with self._snapshot(is_quick=True) as snapshot:
             return [_run_fast(compute, snapshot) for compute in group]
 

@@ -57,7 +57,10 @@ class TipChanged:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReceiptChanged:
-    """Event published when a statement advances to a new receipt level or is dropped."""
+    """Event published when a submitted statement makes progress towards the chain, or is dropped.
+
+    Progress means that it is queued, passed on to peers, mined or confirmed.
+    """
 
     id: bytes
     receipt: str

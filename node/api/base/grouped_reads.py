@@ -16,17 +16,26 @@ Q = TypeVar("Q")
 A = TypeVar("A")
 
 QUICK_SECONDS: Final = 2e-3
-"""Longest time that one store read may block the event loop. A read that misses the page cache takes longer."""
+"""Average seconds per database read below which reads count as fast enough to run on the event loop.
+
+A read that has to go to the disk, rather than the page cache, takes longer.
+"""
 
 QUICK_BEFORE: Final = 100
 """Number of consecutive fast reads after which reads run on the event loop instead of in a thread."""
 
 
 class GroupedReads(Generic[Q, A]):
-    """Runs concurrent reads in batches. While one batch is being read, the next one accumulates."""
+    """Collects small database reads from concurrent requests and runs them together, to save thread switches.
+
+    Reads that arrive while one group is running form the next group.
+    """
 
     def __init__(self, executor: Executor, read: Callable[[Sequence[Q]], Sequence[A | Exception]]) -> None:
-        """`read` takes a batch of queries and returns, in order, a result or an exception for each."""
+        """Run the grouped database reads through the function `read`, in `executor` unless they prove fast.
+
+        `read` takes a list of queries. It returns a result or an exception for each query, in the same order.
+        """
         self._executor = executor
         self._read = read
         self._fast_reads = 0
@@ -34,7 +43,10 @@ class GroupedReads(Generic[Q, A]):
         self._is_under_way = False
 
     def expect_slow(self) -> None:
-        """Go back to reading in the executor until reads prove fast again. Call this when the data has changed."""
+        """Run the next database reads in a thread instead of on the event loop, until they prove to be fast again.
+
+        Call this when the data has changed, because the first reads afterwards may be slow.
+        """
         self._fast_reads = 0
 
     async def ask(self, question: Q) -> A:

@@ -44,7 +44,7 @@ class UploadSpace:
     used_bytes: int
     quota_bytes: int
     capacity_bytes: int
-    """The space that uploads can actually use: the quota, or less if the disk would fill up first."""
+    """Total bytes of uploaded images that this node can hold: the configured quota, or less if the disk is too small."""
 
     @property
     def is_limited_by_disk(self) -> bool:
@@ -53,7 +53,10 @@ class UploadSpace:
 
     @property
     def is_nearly_full(self) -> bool:
-        """Whether to warn the operator about space for uploads. A quota of 0 is deliberate and gives no warning."""
+        """Whether uploaded images have nearly filled the space for them, so that the operator should be warned.
+
+        Always False if the quota is 0, because the operator then wants no uploads.
+        """
         return self.quota_bytes > 0 and self.used_bytes >= OBJECT_WARNING_SHARE * self.capacity_bytes
 
     def __str__(self) -> str:
@@ -88,9 +91,10 @@ class ObjectFolder:
         self._writing_bytes = 0
         self._is_warned = self._is_refusing = False
         self.promises = 0
-        """Counts the calls whose result may have told a client that an upload is already stored.
+        """A counter that rises whenever a client may have been told that one of its files is already stored here.
 
-        `remove` deletes nothing if this count has changed since its caller read it.
+        That client will not upload the file again, so the file must not be deleted as unused. `remove`
+        therefore deletes nothing if the counter has changed since the files were chosen.
         """
 
     @classmethod
@@ -143,28 +147,37 @@ class ObjectFolder:
         return self.holds(digest) and digest not in self._hidden
 
     def holds(self, digest: bytes) -> bool:
-        """Return whether an image file is stored and not hidden by the operator.
+        """Return whether this node has the image file with this hash, and its operator has not hidden it.
 
-        An upload that its author has withdrawn still counts, although it is not served.
+        The result is True even if the file's author has withdrawn it, although the node then does not serve
+        it.
         """
         is_here = digest in self.files or (self._fetched is not None and digest in self._fetched)
         return is_here and not self._hidden.is_hidden_by_operator(digest)
 
     def uploaded(self, digests: Collection[bytes]) -> set[bytes]:
-        """Return those of the given file hashes that were uploaded. Fetched copies may be evicted and do not count."""
+        """Return those of the file hashes `digests` whose files clients have uploaded to this node.
+
+        Files that were only fetched from peers do not count, because they are a cache and may be deleted.
+        """
         with self._lock:
             self.promises += 1
         return self.files.among(digests)
 
     def uploaded_before(self, time_s: float, *, first: int) -> list[bytes]:
-        """Return the hashes of the files uploaded before a Unix time whose hash starts with the byte `first`."""
+        """Return the hashes of the files that were uploaded before the Unix time `time_s`.
+
+        Only hashes whose first byte is `first` are returned, so that the caller can work through the files in
+        256 steps.
+        """
         return self.files.written_before(time_s, first=first)
 
     def remove(self, digests: Collection[bytes], *, promises: int) -> int:
         """Delete the uploaded files with these hashes, and return how many were deleted.
 
-        `promises` is the value of `self.promises` when the caller chose the files. If that has changed, a
-        client may have been told that one of them is stored, and nothing is deleted.
+        The argument `promises` guards against a race with uploading clients. Pass the value that the counter
+        `self.promises` had when the files were chosen. If the counter has changed, a client may have been
+        told that one of the files is stored, so nothing is deleted.
         """
         with self._lock:
             if promises != self.promises:
@@ -222,7 +235,10 @@ class ObjectFolder:
         return True
 
     def keep_all(self, files: Sequence[tuple[bytes, bytes]]) -> int:
-        """Store image files, given as `(hash, bytes)`, and return how many were new. The first failure is raised."""
+        """Store several image files, given as `(hash, content)`, and return how many were not stored before.
+
+        If a file cannot be stored, its error is raised. Other files may have been stored by then.
+        """
         if self.files.remote is None:
             kept = sum(self._keep(*file) for file in files)
             self._warn()  # only once, because it queries the disk

@@ -26,9 +26,10 @@ class Registrar(Protocol):
     """A function that registers uploaded images as a batch and submits it to this same node."""
 
     async def __call__(self, content: bytes, *, key: LedgerKey, api: str, token: str) -> dict[str, Any]:
-        """Register an image, or the images in a zip archive, and return the receipt as JSON.
+        """Register an uploaded image, or all images in a zip archive, and return the receipt as JSON.
 
-        `api` and `token` are this node's URL and API token. The receipt includes the key `resubmission`.
+        `key` signs the registration. It is submitted to this same node, whose URL is `api` and whose API
+        token is `token`. The receipt's field `resubmission` says whether the same batch was submitted before.
         Errors for the client are raised as `ApiProblem`.
         """
         ...
@@ -44,7 +45,10 @@ class PeerInfo:
     """The peer's address, as HOST:PORT."""
     inbound: bool
     kind: str = "outbound"
-    """The kind of connection: `inbound`, or the `DialKind` of an outbound one."""
+    """The kind of connection: `inbound` if the peer opened it, and otherwise the reason why this node dialed.
+
+    The reasons are the values of `DialKind`, such as `manual` or `block-relay`.
+    """
     height: int
     """The chain height that the peer last announced."""
     user_agent: str
@@ -69,7 +73,7 @@ class RuntimeStatus:
     """Height of the best chain that can be downloaded from peers, or this node's own height if that is greater."""
     syncing: bool
     progress: float
-    """Fraction of the best known chain's block bodies that need no further download, from 0 to 1."""
+    """How much of the best known chain has been downloaded, as a fraction of its blocks from 0 to 1."""
     blocks_per_second: float
     eta_seconds: float | None
     """Estimated time until the node has caught up, or None if it is not syncing or the rate is unknown."""
@@ -77,10 +81,13 @@ class RuntimeStatus:
     """Number of blocks by which the local tip is behind the best known chain."""
     bodies_missing: int = 0
     headers_checked: int = 0
-    """Height reached by header presync, which checks a low-work chain before storing it, or 0 if none is running."""
+    """Height up to which a peer's block headers have been checked without being stored yet, or 0 if there are none.
+
+    A chain's headers are stored only after the chain has proved to have enough work.
+    """
     mining: bool
     sole_producer: bool = False
-    """Whether this node mines with the only key that may sign the next block."""
+    """Whether this node is mining and no key other than its own is allowed to produce the next block."""
     hash_rate: float
     """Mining speed in hashes per second, or 0 when not mining."""
     mining_failure: str | None = None
@@ -158,10 +165,10 @@ class NodePort(Protocol):
         ...
 
     async def submit(self, statements: Sequence[Statement]) -> Sequence[Submission]:
-        """Add statements to the durable mempool and relay them. Return one result for each, in order.
+        """Add statements to the mempool and pass them on to peers. Return one result per statement, in order.
 
-        A statement whose result is `queued` is on disk. If the store fails, the error is raised and nothing
-        is acknowledged.
+        A statement that is reported as `queued` has been written to disk and survives a restart. If writing
+        fails, the error is raised and no statement is reported as accepted.
         """
         ...
 

@@ -25,15 +25,18 @@ HASHES_LOOKED_UP_MAX: Final = 1_000
 """Maximum number of hashes in one `POST /v1/look-ups` request."""
 
 GRANTS_MAX: Final = 1_000
-"""Maximum number of viewer grants (shared decryption keys) listed for one private batch. The newest are listed."""
+"""Maximum number of grants that the API lists for one batch of encrypted images. The newest are listed.
+
+A grant is a statement that gives one viewer the key to decrypt the batch.
+"""
 
 CLAIMS_MAX: Final = 100
 """Maximum number of registrations listed for one image, oldest first."""
 
 WATERMARKED_BATCHES_MAX: Final = 32
-"""Maximum number of batches searched for one watermark code.
+"""Maximum number of image batches that are searched for the image to which a watermark refers.
 
-More than one matches only by accident or by an attack.
+A watermark normally refers to one batch. It matches several only by coincidence or through an attack.
 """
 
 TRAIL_STEPS_MAX: Final = 64
@@ -45,13 +48,16 @@ LOOK_BITS: Final = 256
 LOOKS_ASKED_MAX: Final = 32
 """Maximum number of perceptual hashes in one search: enough for an image's mirrored, rotated and trimmed forms."""
 LOOKS_SCANNED_MAX: Final = 2_000_000
-"""Unused and kept for compatibility. Release a9bab1c scanned at most this many perceptual hashes."""
+"""No longer used; kept so that code which imports it still works.
+
+In release a9bab1c, it limited the number of perceptual hashes compared in one search for similar images.
+"""
 
 MATCHES_DEFAULT: Final = 10
 MATCHES_MAX: Final = 50
-"""Maximum number of manifests listed in the response to a C2PA soft binding query."""
+"""Maximum number of C2PA manifests returned when a client searches for them by watermark or fingerprint."""
 SOFT_BINDING_CHARACTERS_MAX: Final = 4_096
-"""Longest base64 value accepted in a C2PA soft binding query."""
+"""Maximum length of the base64 watermark or fingerprint by which a client searches for C2PA manifests."""
 FINGERPRINT_DISTANCE: Final = 32
 """Maximum number of differing bits, out of 256, for two ISCC fingerprints to count as copies of one image.
 
@@ -67,9 +73,9 @@ UPLOADS_AT_ONCE: Final = 2
 UPLOAD_BYTES_HELD_MAX: Final = 128 << 20
 """Limit on the total size of uploaded images that are being examined or waiting to be."""
 UPLOAD_WAIT_SECONDS: Final = 30.0
-"""Longest time that an uploaded image waits for a decoding slot before the request gets 503."""
+"""Seconds that an uploaded image may wait for its turn to be decoded. After that, the request fails with 503."""
 WATERMARK_TURN_SECONDS: Final = UPLOAD_WAIT_SECONDS
-"""The earlier name of `UPLOAD_WAIT_SECONDS`."""
+"""Seconds that an uploaded image may wait for its turn to be decoded. This old name is kept for compatibility."""
 
 BAN_SECONDS_MAX: Final = 10 * 365 * 86_400
 """Longest ban that the operator can impose: ten years."""
@@ -87,7 +93,10 @@ REQUESTS_MAX: Final = 256
 """Maximum number of requests handled at one time, excluding event streams. Further requests get 503."""
 
 CONNECTIONS_MAX: Final = 1_024
-"""Default limit on open HTTP connections, used when it is not derived from the file descriptor limit."""
+"""Default limit on the number of open HTTP connections.
+
+A running node normally calculates its own limit from the number of files that it may open.
+"""
 
 STATEMENTS_PER_REQUEST_MAX: Final = 256
 """Maximum number of statements in one `application/x-facechain-statements` request body."""
@@ -97,7 +106,7 @@ REGISTRATIONS_MAX: Final = 4
 
 CONFIRMATIONS_AWAITED_MAX: Final = 100
 RECEIPT_WAIT_SECONDS: Final = 30.0
-"""Longest time that a request for a marked image's receipt waits for confirmations."""
+"""Seconds for which a request may wait for a marked image's registration to get the confirmations it asks for."""
 
 OBJECT_BYTES_MAX: Final = MAX_HTTP_BODY_BYTES
 """Size limit of one uploaded image, unless `max_image_mib` is set."""
@@ -112,7 +121,7 @@ OBJECT_QUOTA_BYTES: Final = UPLOADED_IMAGES_MIB << 20
 """Limit on the total size of uploaded images, unless `uploaded_images_mib` is set."""
 
 OBJECT_FREE_DISK_BYTES: Final = 512 << 20
-"""Disk space that uploads must leave free for the chain. Images fetched from peers must leave even more."""
+"""Bytes of disk space reserved for the chain. An uploaded image is refused if it would leave less than this free."""
 
 OBJECT_WARNING_SHARE: Final = 0.8
 """Fraction of the space for uploads at which the operator is warned that it is running out."""
@@ -149,7 +158,10 @@ NEWEST_FACES: Final = 18
 
 SEARCH_CHARACTERS_MAX: Final = 200
 IMAGE_PREVIEW_BYTES_MAX: Final = 512 << 10
-"""Unused and kept for compatibility. Earlier releases showed no preview of an upload larger than this."""
+"""No longer used; kept so that code which imports it still works.
+
+In earlier releases, the explorer showed no preview of an uploaded image that had more bytes than this.
+"""
 
 LOOK_MATCH_DISTANCE: Final = MATCH_DISTANCE
 LOOK_PAIRS_MEASURED: Final = MATCH_PAIRS_MEASURED

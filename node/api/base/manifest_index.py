@@ -33,23 +33,28 @@ FILE_NAME: Final = "manifests-2"
 EARLIER_FILE_NAME: Final = "manifests"
 """Name of the obsolete index file of release a9bab1c, which is deleted when found."""
 PARTS: Final = ("", "fetched")
-"""Subfolders that contain images, each divided into folders by the first two hex digits of the file hash."""
+"""The subfolders of the image folder to scan: the folder itself for uploads, and `fetched` for files from peers.
+
+Within each, a file is in a folder named after the first two hex digits of its hash.
+"""
 
 NAME_BYTES: Final = 16
 UNIT_AT: Final = HASH_BYTES + NAME_BYTES
 BODY_AT: Final = UNIT_AT + UNIT_HEAD_BYTES
 ROW_BYTES: Final = BODY_AT + BODY_BYTES
-"""Size of an index row: a file hash, a truncated hash of the manifest label, and one ISCC fingerprint.
+"""Size in bytes of one row in the index of C2PA manifests.
 
-A missing label or fingerprint is stored as zero bytes.
+A row contains an image's file hash, a shortened hash of its manifest's label (unique name), and one ISCC
+content fingerprint. Zero bytes stand for a missing label or fingerprint.
 """
 UNITS_MAX: Final = 8
 """Maximum number of ISCC units (fingerprints) indexed for one C2PA manifest. Each takes one index row."""
 
 SETTLED_NS: Final = 2 * 10**9
-"""Age in nanoseconds below which a folder's modification time is not trusted, so that the folder is rescanned.
+"""Nanoseconds for which an image folder must have been unchanged before a scan of it counts as final.
 
-Such a folder could change again without getting a new modification time.
+File system timestamps are coarse. A folder that has just changed could change again without getting a new
+modification time, so it is scanned again.
 """
 
 
@@ -61,7 +66,11 @@ class ManifestIndex:
         self._root = root
         self._remote = remote
         self._seen_remote: dict[int, int] = {}
-        """The S3 bucket's `BucketIndex.changes` counter when its images were last scanned, by first byte of file hash."""
+        """Records how far the S3 bucket's images have been indexed, so that unchanged ones are not scanned again.
+
+        Files are grouped by the first byte of their hash. Each value is the group's change counter at its
+        last complete scan.
+        """
         self._lock = threading.Lock()
         self._rows: NDArray[np.uint8] | None = None
         self._seen: dict[str, int] = {}
@@ -107,16 +116,17 @@ class ManifestIndex:
                 self._rows = kept
 
     def named(self, name: str) -> list[bytes]:
-        """Return the file hashes of the images whose newest manifest has this label."""
+        """Return the file hashes of the stored images whose newest C2PA manifest has the label (unique name) `name`."""
         rows = self._table()
         is_named = (rows[:, HASH_BYTES:UNIT_AT] == _bytes(_key(name))).all(axis=1)
         return list(dict.fromkeys(row[:HASH_BYTES].tobytes() for row in rows[is_named]))
 
     def alike(self, code: bytes, *, max_distance: int, header: bytes = IMAGE_CODE) -> list[tuple[int, bytes]]:
-        """Return the images whose ISCC fingerprint differs from `code` in at most `max_distance` bits.
+        """Find the stored images whose C2PA manifest contains a content fingerprint similar to `code`.
 
-        Each result is (differing bits, file hash), fewest first. `header` selects the type of ISCC unit to
-        compare.
+        The fingerprints are ISCC codes, and may differ from `code` in at most `max_distance` bits. `header`
+        is the ISCC header that selects the type of fingerprint. Each result is (number of differing bits,
+        file hash), most similar first.
         """
         import numpy as np  # noqa: PLC0415 - slow to import, and rarely needed
 
@@ -174,7 +184,10 @@ class ManifestIndex:
 
 
 def manifest_of(data: bytes) -> tuple[bytes, Manifest] | None:
-    """Return an image's C2PA manifest store and its newest manifest, or None if it has no readable one."""
+    """Read the C2PA metadata embedded in an image file, or return None if it has none that is readable.
+
+    The result is (the raw bytes of all the file's manifests, the newest manifest decoded).
+    """
     store = find_store(data)
     try:
         return None if store is None else (store, read_manifest(store))

@@ -1,4 +1,7 @@
-"""Defines the interface through which the API marks and registers images. `node.upload_registration` implements it."""
+"""Defines the interface through which the API marks an uploaded image as AI-generated and registers it.
+
+`node.upload_registration` implements the interface.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,11 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sender:
-    """The signing key attached to a request's token, and the URL and token for submitting to this node."""
+    """The credentials with which the node registers an image on behalf of an API client.
+
+    `key` is the signing key that belongs to the client's token. `api` and `token` let the node submit the
+    registration to its own HTTP API.
+    """
 
     key: LedgerKey
     api: str
@@ -53,17 +60,27 @@ class MarkedUpload(Protocol):
 
     @property
     def notes(self) -> tuple[str, ...]:
-        """Warnings for the caller: one sentence for each thing in the original file that was lost in marking it."""
+        """Warnings for the client about what marking could not carry over from the original file, one sentence each."""
 
 
 class MarkingPort(Protocol):
-    """Marks images and registers them in the background. Failures are raised as `ApiProblem`."""
+    """The service that marks uploaded images as AI-generated and then registers them in the background.
+
+    Its methods raise `ApiProblem` on failure.
+    """
 
     async def mark(self, content: bytes, choices: MarkChoices, sender: Sender) -> MarkedUpload:
         """Mark an image, and return the result once its registration is queued on disk."""
 
     async def receipt(self, file_hash: bytes, sender: Sender, *, wait: int) -> dict[str, Any]:
-        """Return a marked file's receipt as JSON, after waiting a limited time for `wait` confirmations."""
+        """Return, as JSON, how far the registration of a marked image file has got.
+
+        The call first waits, for a limited time, until the registration has `wait` confirmations.
+        """
 
     async def close(self) -> None:
-        """Submit the queued registrations and discard the signing keys. The API must still be listening."""
+        """Submit the registrations that are still queued, and discard the clients' signing keys.
+
+        Call this while the node's HTTP API is still running, because the registrations are submitted through
+        it.
+        """

@@ -20,7 +20,11 @@ THIS_NODE: Final = "this node"
 
 
 def search_of(node: NodePort) -> Search:
-    """Return the facts that qualify a "not found": this node's height, peers and clock. Call on the event loop."""
+    """Describe how up to date this node is, so that a client can judge an answer of "image not found".
+
+    The description includes the node's chain height, its number of peers and any problem with its clock. Call
+    this on the event loop.
+    """
     chain, clock, status = node.chain, node.clock_trouble(), node.status()
     return Search(
         asked=THIS_NODE,
@@ -38,9 +42,10 @@ def search_of(node: NodePort) -> Search:
 
 
 def search_in(snapshot: ChainSnapshot, search: Search | None) -> Search | None:
-    """Return `search`, the node's state reported with a "not found", updated to a snapshot's tip height and time.
+    """Return a copy of `search` that has the height and time of the newest block in `snapshot`.
 
-    Returns None if `search` is None.
+    `search` describes how up to date this node is, and is reported when an image is not found. Returns None
+    if `search` is None.
     """
     return (
         None

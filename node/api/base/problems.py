@@ -29,7 +29,7 @@ RULE_STATUS: Final[Mapping[str, int]] = MappingProxyType(
 
 
 PROBLEM_MEDIA_TYPE: Final = "application/problem+json"
-"""Media type of error responses (RFC 9457). The problem type is `about:blank`; details are in `error`."""
+"""Media type of the API's JSON error responses, which follow RFC 9457 ("Problem Details")."""
 
 STATEMENT_NOT_FOUND: Final = "statement-not-found"
 
@@ -99,9 +99,10 @@ def not_found(code: str, message: str, *, expected: object = None, got: object =
 
 
 def problem_of(error: ConsensusError | MempoolRefusal, *, following: int | None = None) -> ApiProblem:
-    """Convert a consensus, decoding or mempool error into an `ApiProblem` with a suitable HTTP status.
+    """Return the HTTP error to send to a client for a broken consensus rule, undecodable data or a mempool refusal.
 
-    `following` is the author's next valid sequence number, which is reported if the sequence was wrong.
+    `following` is the sequence number that the author's next statement must have. The error reports this
+    number if its statement had the wrong one.
     """
     if isinstance(error, MempoolFull):
         seconds = str(error.retry_after_seconds)

@@ -30,5 +30,5 @@ def maybe(schema: Schema) -> Schema:
 
 
 def named(name: str) -> Schema:
-    """Return a `$ref` to one of the shared schemas in `response_schemas.COMPONENTS`."""
+    """Return a JSON schema that refers, with `$ref`, to the shared schema called `name` in the OpenAPI document."""
     return {"$ref": f"#/components/schemas/{name}"}

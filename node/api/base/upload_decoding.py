@@ -21,7 +21,10 @@ T = TypeVar("T")
 
 
 class UploadDecoder:
-    """Limits how many uploaded images are decoded at once. Waiting too long for a slot raises `ApiProblem` 503."""
+    """Limits how many uploaded images are decoded at once, so that their pixels do not exhaust memory.
+
+    Further uploads wait for their turn. One that waits too long fails with `ApiProblem` 503.
+    """
 
     def __init__(
         self, *, held_bytes_max: int = UPLOAD_BYTES_HELD_MAX, wait_seconds: float = UPLOAD_WAIT_SECONDS
@@ -48,15 +51,21 @@ class UploadDecoder:
         return await asyncio.get_running_loop().run_in_executor(self._executor, compute)
 
     async def run(self, data: bytes, compute: Callable[[bytes], T]) -> T:
-        """Wait for a decoding slot, and return `compute(data)`. The result should not keep the pixels alive."""
+        """Wait until the uploaded file `data` may be decoded, then return `compute(data)`, run in a thread.
+
+        The result should not refer to the decoded pixels, because their memory is meant to be free once this
+        call returns.
+        """
         async with self.turn(data):
             return await self.work(lambda: compute(data))
 
     @asynccontextmanager
     async def alone_if_large(self, data: bytes) -> AsyncIterator[None]:
-        """If `data` is a large image, wait until no other large image is being decoded, and exclude others meanwhile.
+        """Make sure that only one large image is decoded at a time, by wrapping the decoding in this context manager.
 
-        This takes no decoding slot. It is for callers that limit their own threads.
+        If the image file `data` is large, entering waits until no other large image is in progress. Small
+        images do not wait. Unlike `turn`, this does not limit the total number of images being decoded; the
+        caller must do that.
         """
         if self._held_bytes + len(data) > self._held_bytes_max:
             raise _busy(f"the queue is limited to {self._held_bytes_max} bytes")

@@ -34,7 +34,11 @@ def held_objects(request: web.Request) -> ObjectFolder:
 
 
 async def post_missing_objects(request: web.Request) -> web.Response:
-    """Handle `POST /v1/objects/missing`: return those of the given 32-byte file hashes not yet uploaded."""
+    """Handle `POST /v1/objects/missing`: tell a client which of its image files this node still needs.
+
+    The request body is a sequence of 32-byte file hashes. The response repeats those whose files have not
+    been uploaded.
+    """
     context, objects = context_of(request), held_objects(request)
     data = await read_body(request, context.config.read_body_seconds)
     if not data or len(data) % HASH_BYTES:
@@ -48,7 +52,11 @@ async def post_missing_objects(request: web.Request) -> web.Response:
 
 
 async def post_objects(request: web.Request) -> web.Response:
-    """Handle `POST /v1/objects`: store images of registered or pending batches, up to the first rejected one."""
+    """Handle `POST /v1/objects`: store many image files from one request.
+
+    Each file must belong to a batch on the chain or in the mempool. If a file is rejected, the files before
+    it are still stored, and the response is that file's error.
+    """
     context, objects = context_of(request), held_objects(request)
     data = await read_body(request, context.config.read_body_seconds)
     if not data:

@@ -71,9 +71,9 @@ class ApiConfig:
     """TCP port to listen on, or 0 to choose a free one."""
     token: str
     read_token: bool = False
-    """Whether reads also require a token. `/healthz` never does."""
+    """Whether clients need an API token even for read-only requests. The health check `/healthz` never needs one."""
     detect_only: bool = False
-    """Whether to serve only the page `/detect` and the routes that it needs."""
+    """Whether the server offers only the page `/detect`, for checking an image, and the API routes that it uses."""
     tokens: Tokens = field(default_factory=Tokens)
     """The named API tokens, which are accepted in addition to `token` and the admin token."""
     origins: frozenset[str] = frozenset()
@@ -83,7 +83,10 @@ class ApiConfig:
     register: Registrar | None = None
     """The function that registers images sent to `POST /v1/images`. If None, that route rejects all requests."""
     marking: MarkingPort | None = None
-    """The service behind `POST /v1/marked-images`. The server closes it before it stops listening."""
+    """The service that marks images sent to `POST /v1/marked-images` as AI-generated and registers them.
+
+    If None, that route is unavailable. The server closes the service before it stops listening.
+    """
     trust_lists: TrustLists = NO_TRUST
     """The certificate authorities trusted to sign the C2PA manifests of uploaded images."""
     objects: Path | None = None
@@ -91,11 +94,15 @@ class ApiConfig:
     object_quota_bytes: int = OBJECT_QUOTA_BYTES
     object_bytes_max: int = OBJECT_BYTES_MAX
     images: ImageFolders | None = None
-    """The image folders shared with peers, so that fetched images are served like uploaded ones."""
-    links: Path | None = None
-    """File that caches the signed administrator checkpoints that go into proof files.
+    """The image storage that the node's peer networking also uses.
 
-    If None, they are collected from the chain again after each start.
+    Through it, the API can serve images fetched from peers as well as uploaded ones.
+    """
+    links: Path | None = None
+    """Path of the cache file for the checkpoint chain, which the node includes in proof files.
+
+    The checkpoint chain is the series of signed checkpoints that leads from the network's first
+    administrators to the present ones. If None, it is rebuilt from the blocks after every start.
     """
     idle_seconds: float = IDLE_SECONDS
     read_body_seconds: float = READ_BODY_SECONDS
@@ -139,10 +146,13 @@ class ApiContext:
     """Index of the C2PA manifests of the images in `objects`."""
     load: Load = field(default_factory=Load)
     searching: asyncio.Lock = field(default_factory=asyncio.Lock)
-    """Unused and kept for compatibility. `uploads` now limits concurrent searches."""
+    """No longer used; kept for compatibility. This lock once limited concurrent searches for watermarks."""
     uploads: UploadDecoder = field(default_factory=UploadDecoder)
     keeping: asyncio.Lock = field(default_factory=asyncio.Lock)
-    """Lock that serialises bulk uploads, because two threads storing at once are slower than one after another."""
+    """Lock that lets only one bulk upload of image files be stored at a time.
+
+    Two threads that store files at once are slower than one after the other.
+    """
     headers: HeaderProver = field(default_factory=HeaderProver)
     proofs: ProofFiles = field(default_factory=ProofFiles)
     absence: AbsenceProver = field(default_factory=AbsenceProver)
@@ -167,10 +177,13 @@ class ApiContext:
     async def statement_view(
         self, statement_id: bytes, compute: Callable[[ChainSnapshot, MempoolStatus], T]
     ) -> T:
-        """Compute a view of a statement from the chain and the mempool, retrying once if it is not found.
+        """Look up a statement on the chain and in the mempool, and return the result of `compute`.
 
-        The retry waits for any reorganisation to finish. The mempool is read before the snapshot, because a
-        statement leaves it only after its block is stored.
+        `compute` receives a snapshot of the chain and the statement's status in the mempool. The mempool is
+        read first, so that a statement which is mined in between is not missed.
+
+        If `compute` does not find the statement, it is called once more after any reorganisation has
+        finished.
         """
         try:
             pooled = self.pooled(statement_id)
@@ -199,7 +212,7 @@ class ApiContext:
 
 
 def pooled_batch_holds(payload: bytes, digest: bytes) -> bool:
-    """Return whether an encoded batch payload has a record with this file hash."""
+    """Return whether the encoded image batch `payload` registers the file whose hash is `digest`."""
     if digest not in payload:  # a cheap search before the payload is decoded
         return False
     return any(record.file_hash == digest for record in ImageBatch.decode(payload).records)

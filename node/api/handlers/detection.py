@@ -52,7 +52,10 @@ class Upload:
 
     @classmethod
     def of(cls, image: AuditedImage, preview: Callable[[Pixels], str] | None = None) -> Self:
-        """Describe a decoded image. Making the preview is slow, so call this in a worker thread."""
+        """Collect the hashes and size of an uploaded image, for display on the result page.
+
+        `preview`, if given, makes the thumbnail. That is slow, so call this in a worker thread.
+        """
         pixels = image.pixels
         return cls(
             file_hash=image.file_hash,
@@ -72,7 +75,7 @@ class Upload:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CheckedUpload:
-    """An uploaded file together with the detection verdict on it."""
+    """An uploaded file, together with the result of checking whether it is marked or registered as AI-generated."""
 
     upload: Upload
     detection: Detection
@@ -112,9 +115,10 @@ async def check_upload(
 
 
 def judge_hashes(snapshot: ChainSnapshot, subject: Subject, asked: Search | None) -> Judgement:
-    """Return the audit verdict for an image, from the registrations of its pixel hash.
+    """Look up an image on the chain by its exact hashes, and return the audit verdict on its registrations.
 
-    If the pixel hash is not registered, those of its file hash are used.
+    The image is looked up by its pixel hash first, and then by its file hash. `asked` describes how up to
+    date this node is, which matters if the image is not found.
     """
     chain, search = snapshot.chain, search_in(snapshot, asked)
     places = (
@@ -132,7 +136,11 @@ def judge_hashes(snapshot: ChainSnapshot, subject: Subject, asked: Search | None
 
 @dataclass(frozen=True, slots=True)
 class _OwnRegistry:
-    """Implements `media.verdict.lookup.Registry` on the node's own chain. Use it inside `uploads.turn`."""
+    """Lets image detection search this node's own chain and stored files for one uploaded image.
+
+    It implements `media.verdict.lookup.Registry`. Use it only inside `UploadDecoder.turn`, which limits how
+    many images are in memory.
+    """
 
     context: ApiContext
     image: AuditedImage

@@ -1,4 +1,7 @@
-"""Handles `/v1/marked-images`, which marks and registers an image for a generator service and reports its receipt.
+"""Handles `/v1/marked-images`, through which an image generator has its images marked as AI-generated.
+
+The node returns the marked file and registers it on the chain. The client can then ask how far the
+registration has got.
 
 This module checks access, parses the options and builds the response. The server's `MarkingPort` does the
 marking and registering.
@@ -52,7 +55,10 @@ HEADERS: Final = {
 
 
 async def post_marked_images(request: web.Request) -> web.Response:
-    """Handle `POST /v1/marked-images`: return the marked file once its registration is queued on disk."""
+    """Handle `POST /v1/marked-images`: mark the uploaded image as AI-generated and return the marked file.
+
+    The response is sent once the image's registration is saved on disk, before it reaches the chain.
+    """
     context, sender = context_of(request), sender_of(request)
     marking, choices = _marking(context), _choices(request)
     check_media_type(request, *TAKEN)
@@ -73,7 +79,10 @@ async def post_marked_images(request: web.Request) -> web.Response:
 
 
 async def get_marked_image(request: web.Request) -> web.Response:
-    """Handle `GET /v1/marked-images/{hash}`: return the receipt of a file marked with the token's key."""
+    """Handle `GET /v1/marked-images/{hash}`: report how far the registration of a marked image has got.
+
+    The image must have been marked with the signing key that belongs to the request's API token.
+    """
     sender, file_hash = sender_of(request), path_hash(request, "hash")
     wait = query_uint(request, "wait", 0, maximum=CONFIRMATIONS_AWAITED_MAX)
     return web.json_response(await _marking(context_of(request)).receipt(file_hash, sender, wait=wait))
@@ -124,7 +133,11 @@ def _model(request: web.Request) -> Model:
 
 
 async def _check_may_register(context: ApiContext, sender: Sender) -> None:
-    """Reject a key that may not register images, before the customer gets a file that the chain would refuse."""
+    """Raise `ApiProblem` 403 if the client's signing key has no role that may register images.
+
+    This is checked before marking. Otherwise the client would get a marked file whose registration the chain
+    then refuses.
+    """
     public = sender.key.public
     roles = await context.reader.view(lambda snapshot: snapshot.state.roles_at(public, snapshot.height + 1))
     if not any(role in roles for role in PERMISSIONS[Kind.IMAGE_BATCH]):

@@ -43,9 +43,10 @@ async def search_near_duplicates(
 async def compare_registered(
     context: ApiContext, pixels: Pixels, *, file_hash: bytes, pixel_hash: bytes
 ) -> Comparison | None:
-    """Compare `pixels` with a registered image, or return None if this node has no usable copy of it.
+    """Compare an uploaded image's `pixels` with the registered image that has these hashes.
 
-    The registered file is used if possible, and otherwise the small reference copy that its author uploaded.
+    If this node cannot use the registered file itself, it uses the small copy that the image's author may
+    have uploaded for this purpose. Returns None if it has neither.
     """
 
     def work() -> Comparison | None:
@@ -59,9 +60,11 @@ async def compare_registered(
 
 
 def _nominate(snapshot: ChainSnapshot, readings: Sequence[QueryHash]) -> tuple[list[Candidate], int]:
-    """Return the registered images whose perceptual hashes differ from `readings` in the fewest bits.
+    """Find the registered images that look most like an upload, as candidates for a pixel comparison.
 
-    Images in pruned blocks are skipped. The second result is the number of hashes searched.
+    `readings` are the perceptual hashes of the upload and of its mirrored, rotated and trimmed forms. Returns
+    the candidates and the number of registered hashes searched. Images whose records this node has pruned are
+    left out.
     """
     wanted = [HashQuery(look=item.look, max_distance=item.match_distance) for item in readings]
     nearest, scanned, _ = search_perceptual_hashes(snapshot, wanted, limit=NOMINATED_MAX)

@@ -1,4 +1,7 @@
-"""Builds the Prometheus metrics about peers and equivocations. They are read at each scrape, on the event loop."""
+"""Builds the Prometheus metrics about peers, and about keys that signed conflicting blocks or statements.
+
+The values are read on the event loop each time Prometheus asks for them.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,10 @@ PREFIX: Final = "facechain"
 
 
 def peer_families(peers: PeerAdmin) -> Iterator[Metric]:
-    """Yield the metrics for the address book, connections, bans, offences, evictions and feelers."""
+    """Yield the Prometheus metrics about peers: known addresses, connections, bans, offences and evictions.
+
+    They also count "feelers", the short connections with which the node tests whether an address works.
+    """
     known, worked = peers.address_counts
     addresses = GaugeMetricFamily(f"{PREFIX}_addresses", "Addresses in the address book", labels=("table",))
     addresses.add_metric(("new",), float(known - worked))
@@ -61,7 +67,10 @@ def _counters(peers: PeerAdmin) -> Iterator[Metric]:
 
 
 def equivocation_families(counts: JsonObject) -> Iterator[Metric]:
-    """Yield the metrics that count equivocations since the node started, and the keys that caused them."""
+    """Yield the Prometheus metrics about double-signing since the node started.
+
+    They count how often a key signed two conflicting blocks or statements, and how many keys did so.
+    """
     family = CounterMetricFamily(
         f"{PREFIX}_equivocations",
         "Equivocations: positions for which a key signed two blocks or statements",

@@ -19,25 +19,34 @@ from .context import context_of
 
 HEADERS_PROVEN: Final = 500
 HEADERS_PROVEN_MAX: Final = 5_000
-"""Maximum number of block headers, each with proof of its signer's role, in one response: about 2 MiB."""
+"""Maximum number of block headers in one response to `GET /v1/proofs/headers`: about 2 MiB.
+
+Each header comes with a proof that its signer was allowed to produce blocks.
+"""
 
 HASHES_PROVEN_MAX: Final = 64
 """Maximum number of image hashes in one `POST /v1/evidence` request."""
 
 CLAIMS_PROVEN_MAX: Final = 16
-"""Maximum number of registrations proven per image in a bulk response, oldest first.
+"""Maximum number of proofs that `POST /v1/evidence` returns for an image that was registered several times.
 
-An audit examines no more than this.
+The oldest registrations are proven. An audit never examines more than this number.
 """
 
 PROOF_BYTES_MAX: Final = 8 << 20
-"""Size after which a bulk evidence response includes no proofs for further images."""
+"""Size in bytes at which a response to `POST /v1/evidence` is full.
+
+The client must request the proofs for the remaining images separately.
+"""
 
 OCTETS: Final = "application/octet-stream"
 
 
 async def get_role_proof(request: web.Request) -> web.Response:
-    """Handle `GET /v1/proofs/roles/{role}/{key}`: prove from the tip's state when a key has held a role."""
+    """Handle `GET /v1/proofs/roles/{role}/{key}`: prove at which block heights a key has held a role.
+
+    The proof refers to the chain's state at the newest block.
+    """
     name, key = request.match_info["role"], path_hash(request, "key")
     role = next((role for role in Role if role.label == name), None)
     if role is None:
@@ -54,7 +63,10 @@ async def get_role_proof(request: web.Request) -> web.Response:
 
 
 async def get_header_proofs(request: web.Request) -> web.Response:
-    """Handle `GET /v1/proofs/headers`: return headers with proof of their signers' role, in ascending order."""
+    """Handle `GET /v1/proofs/headers`: return consecutive block headers for a light client, oldest first.
+
+    Each header comes with a proof that its signer was allowed to produce blocks.
+    """
     first = query_uint(request, "first", 1, minimum=1)
     limit = query_uint(request, "limit", HEADERS_PROVEN, maximum=HEADERS_PROVEN_MAX, minimum=1)
 
@@ -85,7 +97,11 @@ async def post_evidence(request: web.Request) -> web.Response:
 
 
 def _prove_all(snapshot: ChainSnapshot, files: ProofFiles, digests: list[bytes]) -> list[list[bytes] | None]:
-    """Return each hash's proof files, oldest first, or None for a hash that the client must request separately."""
+    """Build the proof files for the registrations of several images, each given by its pixel hash or file hash.
+
+    The result has one entry per hash: a list of proof files, oldest registration first. The entry is None if
+    the response is full or a proof cannot be built. The client must then request that image separately.
+    """
     results: list[list[bytes] | None] = []
     bytes_left = PROOF_BYTES_MAX
     for digest in digests:

@@ -104,7 +104,7 @@ async def get_roles(request: web.Request) -> web.Response:
 
 
 async def get_proposals(request: web.Request) -> web.Response:
-    """Handle `GET /v1/proposals`: list the role proposals and their approvals."""
+    """Handle `GET /v1/proposals`: list the proposals to change a key's role, and the administrators who approved."""
     return web.json_response(await context_of(request).reader.view(proposals_view))
 
 
@@ -134,7 +134,7 @@ async def get_upgrade(request: web.Request) -> web.Response:
 
 
 async def get_equivocations(request: web.Request) -> web.Response:
-    """Handle `GET /v1/equivocations`: list the keys that signed conflicting items, most recent first."""
+    """Handle `GET /v1/equivocations`: list the keys that signed conflicting blocks or statements, latest first."""
     return web.json_response(equivocations_view(context_of(request).node.equivocations))
 
 
@@ -173,7 +173,10 @@ async def get_header(request: web.Request) -> web.Response:
 
 
 async def get_statement(request: web.Request) -> web.Response:
-    """Handle `GET /v1/statements/{id}`: return a statement with its receipt, or its binary encoding."""
+    """Handle `GET /v1/statements/{id}`: return a statement as JSON, including whether it has been mined.
+
+    If the request's Accept header asks for binary data, the encoded statement is returned instead.
+    """
     statement_id = path_hash(request, "id")
     context = context_of(request)
     if wants_bytes(request):
@@ -190,7 +193,11 @@ async def get_statement(request: web.Request) -> web.Response:
 
 
 async def get_batches_by_root(request: web.Request) -> web.Response:
-    """Return the ids of an author's confirmed and pending batches whose records have a given Merkle root."""
+    """Handle `GET /v1/batches/by-root/{author}/{root}`: find an author's image batches by their content.
+
+    `root` is the Merkle root of a batch's image records. The response lists the ids of the matching batches
+    on the chain and in the mempool.
+    """
     author, root = path_hash(request, "author"), path_hash(request, "root")
     context = context_of(request)
     sealed = await context.reader.view(lambda snapshot: snapshot.chain.batches_of(author, root))
@@ -210,8 +217,9 @@ async def get_batches_by_root(request: web.Request) -> web.Response:
 async def _query_image(context: ApiContext, compute: Callable[[ChainSnapshot, Search | None], T]) -> T:
     """Run the image lookup `compute` on a snapshot of the chain, and return its result.
 
-    It is first tried as a quick lookup. If it needs slow work, it runs again in a reader thread, and then
-    also receives the node's sync state to report with a "not found".
+    The first attempt is a cheap one that allows only a few database reads. If the lookup needs more, it is
+    run again in a thread. Only that second call gets a `Search`, the description of how up to date this node
+    is that goes with an answer of "not found".
     """
     result = await context.reader.look(lambda snapshot: compute(snapshot, None))
     if result is not None:
@@ -312,7 +320,10 @@ async def get_absence(request: web.Request) -> web.Response:
 
 
 async def get_trail(request: web.Request) -> web.Response:
-    """Handle `GET /v1/stages/{id}/trail`: return the provenance of a batch or stage."""
+    """Handle `GET /v1/stages/{id}/trail`: return the signed steps that led to an image batch or a later step.
+
+    Such steps ("stages") are, for example, the training data, the model and the filter.
+    """
     statement_id = path_hash(request, "id")
     return web.json_response(
         await context_of(request).reader.view(lambda snapshot: provenance_view(snapshot, statement_id))

@@ -23,7 +23,10 @@ TAKEN: Final = (*MEDIA_TYPES, ARCHIVE)
 
 
 async def post_images(request: web.Request) -> web.Response:
-    """Handle `POST /v1/images`: register an image or a zip archive of images under the token's signing key."""
+    """Handle `POST /v1/images`: register an uploaded image, or a zip archive of images, on the chain.
+
+    The node signs the registration with the key that belongs to the client's API token.
+    """
     context = context_of(request)
     check_media_type(request, *TAKEN)
     sender, register = sender_of(request), context.config.register

@@ -1,4 +1,7 @@
-"""Handles the routes for browsing batches and stages, and for looking up many images at once."""
+"""Handles the routes for browsing what is registered, and for looking up many images at once.
+
+Clients can browse image batches and "stages", the signed steps in making images, such as training a model.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,10 @@ CLUSTER_MAX: Final = 65_534
 
 
 async def get_stages(request: web.Request) -> web.Response:
-    """Handle `GET /v1/stages`: list batches and stages, newest first."""
+    """Handle `GET /v1/stages`: list image batches and the signed steps in making them, newest first.
+
+    Such steps ("stages") are, for example, the training data, the model and the filter.
+    """
     step, author, before = (request.query.get(name) for name in ("step", "author", "before"))
     if step not in {None, *STEPS}:
         raise bad_request("step", expected=f"one of {', '.join(STEPS)}", got=str(step)[:80])
@@ -63,7 +69,7 @@ async def get_batch_images(request: web.Request) -> web.Response:
 
 
 async def get_batch_clusters(request: web.Request) -> web.Response:
-    """Handle `GET /v1/batches/{id}/clusters`: return the number of a batch's images in each cluster."""
+    """Handle `GET /v1/batches/{id}/clusters`: count a batch's images in each cluster (group of similar images)."""
     batch = path_hash(request, "id")
     return web.json_response(
         await context_of(request).reader.view(lambda snapshot: clusters_view(snapshot, batch))

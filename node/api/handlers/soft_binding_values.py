@@ -17,21 +17,25 @@ from ..base.limits import SOFT_BINDING_CHARACTERS_MAX
 from ..base.problems import bad_request
 
 ALGORITHMS: Final = (FINGERPRINT, TRUSTMARK)
-"""The supported soft binding algorithms, by their names in the C2PA list."""
+"""The kinds of fingerprint and watermark by which clients can search for C2PA manifests.
+
+The names are those of the C2PA's official list of soft binding algorithms.
+"""
 
 _TRUSTMARK: Final = re.compile(r"[0-3]\*[01]{40,75}")
 
 
 def check_algorithm(name: object) -> None:
-    """Raise `ApiProblem` 400 unless `name` is a supported soft binding algorithm."""
+    """Raise `ApiProblem` 400 unless `name` is a fingerprint or watermark algorithm that this node can search by."""
     if name not in ALGORITHMS:
         raise bad_request("alg", expected=" or ".join(ALGORITHMS), got=str(name)[:80])
 
 
 def read_iscc(value: object) -> tuple[bytes, ...]:
-    """Decode a base64 ISCC code, and return the distinct fingerprints (units) in it that the node can search for.
+    """Split a client's base64 ISCC (International Standard Content Code) into the fingerprints that it contains.
 
-    Each includes its ISCC header.
+    Only the types of fingerprint that this node can search for are returned, without repeats. Each begins
+    with its ISCC header, which gives its type.
     """
     units = read_units(_decode(value))
     if not units:
@@ -40,12 +44,18 @@ def read_iscc(value: object) -> tuple[bytes, ...]:
 
 
 def read_fingerprints(value: object) -> tuple[bytes, ...]:
-    """Decode a base64 ISCC code, and return its Image-Code fingerprints without their ISCC headers."""
+    """Return the visual fingerprints in a client's base64 ISCC (International Standard Content Code).
+
+    These are the parts of the type "Image-Code". Their type headers are removed.
+    """
     return read_image_codes(b"".join(read_iscc(value)))
 
 
 def read_trustmark(value: object) -> bytes | None:
-    """Decode a base64 TrustMark value into facechain's 8-byte watermark code, or None if another tool made it."""
+    """Extract facechain's 8-byte watermark code from a client's base64 reading of a TrustMark watermark.
+
+    Returns None if the watermark was made by another tool. Raises `ApiProblem` 400 if the value is malformed.
+    """
     text = _decode(value).decode("ascii", errors="replace")
     if _TRUSTMARK.fullmatch(text) is None:
         raise bad_request(

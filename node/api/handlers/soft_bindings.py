@@ -59,22 +59,25 @@ class Match:
     score: int
     """Similarity to the query, from 0 to 100, where 100 means identical pixels."""
     pixel_hash: bytes = b""
-    """The image's pixel hash, or empty if the image was found only through its manifest."""
+    """The matching image's pixel hash. Empty if the image was found by a fingerprint in its C2PA manifest."""
 
 
 async def get_algorithms(_request: web.Request) -> web.Response:
-    """Handle `GET /v1/services/supportedAlgorithms`: list the supported soft binding algorithms."""
+    """Handle `GET /v1/services/supportedAlgorithms`: list the watermarks and fingerprints that can be searched by."""
     return web.json_response({"watermarks": [{"alg": TRUSTMARK}], "fingerprints": [{"alg": FINGERPRINT}]})
 
 
 async def get_matches_by_binding(request: web.Request) -> web.Response:
-    """Handle `GET /v1/matches/byBinding`: list the manifests of the images with a given soft binding."""
+    """Handle `GET /v1/matches/byBinding`: list the C2PA manifests of the images with a watermark or fingerprint."""
     query = request.query
     return await _by_binding(request, query.get("alg", ""), query.get("value", ""))
 
 
 async def post_matches_by_binding(request: web.Request) -> web.Response:
-    """Handle `POST /v1/matches/byBinding`, which takes the soft binding in a JSON body instead of the URL."""
+    """Handle `POST /v1/matches/byBinding`: list the C2PA manifests of the images with a watermark or fingerprint.
+
+    Unlike the GET form, this takes the watermark or fingerprint in a JSON body.
+    """
     seconds = context_of(request).config.read_body_seconds
     fields = await read_fields(request, seconds, required={"alg", "value"})
     return await _by_binding(request, fields["alg"], fields["value"])
@@ -102,7 +105,11 @@ async def post_matches_by_content(request: web.Request) -> web.Response:
 
 
 async def get_manifest(request: web.Request) -> web.Response:
-    """Handle `GET /v1/manifests/{manifestId}`: return the manifest store whose newest manifest has this label."""
+    """Handle `GET /v1/manifests/{manifestId}`: return the C2PA metadata of a registered image.
+
+    The image is identified by the label (unique name) of its newest manifest. The response contains all the
+    image's manifests, or only the newest with `?returnActiveManifest=true`.
+    """
     context, name = context_of(request), request.match_info["manifestId"]
     objects, index = held_objects(request), await _index(context)
     is_alone = FLAGS.get(request.query.get("returnActiveManifest", "false"))
@@ -155,7 +162,10 @@ async def _index(context: ApiContext) -> ManifestIndex:
 
 
 async def _with_binding(context: ApiContext, algorithm: object, value: object) -> list[Match]:
-    """Return the images that match a soft binding, given as an algorithm name and a base64 value."""
+    """Return the images that have a given watermark or a similar fingerprint.
+
+    `algorithm` names the kind of watermark or fingerprint, and `value` is its value in base64.
+    """
     if algorithm == FINGERPRINT:
         return await _with_fingerprint(context, read_iscc(value))
     code = read_trustmark(value)
@@ -163,7 +173,10 @@ async def _with_binding(context: ApiContext, algorithm: object, value: object) -
 
 
 async def _with_watermark(context: ApiContext, code: bytes, score: int) -> list[Match]:
-    """Return the registered images that an 8-byte watermark code refers to, each with the given score."""
+    """Return the registered images that an 8-byte watermark code refers to.
+
+    Each is reported with the similarity `score`, from 0 to 100.
+    """
     named = await context.reader.view(lambda snapshot: watermark_view(snapshot, code))
     return [
         Match(
@@ -191,9 +204,10 @@ async def _with_fingerprint(context: ApiContext, units: Iterable[bytes]) -> list
 
 
 async def _originals(context: ApiContext, data: bytes) -> list[Match]:
-    """Return the registered images that are identical to the uploaded file `data`, or of which it is a copy.
+    """Find the registered originals of the uploaded image file `data`.
 
-    The caller must hold a decoding slot from `UploadDecoder.turn`.
+    The search tries exact hashes first, then perceptual hashes, and finally the watermark. Call this only
+    inside `UploadDecoder.turn`, which limits how many images are in memory.
     """
     work = context.uploads.work
     try:
@@ -215,10 +229,10 @@ async def _originals(context: ApiContext, data: bytes) -> list[Match]:
 
 
 async def _without_different(context: ApiContext, pixels: Pixels, nominated: list[Match]) -> list[Match]:
-    """Return the candidate images in `nominated` that a pixel comparison with the upload does not rule out.
+    """Compare candidate originals with the uploaded image's `pixels`, and drop those that show something else.
 
-    Only the first `COMPARED_MAX` distinct files are compared. The rest, and any that cannot be compared, are
-    dropped.
+    Only the first few distinct files in `nominated` are compared (`COMPARED_MAX`). The rest are dropped too,
+    and so are files that cannot be compared.
     """
     distinct = {match.file_hash: match for match in nominated}
     kept = []
@@ -247,7 +261,11 @@ def _near(snapshot: ChainSnapshot, wanted: list[HashQuery]) -> list[Match]:
 
 
 def _matches(snapshot: ChainSnapshot, candidates: Iterable[tuple[int, RecordPlace]]) -> Iterator[Match]:
-    """Yield a `Match` for each (hash distance, record position), skipping records that were pruned."""
+    """Turn registered images that a search has found into `Match` objects with a similarity score.
+
+    Each candidate is (number of bits in which its perceptual hash differs from the query, its position on the
+    chain). Images whose records this node has pruned are skipped.
+    """
     for distance, place in candidates:
         opened = snapshot.batches.open(snapshot.chain, place.place)
         if opened is not None:
@@ -262,7 +280,11 @@ def _registered(snapshot: ChainSnapshot, digests: Iterable[bytes]) -> list[bytes
 
 
 async def _matches_response(context: ApiContext, found: list[Match], limit: int) -> web.Response:
-    """Return the JSON response that lists the distinct manifest labels of these matches, best score first."""
+    """Return the JSON response to a search for C2PA manifests, given the images that the search found.
+
+    It lists the label (unique name) of each image's manifest once, most similar image first. Images that are
+    not registered, not stored here, or without a manifest are left out.
+    """
     objects = context.objects
     ordered = sorted(found, key=lambda match: -match.score)
     registered = await context.reader.view(

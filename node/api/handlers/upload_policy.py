@@ -1,7 +1,8 @@
-"""Decides which uploaded image files and references this node accepts.
+"""Decides which uploaded image files this node accepts.
 
-The author of a file's oldest registration decides whether nodes may store it. A reference is a small copy of
-an unpublished image, used to confirm visual matches.
+The first author to register a file chose whether nodes may store and serve it. If the author chose not to publish
+it, the author may upload a small copy instead, called a "reference". The node uses that copy only to confirm
+that an image being checked is an edited version of the registered one.
 """
 
 from __future__ import annotations
@@ -26,11 +27,18 @@ from ..base.problems import ApiProblem, problem_of
 from .context import ApiContext, context_of
 
 Waiting = Sequence[tuple[Statement, Statement | None]]
-"""The image batches in the mempool, each paired with its model statement if that is in the mempool too."""
+"""The image batches in the mempool, as pairs of statements: the batch, and the model that made its images.
+
+The second statement is None unless it is in the mempool too.
+"""
 
 
 def waiting_batches(context: ApiContext) -> Waiting:
-    """Return the mempool's image batches. Call this before taking a snapshot, so that none is missed in between."""
+    """Return the image batches in the mempool, each with the statement of its model if that is there too.
+
+    Call this before taking a snapshot of the chain. In the other order, a batch that is mined in between
+    would be in neither.
+    """
     pool = context.node.pool
     statements = (pool.get(leaf) for leaf in pool.leaves())
     return [
@@ -53,15 +61,18 @@ class Acceptance:
         ]
 
     def status(self, digest: bytes) -> FileStatus | None:
-        """Return a file's publication state and its author, or None if no batch contains the file."""
+        """Return who first registered the file with this hash, and whether nodes may store and serve it.
+
+        Returns None if no batch on the chain or in the mempool contains the file.
+        """
         choices = [choice for files, choice in self._waiting_files if digest in files]
         return self.snapshot.files.status(self.snapshot.chain, digest, choices)
 
     def check(self, digest: bytes, *, is_encrypted: bool) -> None:
-        """Raise `ApiProblem` unless the file with hash `digest` may be uploaded.
+        """Raise `ApiProblem` unless this node may store the uploaded file with the hash `digest`.
 
-        An unencrypted file must have been published by its author. An encrypted file must belong to a private
-        batch.
+        An unencrypted file is accepted only if its author, when registering it, chose to let nodes serve it.
+        An encrypted file is accepted only if it is registered in a batch of encrypted images.
         """
         status = self.status(digest)
         state = None if status is None else status.state
@@ -77,17 +88,18 @@ class Acceptance:
             raise not_public(digest)
 
     def takes_reference(self, digest: bytes, author: bytes) -> bool:
-        """Return whether `author` may upload the small copy used to confirm visual matches with the file `digest`.
+        """Return whether `author` may upload a small copy of the registered file with the hash `digest`.
 
-        Only the file's first registrant may, because a false copy would confirm false matches. Nobody may for
-        an erased file.
+        The node compares such a copy with images being checked, to confirm that they are edits of the
+        registered one. A false copy would confirm false matches, so only the key that first registered the
+        file may upload one. No copy is accepted for a file that has been erased.
         """
         status = self.status(digest)
         return status is not None and status.author == author and status.state is not FileState.ERASED
 
 
 def not_public(digest: bytes) -> ApiProblem:
-    """Return the 403 error for an uploaded file that belongs to no public batch."""
+    """Return the 403 error for an upload of a file that no image batch registers in that form."""
     return ApiProblem(
         403,
         "not-registered",
@@ -98,7 +110,11 @@ def not_public(digest: bytes) -> ApiProblem:
 
 
 async def post_references(request: web.Request) -> web.Response:
-    """Handle `POST /v1/references`: store small copies of the signer's own images, and return their number."""
+    """Handle `POST /v1/references`: store small copies of registered images, with which to recognise edits of them.
+
+    The request is signed, and only copies of images that the signer registered first are kept. The response
+    says how many were kept.
+    """
     context = context_of(request)
     body = await read_body(request, context.config.read_body_seconds)
     references, waiting = context.references, waiting_batches(context)

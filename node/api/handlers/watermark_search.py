@@ -12,12 +12,19 @@ if TYPE_CHECKING:
 
 
 async def find_watermark(context: ApiContext, data: bytes) -> Found | None:
-    """Decode an uploaded image and return its watermark, if any. Waits for a slot in `context.uploads`."""
+    """Decode an uploaded image file and return its invisible watermark, or None if it has none.
+
+    Only a few uploads are decoded at a time, so the call may have to wait for its turn.
+    """
     return await context.uploads.run(data, _read)
 
 
 def read_watermark(data: bytes, pixels: Pixels) -> Found | None:
-    """Return a decoded image's watermark, trying its displayed and its stored orientation. This call blocks."""
+    """Return the invisible watermark in the image file `data`, whose decoded image is `pixels`, or None.
+
+    If the file's metadata rotates the image for display, both orientations are tried. This call is slow, so
+    run it in a thread.
+    """
     from ....media.watermark.reading import read, read_in_file  # noqa: PLC0415 - it loads numpy
 
     return read_in_file(data, pixels, read)

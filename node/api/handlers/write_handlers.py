@@ -32,7 +32,10 @@ Item = Statement | ApiProblem
 
 
 async def post_statements(request: web.Request) -> web.Response:
-    """Handle `POST /v1/statements`: add one encoded statement, or an array of them, to the durable mempool."""
+    """Handle `POST /v1/statements`: add one encoded statement, or an array of them, to the mempool.
+
+    Accepted statements are saved to disk before the response is sent.
+    """
     context = context_of(request)
     check_media_type(request, ONE, MANY)
     # Read the body even if the mempool is full: clients treat an early response as a connection failure.
@@ -194,7 +197,11 @@ def _result(
 
 
 async def put_object(request: web.Request) -> web.Response:
-    """Handle `PUT /v1/objects/{hash}`: store an image of a known batch, encrypted if the batch is private."""
+    """Handle `PUT /v1/objects/{hash}`: store one uploaded image file.
+
+    The file must be registered in a batch on the chain or in the mempool. If that batch is private, the file
+    must be encrypted.
+    """
     digest = path_hash(request, "hash")
     context, objects = context_of(request), held_objects(request)
     if (

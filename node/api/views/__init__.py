@@ -1,4 +1,4 @@
-"""Builds the JSON-ready dictionaries ("views") that both the JSON API and the explorer present.
+"""Builds the dictionaries ("views") that the API returns as JSON and the explorer shows in its pages.
 
-Most views are computed from one `Snapshot` of the chain. Hashes are hex, and times are Unix milliseconds.
+Most views are computed from one `ChainSnapshot`. Hashes are hex, and times are Unix milliseconds.
 """

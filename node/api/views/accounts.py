@@ -30,9 +30,10 @@ def role_entry_view(role: Role, key: bytes, entry: RoleEntry, height: int) -> Js
 
 
 def account_view(snapshot: ChainSnapshot, key: bytes, *, pooled_sequence: int) -> JsonObject:
-    """Return the JSON for a key: its roles in the next block and its next sequence number.
+    """Return the JSON that describes a public key: its name, its roles and its next statement's sequence number.
 
-    `pooled_sequence` is the next sequence number when the key's statements in the mempool are counted.
+    The roles are those that apply to the next block. `pooled_sequence` is the next sequence number if the
+    key's statements in the mempool are counted too.
     """
     following = snapshot.height + 1
     sequence = snapshot.state.next_sequence(key)
@@ -77,7 +78,10 @@ def roles_view(snapshot: ChainSnapshot, height: int | None) -> JsonObject:
 
 
 def proposals_view(snapshot: ChainSnapshot) -> JsonObject:
-    """Return the JSON for the role proposals: open ones first, and otherwise newest first."""
+    """Return the JSON for the administrators' proposals to change a key's role.
+
+    Proposals that still need approvals come first. Within each group, the newest comes first.
+    """
     prefix = proposal_key(b"")
     rows = snapshot.chain.reader.scan(
         Table.ROLES, start=prefix, stop=prefix_stop(prefix), limit=PROPOSALS_MAX

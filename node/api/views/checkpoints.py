@@ -18,10 +18,10 @@ _HEIGHT_END = len(ENDORSEMENTS_PREFIX) + 8
 
 
 def checkpoints_view(snapshot: ChainSnapshot, first: int | None = None, at: Sequence[int] = ()) -> JsonObject:
-    """Return the JSON for the blocks from height `first` upwards that have checkpoint votes, highest first.
+    """Return the JSON for the blocks that administrators have signed to make them final, highest first.
 
-    `first` defaults to the height of the latest checkpoint. The result also includes the active chain's block
-    hashes at the heights in `at`.
+    Only blocks at height `first` or above are listed; the default is the height of the latest checkpoint.
+    `at` lists further heights for which the caller wants this node's block hashes.
     """
     in_force = checkpoint_view(snapshot)
     if first is None:

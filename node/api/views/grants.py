@@ -13,7 +13,10 @@ from .blocks import JsonObject
 
 
 def grants_view(snapshot: ChainSnapshot, batch: bytes) -> JsonObject:
-    """Return the JSON for a batch's latest `GRANTS_MAX` viewer grants, oldest first, with their wrapped keys.
+    """Return the JSON that lists who has been given access to a batch of encrypted images.
+
+    Each entry names a viewer and contains the batch's decryption key, encrypted for that viewer. Only the
+    latest `GRANTS_MAX` entries are listed, oldest first.
 
     Raises:
         ApiProblem: 404 `statement-not-found`.

@@ -1,4 +1,7 @@
-"""Serialises the response to an image lookup, caching the JSON text that all records of a batch share."""
+"""Writes the JSON response to an image lookup quickly, by reusing text from earlier responses.
+
+Most of the response is the same for all images of one batch, so that text is cached.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,10 @@ from .images import RECORD_FIELDS, find_places, image_view, record_view
 def image_json(
     snapshot: ChainSnapshot, digest: bytes, search: Search | None = None, *, file_only: bool = False
 ) -> str:
-    """Return `image_view` as JSON text, reusing the batch's cached text where possible.
+    """Return the JSON text that describes the registrations of the image with the hash `digest`.
+
+    The content is that of `image_view`. This function is faster, because it reuses the text that is the same
+    for all images of a batch.
 
     Raises:
         ApiProblem: 404 `not-registered`.
@@ -36,17 +42,21 @@ def image_json(
 
 
 def _unreferenced_batch(snapshot: ChainSnapshot, places: tuple[RecordPlace, ...]) -> CachedBatch | None:
-    """Return the cached batch that contains an image, if the batch's shared JSON text can be used for that image.
+    """Return the cached batch that contains an image, if the image's JSON can be built from the batch's cached text.
 
-    Returns None if the image has several registrations, another statement refers to it, or the batch is not
-    cached.
+    `places` are the image's registrations. The result is None if there are several, if the batch is not
+    cached, or if another statement (such as a withdrawal) refers to this particular image.
     """
     opened = snapshot.batches.at_hand(snapshot.chain, places[0].place) if len(places) == 1 else None
     return None if opened is None or places[0].record in opened.named else opened
 
 
 def _without_record(view: JsonObject) -> tuple[str, str]:
-    """Return the JSON text before and after the record-specific fields of a view with a single registration."""
+    """Split off the JSON text of an image lookup that is the same for every image in the batch.
+
+    `view` is the response for an image with one registration. The result is the two pieces of text that go
+    before and after the image's own fields, such as its hashes.
+    """
     (claim,) = view["claims"]
     around = {name: value for name, value in view.items() if name not in {"hash", "matched", "claims"}}
     common = {name: value for name, value in claim.items() if name not in RECORD_FIELDS}

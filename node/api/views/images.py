@@ -32,15 +32,16 @@ from .statements import stage_view
 RECORD_FIELDS: Final = frozenset(
     {"place", "record_index", "pixel_hash", "file_hash", "generator_index", "cluster"}
 )
-"""Names of the JSON fields of an image registration that differ between the images of one batch.
+"""Names of the JSON fields of an image's registration that differ from image to image within one batch.
 
-The other fields are the same for all its images, except those that another statement refers to.
+All other fields are shared by the batch's images, and can be cached. The exception is an image that another
+statement, such as a withdrawal, refers to individually.
 """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LoadedClaim:
-    """One registration of an image: the record and the batch that holds it."""
+    """One registration of an image, loaded from the chain: the image's entry (`record`) and the batch it is in."""
 
     place: RecordPlace
     statement: Statement
@@ -60,7 +61,10 @@ def load_claim(snapshot: ChainSnapshot, place: RecordPlace) -> LoadedClaim | Non
 def find_places(
     snapshot: ChainSnapshot, digest: bytes, search: Search | None = None, *, file_only: bool = False
 ) -> tuple[str, tuple[RecordPlace, ...]]:
-    """Return which hash matched (`pixel-hash` or `file-hash`) and the registrations, oldest first.
+    """Find the positions on the chain at which an image is registered, oldest first.
+
+    `digest` is tried as a pixel hash, unless `file_only` is set, and then as a file hash. Returns the kind of
+    hash that matched (`pixel-hash` or `file-hash`) and the positions.
 
     Raises:
         ApiProblem: 404 `not-registered`.
@@ -79,7 +83,10 @@ def find_places(
 def image_view(
     snapshot: ChainSnapshot, digest: bytes, search: Search | None = None, *, file_only: bool = False
 ) -> JsonObject:
-    """Return the JSON for an image: its overall result and every registration, oldest first.
+    """Return the JSON for a registered image: every registration of it, oldest first, and an overall verdict.
+
+    The verdict says, for example, whether the image has been withdrawn. `digest` is a pixel hash or a file
+    hash.
 
     Raises:
         ApiProblem: 404 `not-registered`.
@@ -107,7 +114,7 @@ def checkpoint_view(snapshot: ChainSnapshot) -> JsonObject | None:
 
 
 def claim_view(snapshot: ChainSnapshot, place: RecordPlace) -> JsonObject:
-    """Return the JSON for one registration of an image: its position, author, time and provenance stages."""
+    """Return the JSON for one registration of an image: its block, author and time, and the model that made it."""
     opened = snapshot.batches.at_hand(snapshot.chain, place.place)
     if opened is not None and opened.claim is not None and place.record not in opened.named:
         return {**opened.claim, **record_view(place, opened.records[place.record])}
@@ -138,7 +145,7 @@ def _place_view(place: RecordPlace) -> JsonObject:
 
 
 def record_view(place: RecordPlace, record: Record) -> JsonObject:
-    """Return the JSON fields of a registration that are specific to its record (`RECORD_FIELDS`)."""
+    """Return the JSON fields of an image's registration that differ within a batch, such as its hashes and position."""
     return {
         "place": _place_view(place),
         "record_index": place.record,
@@ -172,9 +179,10 @@ def _batch_view(snapshot: ChainSnapshot, opened: CachedBatch, place: RecordPlace
 
 
 def stage_summary(snapshot: ChainSnapshot, statement_id: bytes) -> JsonObject | str:
-    """Return the JSON for a provenance stage (such as training) that a batch refers to by its statement id.
+    """Return the JSON for one signed step in making a batch's images, such as training the model.
 
-    Returns `"none"` if the id is `ABSENT`.
+    `statement_id` is the id by which the batch refers to the step. If the batch names no such step, the id is
+    the placeholder `ABSENT` and the result is the string `"none"`.
     """
     if statement_id == ABSENT:
         return "none"
@@ -200,7 +208,11 @@ def is_disputed(snapshot: ChainSnapshot, author: bytes, height: int) -> bool:
 def _revocation_fields(
     snapshot: ChainSnapshot, batch: Statement, at: RecordPlace, record: Record
 ) -> JsonObject:
-    """Return the JSON fields for a record's withdrawals, attestations and revocation reasons."""
+    """Return the JSON fields that say whether a registered image can still be trusted.
+
+    They report whether the image was withdrawn and why, who has confirmed it by generating it again, and any
+    other reason for doubt, such as a compromised key.
+    """
     entry = snapshot.state.stage(batch.id)
     whole = entry is not None and entry.retracted_height > 0
     mentions = RelatedStatements(snapshot.chain)
@@ -253,10 +265,10 @@ def visual_matches_view(
 def search_perceptual_hashes(
     snapshot: ChainSnapshot, wanted: Sequence[HashQuery], *, limit: int
 ) -> tuple[list[HashMatch], int, bool]:
-    """Return the registered images whose perceptual hashes differ from those in `wanted` in the fewest bits.
+    """Search the chain for the registered images that look most like the perceptual hashes in `wanted`.
 
-    The result is (up to `limit` matches, number of hashes searched, whether the search was complete). The
-    last is always True.
+    Returns three values: up to `limit` matches with the fewest differing bits, the number of registered
+    hashes searched, and whether the search was complete. The search is always complete.
     """
     return (*snapshot.hashes.search(snapshot.chain, wanted, limit=limit), True)
 

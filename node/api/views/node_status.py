@@ -136,7 +136,11 @@ def reorg_view(watch: ReorgWatch) -> JsonObject:
 
 
 def alarm_view(alarm: ReorgAlarm) -> JsonObject:
-    """Return the JSON for an alarm about a deep reorganisation or a refused fork."""
+    """Return the JSON for an alarm about a competing chain.
+
+    The node raises one when it replaces unusually many of its blocks, or refuses to switch to a chain that
+    has more work.
+    """
     return {
         "reason": alarm.reason,
         "at_ms": alarm.at_ms,

@@ -37,7 +37,9 @@ ORDER: Final = (
 
 
 def provenance_view(snapshot: ChainSnapshot, start: bytes) -> JsonObject:
-    """Return the JSON for the provenance steps that lead to a batch or stage, sorted by `ORDER`.
+    """Return the JSON for the signed steps that led to the image batch or step with the statement id `start`.
+
+    The steps are listed backwards, from the image batch through the model to the training data.
 
     Raises:
         ApiProblem: 404 `statement-not-found`.
@@ -81,7 +83,7 @@ def _unknown(start: bytes) -> Exception:
 def _step(
     snapshot: ChainSnapshot, place: Place, statement: Statement
 ) -> tuple[JsonObject, tuple[bytes, ...]]:
-    """Return the JSON for one provenance step, and the ids of the statements that are its inputs."""
+    """Return the JSON for one signed step in making images, and the statement ids of the earlier steps it builds on."""
     entry = snapshot.state.stage(statement.id)
     common: JsonObject = {
         "id": statement.id.hex(),
@@ -107,6 +109,9 @@ def _step(
 
 
 def _measurements_of(snapshot: ChainSnapshot, model: Statement) -> tuple[bytes, ...]:
-    """Return the ids of the statements that report measurements of a model. Those by the model's author come first."""
+    """Return the ids of the statements that evaluate a generator model, such as its image quality or privacy.
+
+    Statements signed by the model's own author come first.
+    """
     own, others = RelatedStatements(snapshot.chain).measurements(model.id, model.author)
     return tuple(statement.id for _, statement in (*own, *others))

@@ -1,4 +1,8 @@
-"""Builds the JSON for browsing the registry: batches and stages, a batch's images and clusters, and bulk lookups."""
+"""Builds the JSON for browsing what is registered, and for looking up many images at once.
+
+It lists image batches, the images in a batch, and "stages": the signed steps in making images, such as
+training a model.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,10 @@ from .images import image_view
 from .statements import batch_view, stage_view
 
 STEPS = (Kind.IMAGE_BATCH.label, *(item.label for item in StageType))
-"""The valid values of the `step` filter: image batches, and each type of provenance stage (such as training)."""
+"""The types of statement by which `GET /v1/stages` can filter its list.
+
+They are image batches and each kind of step in making images, such as training.
+"""
 
 _ID_BYTES = 32
 Entry: TypeAlias = tuple[bytes, StageEntry]
@@ -33,17 +40,17 @@ Entry: TypeAlias = tuple[bytes, StageEntry]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StageFilter:
-    """The filter and page size for a list of batches and stages."""
+    """A client's choice of which image batches and production steps (such as training) to list, and how many."""
 
     step: str | None
-    """The type of statement to list, one of `STEPS`: image batches or one kind of provenance stage. None lists all."""
+    """The only type of statement to list, such as `image-batch` or `training`. None lists all types."""
     author: bytes | None
     before: int | None
     """List only the batches and provenance stages below this block height. None starts at the tip."""
     limit: int
 
     def admits(self, entry: StageEntry) -> bool:
-        """Return whether a batch or stage passes this filter."""
+        """Return whether an image batch or production step has the wanted type, author and block height."""
         return (
             self.step in {None, _step(entry)}
             and self.author in {None, entry.author}
@@ -86,7 +93,7 @@ def stages_view(snapshot: ChainSnapshot, wanted: StageFilter) -> JsonObject:
 
 
 def _entries(snapshot: ChainSnapshot, wanted: StageFilter) -> Iterator[Entry]:
-    """Yield the batches and stages that pass the filter, in no particular order."""
+    """Yield the image batches and production steps (such as training) that match `wanted`, in no particular order."""
     for key, value in snapshot.chain.reader.scan(Table.STAGES):
         if len(key) == _ID_BYTES and wanted.admits(entry := StageEntry.decode(value)):
             yield key, entry
@@ -163,7 +170,9 @@ def batch_images_view(
 
 
 def clusters_view(snapshot: ChainSnapshot, batch: bytes) -> JsonObject:
-    """Return the JSON for a batch's clusters: the size of each, and the index of its first image.
+    """Return the JSON for the clusters (groups of similar images) in a batch.
+
+    For each cluster, it gives the number of images and the position in the batch of the first one.
 
     Raises:
         ApiProblem: 404 `statement-not-found` or `evidence-unavailable`.
@@ -180,7 +189,10 @@ def clusters_view(snapshot: ChainSnapshot, batch: bytes) -> JsonObject:
 
 
 def _clusters(records: Records) -> Iterator[int]:
-    """Yield the cluster number of each image record in a batch, reading only the record's last two bytes."""
+    """Yield, for each image of a batch, the number of the cluster (group of similar images) that it belongs to.
+
+    For speed, the number is read straight from the last two bytes of the image's encoded record.
+    """
     packed = records.packed
     pairs = zip(
         packed[RECORD_BYTES - 2 :: RECORD_BYTES], packed[RECORD_BYTES - 1 :: RECORD_BYTES], strict=True
@@ -207,7 +219,11 @@ def _open(snapshot: ChainSnapshot, batch: bytes) -> tuple[Place, CachedBatch]:
 
 
 def bulk_lookup_view(snapshot: ChainSnapshot, digests: Sequence[bytes], search: Search) -> JsonObject:
-    """Return the JSON for a bulk lookup: each hash's result and its first registration."""
+    """Return the JSON answer to a lookup of many image hashes.
+
+    For each hash it gives a verdict, such as verified or not found, and the image's oldest registration if
+    there is one.
+    """
     return {
         "images": [_lookup_result(snapshot, digest, search) for digest in digests],
         "height": snapshot.height,

@@ -1,4 +1,7 @@
-"""Builds the JSON for the revocation status of an image, batch or stage, as `consensus.audit.outcome` judges it."""
+"""Builds the JSON that says whether a registration is still trustworthy, or has been withdrawn or disputed.
+
+The rules are in `consensus.audit.outcome`.
+"""
 
 from __future__ import annotations
 
@@ -20,9 +23,10 @@ def reasons_view(reasons: Iterable[Reason]) -> list[JsonObject]:
 def revocation_status_view(
     claims: Sequence[JsonObject], names: Mapping[bytes, str] | None = None
 ) -> JsonObject:
-    """Return the JSON for an image's overall result, given its registrations in order of age.
+    """Return the JSON verdict on an image, such as verified or withdrawn, from its registrations, oldest first.
 
-    The oldest registration decides, so the result is null if this node has pruned it.
+    The verdict depends on the oldest registration. If this node has pruned that one, the verdict's fields are
+    null.
     """
     registrations = [
         LocalRegistration(
@@ -38,7 +42,10 @@ def revocation_status_view(
 
 
 def claims_replaced_faces(claim: JsonObject) -> bool:
-    """Return whether a registration's model declares the image to be a photograph with replaced faces."""
+    """Return whether an image is registered as a real photograph in which the faces were replaced.
+
+    `claim` is the JSON of the registration. The fact is stated in the details of the model that it names.
+    """
     model = claim.get("model")
     return isinstance(model, dict) and has_replaced_faces(model.get("details", {}).items())
 

@@ -1,4 +1,4 @@
-"""Builds the JSON for statements, their payloads and their receipt levels."""
+"""Builds the JSON for statements: their content, and how far each has got on its way into the chain."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from ..base.problems import STATEMENT_NOT_FOUND, not_found
 from .blocks import JsonObject
 
 CONFIRMED_FROM: Final = 2
-"""Number of confirmations at which a statement's receipt level changes from `sealed` to `confirmed`."""
+"""Number of confirmations from which the API reports a statement as `confirmed` rather than `sealed` (mined)."""
 
 
 class ReceiptLevel(StrEnum):
@@ -54,7 +54,7 @@ class MempoolStatus:
 
 
 def reference(value: bytes) -> str | None:
-    """Return an optional hash field as hex, or None if it is `ABSENT`."""
+    """Return an optional hash field as hex, or None if it holds the placeholder that means "no value"."""
     return None if value == ABSENT else value.hex()
 
 
@@ -80,7 +80,10 @@ def batch_view(batch: BatchHeader) -> JsonObject:
 
 
 def receipt_of(place: Place | None, confirmations: int, pooled: MempoolStatus) -> ReceiptLevel:
-    """Return a known statement's receipt level, from its position on the chain or its status in the mempool."""
+    """Return how far a statement has got: queued, relayed to peers, mined, confirmed or refused.
+
+    `place` is its position on the chain, or None if it is not mined. `pooled` is its status in the mempool.
+    """
     if place is not None:
         return ReceiptLevel.CONFIRMED if confirmations >= CONFIRMED_FROM else ReceiptLevel.SEALED
     if pooled.statement is None:
@@ -144,9 +147,10 @@ def _dropped_fields(drop: Drop | None) -> JsonObject:
 
 
 def statement_fields(statement: Statement, tip_height: int = 0) -> JsonObject:
-    """Return the JSON for a statement's header and payload. A batch's records are counted, not listed.
+    """Return the JSON for a statement's header and payload. The images of a batch are counted, not listed.
 
-    `tip_height` determines whether a viewer grant has expired.
+    `tip_height` is the current chain height. It matters only if the statement grants temporary access to
+    encrypted images, to report whether that access has ended.
     """
     header = statement.header
     expires = header.valid_until_height
@@ -166,7 +170,7 @@ def statement_fields(statement: Statement, tip_height: int = 0) -> JsonObject:
 
 
 def stage_view(stage: Stage) -> JsonObject:
-    """Return the JSON for the payload of a provenance stage."""
+    """Return the JSON for a statement about one step in making images, such as training a model."""
     return {
         "stage_type": stage.stage_type.label,
         "name": stage.name,
@@ -178,7 +182,7 @@ def stage_view(stage: Stage) -> JsonObject:
 
 
 def proposal_payload_view(payload: RoleProposal) -> JsonObject:
-    """Return the JSON for the payload of a role proposal."""
+    """Return the JSON for an administrator's proposal to change a key's role."""
     return {
         "action": RoleAction(payload.action).label,
         "role": payload.role.label,
@@ -192,7 +196,11 @@ def proposal_payload_view(payload: RoleProposal) -> JsonObject:
 
 
 def payload_view(payload: AnyPayload, tip_height: int = 0) -> JsonObject:
-    """Return the JSON for any statement payload. `tip_height` determines whether a viewer grant has expired."""
+    """Return the JSON for the content of a statement of any kind.
+
+    `tip_height` is the current chain height. It matters only if the statement grants temporary access to
+    encrypted images, to report whether that access has ended.
+    """
     view: Any
     match payload:
         case ImageBatch():

@@ -13,9 +13,10 @@ from .images import claim_view
 
 
 def watermark_view(snapshot: ChainSnapshot, code: bytes) -> JsonObject:
-    """Return the JSON for the registrations that an 8-byte watermark code refers to, oldest first.
+    """Return the JSON for the registered images that an 8-byte watermark code refers to, oldest first.
 
-    `complete` is false if there may be more, in pruned batches or beyond the limits.
+    The field `complete` is false if the list may be missing some. That happens if this node has pruned a
+    matching batch, or if there are too many matches to list.
     """
     snapshot.take_time()
     batches = snapshot.commitments.batches_of(snapshot.chain, code)

@@ -28,7 +28,10 @@ ANSWER_DRAWS = 1_000
 """Maximum number of addresses examined for one `GetAddresses` reply, to keep the request cheap."""
 
 FAILURES_OFFLINE_MAX = 2
-"""Cap on an address's failure count while this node has no connections, since the fault may be local."""
+"""Highest value to which failed attempts raise an address's failure count while this node has no connections.
+
+The fault may then lie with this node's own network, so good addresses should not be dropped for it.
+"""
 
 
 class AddressBook:
@@ -53,11 +56,15 @@ class AddressBook:
         An address that the operator added may have no position.
         """
         self._from_config: set[Endpoint] = set()
-        """Peer addresses from the configuration. They count as added by the operator, but that flag is not saved."""
-        self._tests: dict[Endpoint, int] = {}
-        """Addresses whose slot in the table of successfully tried addresses is taken by another address.
+        """The peer addresses that come from the node's configuration.
 
-        Each maps to the Unix time in milliseconds at which it began waiting for the slot.
+        They are treated like peers that the operator added with a command, but only for this run of the node.
+        """
+        self._tests: dict[Endpoint, int] = {}
+        """Working addresses that wait to enter the table of addresses known to work, because their slot is taken.
+
+        The address in the slot is tested, and loses the slot if it fails. Each value is the Unix time in
+        milliseconds at which the wait began.
         """
 
     def __len__(self) -> int:
@@ -77,7 +84,10 @@ class AddressBook:
     # Persistence.
 
     def to_store(self) -> tuple[AddressEntry, ...]:
-        """Return the entries to save. Peers from the configuration are saved without their `manual` flag."""
+        """Return the addresses to save for the next run of the node.
+
+        A peer from the configuration is saved as an ordinary address, not as one that the operator added.
+        """
         kept = []
         for entry in self._entries.values():
             lasting = entry.manual and entry.endpoint not in self._from_config
@@ -114,9 +124,10 @@ class AddressBook:
         return entry is not None and entry.manual
 
     def add_manual(self, host: str, port: int, *, lasting: bool = True) -> bool:
-        """Mark an address as a manual peer, and return whether it was not one before.
+        """Add an address to the peers that the operator wants this node to stay connected to.
 
-        Pass `lasting=False` for a peer from the configuration, so that the mark is not saved.
+        Returns True if the address was not among them before. Pass `lasting=False` for a peer from the
+        configuration, so that it is not remembered as such after a restart.
         """
         endpoint = (host, port)
         known = self._entries.get(endpoint, AddressEntry(host=host, port=port))
@@ -201,9 +212,10 @@ class AddressBook:
         self._change(host, port, lambda entry: replace(entry, last_try_ms=now_ms))
 
     def on_success(self, host: str, port: int, now_ms: int) -> None:
-        """Record a successful handshake with an address, and move it to the table of tried addresses.
+        """Record that this node has connected to an address and completed the handshake.
 
-        If its slot there is taken, it waits until the occupant has been tested.
+        The address moves to the table of addresses known to work. If another address has its slot there, the
+        move waits until that other address has been tested.
         """
         self.on_alive(host, port, now_ms)
         entry = self._entries.get((host, port))
@@ -222,10 +234,13 @@ class AddressBook:
         return 0 if entry is None else entry.failures
 
     def on_failure(self, host: str, port: int, *, before: int | None = None, is_online: bool = True) -> None:
-        """Record a failed connection attempt.
+        """Record a failed attempt to connect to an address.
 
-        For a connection that succeeded but ended quickly, `before` is the failure count that the success
-        reset. `is_online=False` means that this node has no connections at all, which caps the count.
+        A connection that opened but ended quickly also counts as a failure. Opening it reset the address's
+        failure count, so pass the earlier count as `before`.
+
+        Pass `is_online=False` if this node has no connections at all. The fault may then be local, so the
+        count rises only to a low limit.
         """
 
         def fail(entry: AddressEntry) -> AddressEntry:
@@ -236,7 +251,10 @@ class AddressBook:
         self._change(host, port, fail)
 
     def forget(self, host: str, port: int) -> None:
-        """Remove an address from the address book. One that the operator added is kept, but loses its table slot."""
+        """Remove an address from the address book.
+
+        An address that the operator added is still kept and dialed, but is no longer passed on to peers.
+        """
         entry = self._entries.get((host, port))
         if entry is None:
             return
@@ -296,7 +314,10 @@ class AddressBook:
         return None if endpoint is None else self._entries[endpoint]
 
     def _replace(self, occupant: AddressEntry, newcomer: AddressEntry) -> None:
-        """Give `occupant`'s slot among the tried addresses to `newcomer`, and move `occupant` back to the new ones."""
+        """Put the address `newcomer` into the table of addresses known to work, in the slot of `occupant`.
+
+        `occupant` is moved back to the table of untested addresses.
+        """
         del self._tests[newcomer.endpoint]
         self._vacate(occupant)
         source = occupant.source_group or network_group(occupant.host)
@@ -324,7 +345,7 @@ class AddressBook:
     # Choosing an address to dial.
 
     def due_manual(self, exclude: Collection[Endpoint], now_ms: int) -> AddressEntry | None:
-        """Return the manual address to dial next, or None if none is due."""
+        """Return the next address to dial among the peers that the operator added, or None if none is due."""
         ready = [
             entry
             for entry in self._entries.values()

@@ -17,7 +17,11 @@ Place = tuple[int, int]
 
 
 class SlotHash:
-    """Computes the one bucket and slot that an address may occupy in the new or the tried table."""
+    """Computes where a peer address belongs in the address book's hash tables, using a secret key.
+
+    There is one table for untested ("new") addresses and one for working ("tried") ones. An address has
+    exactly one possible position in each.
+    """
 
     def __init__(self, secret: bytes, policy: PeerPolicy) -> None:
         """`secret` is the node's private hash key of 32 random bytes."""

@@ -47,10 +47,17 @@ class PeerPolicy:
 
     new_buckets: int = NEW_ADDRESS_BUCKETS
     source_buckets: int = ADDRESS_SOURCE_BUCKETS
-    """Number of buckets in the table of new addresses that the peers in one IP prefix can fill with their reports."""
+    """Number of buckets in the table of untested addresses that peers from one IP prefix can fill.
+
+    The limit keeps an attacker in one network from flooding the whole table with the addresses that it
+    reports.
+    """
     tried_buckets: int = ADDRESS_TRIED_BUCKETS
     group_buckets: int = ADDRESS_TRIED_GROUP_BUCKETS
-    """Number of buckets in the table of successfully tried addresses that addresses in one IP prefix can occupy."""
+    """Number of buckets in the table of working addresses that addresses from one IP prefix can occupy.
+
+    The limit keeps an attacker in one network from taking over the whole table.
+    """
     slots: int = ADDRESS_SLOTS
     manual: int = MAX_MANUAL_PEERS
     first_backoff_ms: int = 1_000
@@ -65,23 +72,36 @@ class PeerPolicy:
     """Failures after which an address that once worked is dropped, if it has not worked for `failing_ms`."""
     failing_ms: int = 7 * 86_400_000
     hearsay_ms: int = 7_200_000
-    """Penalty subtracted from the last-seen time that a peer reports for another node's address."""
+    """Milliseconds subtracted from an address's last-seen time when the address is learned second-hand.
+
+    A peer's report about another node is thus trusted less than its report about itself.
+    """
     tests: int = MAX_TRIED_TESTS
-    """Maximum number of addresses waiting for an occupied slot in the table of successfully tried addresses."""
+    """Maximum number of addresses that may wait for a slot in the table of working addresses.
+
+    An address waits while the one that occupies its slot is being tested.
+    """
     replace_ms: int = 4 * 3_600_000
-    """An address that worked within this time keeps its table slot, untested, when another address needs the slot."""
+    """Milliseconds after a successful connection during which an address cannot lose its address book slot.
+
+    If another address needs the slot during that time, the first one keeps it without being tested.
+    """
     test_ms: int = 60_000
     """Time allowed for testing whether an address still works, when another address needs its table slot."""
     test_window_ms: int = 40 * 60_000
-    """Longest time that an address waits for the occupant of its table slot to be tested. It then takes the slot."""
+    """Maximum milliseconds that an address waits for a slot in the table of working addresses.
+
+    If the address that occupies the slot has not passed a connection test by then, it is replaced.
+    """
     answer_size: int = ADDRESSES_ANSWERED
     """Maximum number of addresses in one reply to `GetAddresses`."""
     answer_share: float = ADDRESSES_ANSWERED_SHARE
     """Largest fraction of the address book revealed in one reply to `GetAddresses`."""
     answer_floor: int = 16
-    """Number of addresses that a `GetAddresses` reply may contain even if that exceeds the fraction `answer_share`.
+    """Number of addresses that a peer may be sent on request, however small the address book is.
 
-    This lets the nodes of a small network find each other.
+    Normally only the fraction `answer_share` of the book is revealed. This minimum lets the nodes of a small
+    network find each other.
     """
     draws: int = 50
     """Maximum number of random slots examined when choosing an address to dial."""

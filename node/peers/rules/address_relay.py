@@ -15,7 +15,10 @@ from ...wire.limits import ADDRESS_RELAY_PEERS, ADDRESSES_PER_SECOND, MAX_ADDRES
 from ...wire.messages import Address
 
 RELAY_TURN_MS = 86_400_000
-"""Period during which an address is forwarded to the same peers, so that repeating it spreads it no further."""
+"""Milliseconds for which this node keeps choosing the same peers to pass a given address on to.
+
+An attacker therefore cannot spread an address further by sending it again and again.
+"""
 
 RELAY_FRESH_MS = 600_000
 """An address last seen longer ago than this is not forwarded to other peers."""
@@ -30,7 +33,7 @@ class AddressAllowance:
         self._filled_at = now
 
     def on_asked(self) -> None:
-        """Allow one full reply of addresses, because this node has sent the peer `GetAddresses`."""
+        """Let the peer send one full list of addresses beyond its rate limit, because this node has asked for one."""
         self._tokens += MAX_ADDRESSES
 
     def take(self, addresses: Sequence[Address], now: float) -> Sequence[Address]:

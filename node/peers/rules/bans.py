@@ -36,7 +36,10 @@ class Offence:
     """The penalty for one kind of misbehaviour: its points, and the length of a resulting ban."""
 
     points: int
-    """Points added to the peer's score. `BAN_SCORE` points within `OFFENCE_SECONDS` lead to a ban."""
+    """The penalty points that a peer gets for this offence.
+
+    A peer is banned when its recent offences add up to `BAN_SCORE`. Points expire after `OFFENCE_SECONDS`.
+    """
     ban_ms: int
 
 
@@ -98,7 +101,11 @@ class BanList:
         self._offences: OrderedDict[bytes, list[tuple[int, int]]] = OrderedDict()
         """Each node key's offences, as (expiry time, points)."""
         self._discouraged: OrderedDict[str, int] = OrderedDict()
-        """For each host that misbehaved, the Unix time in milliseconds until which its connections are evicted first."""
+        """The IP addresses from which a peer has misbehaved recently, each with an expiry time in Unix milliseconds.
+
+        Until then, connections from the address are the first to be closed when the node needs room for
+        another peer.
+        """
 
     def __len__(self) -> int:
         """Return the number of bans, including expired ones that have not been removed yet."""
@@ -152,7 +159,10 @@ class BanList:
         return None
 
     def on_offence(self, node_key: bytes, host: str, reason: str, detail: str, now_ms: int) -> Ban | None:
-        """Add an offence to a peer's score. If that reaches `BAN_SCORE`, ban the peer and return the ban."""
+        """Give a peer the penalty points for an offence, and ban the peer if it now has too many.
+
+        Returns the ban, or None if the peer's points are still below the threshold.
+        """
         offence = OFFENCES.get(reason, RULE_BROKEN)
         lapses = [item for item in self._offences.pop(node_key, []) if item[0] > now_ms]
         lapses.append((now_ms + OFFENCE_SECONDS * 1_000, offence.points))

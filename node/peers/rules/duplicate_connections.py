@@ -12,9 +12,10 @@ With a longer gap, the two ends may disagree about which is newer, close both, a
 
 REPLACED_MANY = 3
 REPLACED_SECONDS = 120.0
-"""Time window for suspecting that another node uses this node's key.
+"""Length in seconds of the period in which duplicate connections are counted, to detect a copied node key.
 
-The suspicion arises if one peer closes `REPLACED_MANY` of this node's connections as duplicates within it.
+If one peer closes several (`REPLACED_MANY`) of this node's connections as duplicates within this period,
+another node is probably using this node's key.
 """
 REPLACED_KEPT = 64
 CLONE_WARNING_SECONDS = 600.0
@@ -34,7 +35,11 @@ def newer_stays(*, older_seconds: float, same_way: bool, opener: bytes, other: b
 
 
 class CloneWatch:
-    """Detects that another node uses this node's key, which makes peers keep swapping one for the other."""
+    """Detects that another node is using the same key as this node.
+
+    A peer keeps only one connection per key. It therefore keeps dropping each of the two nodes in favour of
+    the other.
+    """
 
     def __init__(self) -> None:
         self._replaced: deque[tuple[bytes, float]] = deque(maxlen=REPLACED_KEPT)

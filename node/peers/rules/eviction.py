@@ -52,10 +52,11 @@ def choose_to_evict(peers: Sequence[InboundPeer], secret: bytes) -> PeerId | Non
     places = len(left)
 
     def protect(share: float, demerit: Callable[[InboundPeer], float | None]) -> None:
-        """Exempt from eviction the remaining candidates with the lowest `demerit` score.
+        """Protect the peers that are best by one measure from being disconnected.
 
-        `share` is the fraction of the inbound slots to protect, at least one peer. Peers whose score is None
-        are not exempted.
+        `demerit` scores a peer: lower is better, and None means that the peer does not qualify. `share` is
+        the number of peers to protect, as a fraction of all the candidates at the start. It is rounded down,
+        but to no fewer than one.
         """
         ranked = [(worth, peer.id) for peer in left if (worth := demerit(peer)) is not None]
         best = {peer_id for _, peer_id in sorted(ranked)[: max(1, int(places * share))]}

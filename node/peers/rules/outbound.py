@@ -28,7 +28,10 @@ class DialKind(StrEnum):
     MANUAL = "manual"
     """A connection to a peer that the operator added manually."""
     ANCHOR = "anchor"
-    """A reconnection to a peer that was a block-relay peer when the node last shut down."""
+    """A connection to a peer with which this node was exchanging only blocks when it last shut down.
+
+    Returning to such peers makes it harder for an attacker to isolate the node by forcing a restart.
+    """
     OUTBOUND = "outbound"
     BLOCK_RELAY = "block-relay"
     """A connection that relays blocks and headers, but no statements or addresses."""
@@ -155,7 +158,8 @@ class OutboundPlan:
     def _feeler(self, outbound: Sequence[Outbound], taken: Collection[Endpoint], now_ms: int) -> Dial | None:
         """Return an address to test with a short connection (a "feeler"), or None if no test is due.
 
-        It is either an address whose table slot another address needs, or one that was never connected to.
+        A once-working address that another address could replace in the address book is tested first.
+        Otherwise an untested address is chosen at random.
         """
         if self._feeler_at_ms is None:
             self._feeler_at_ms = self._later(now_ms)
