@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Final
 
 SETTLE_MS: Final = 60_000
-"""How long after a jump of the system clock the new time is accepted."""
+"""After the system clock jumps, the node distrusts it and pauses mining for this many milliseconds."""
 
 CLOCK_ADVICE: Final = "correct this machine's clock, for example with: timedatectl set-ntp true"
 
@@ -79,7 +79,10 @@ class ClockHealth:
         return None
 
     def _jump_ms(self) -> int:
-        """Return the size of a recent jump of the wall clock; 0 if there was none in the last `SETTLE_MS`."""
+        """Return by how many milliseconds the system clock was recently set forward (positive) or back (negative).
+
+        Return 0 for a small change, and once the new time has lasted long enough (a minute) to be accepted.
+        """
         steady = self._steady_ms()
         jump = self._wall_ms() - steady - self._offset_ms
         if abs(jump) <= self._limit_ms:

@@ -77,7 +77,10 @@ async def _close_uploads(app: web.Application) -> None:
 
 
 async def _refuse_method(request: web.Request) -> web.Response:
-    """Respond with 405, so that the route `/v1/objects/{hash}` does not treat "missing" as a hash."""
+    """Answer "405 Method Not Allowed" to any request for `/v1/objects/missing` other than a POST.
+
+    Otherwise the route `/v1/objects/{hash}` would match, and take the word "missing" for a hash.
+    """
     raise web.HTTPMethodNotAllowed(request.method, ["POST"])
 
 
@@ -94,7 +97,10 @@ async def _get_openapi(request: web.Request) -> web.Response:
 
 
 def _admit(server: web.Server, context: ApiContext) -> asyncio.Protocol:
-    """Return the protocol for a new connection. At the connection limit, first close the oldest idle connection."""
+    """Accept a new HTTP connection, and return aiohttp's handler for it.
+
+    If the server is at its connection limit, first close the oldest idle connection to make room.
+    """
     held = server.connections
     if len(held) >= context.config.connections_max:
         idle = next((item for item in held if item not in context.load.asking), None)
@@ -104,7 +110,7 @@ def _admit(server: web.Server, context: ApiContext) -> asyncio.Protocol:
 
 
 def _forget_when_erased(context: ApiContext, application: web.Application) -> None:
-    """Register callbacks that remove an erased file's thumbnail and its rows in the manifest index."""
+    """Arrange that when an image file is erased, its cached thumbnail and its indexed C2PA manifests go too."""
     folders, loop = context.config.images, asyncio.get_running_loop()
     if folders is not None and context.manifests is not None:
         folders.on_erased.append(context.manifests.forget)

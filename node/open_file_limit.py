@@ -25,7 +25,10 @@ def raise_limit() -> int:
 
 
 def api_connections_max() -> int:
-    """Return the HTTP API's connection limit: the open-file limit less `RESERVED_DESCRIPTORS`, clamped to 16 to 4,096."""
+    """Return how many connections the HTTP API may keep open without using up the process's file descriptors.
+
+    Some descriptors are set aside for the rest of the node. The result is at least 16 and at most 4,096.
+    """
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY:
         return API_CONNECTIONS_MAX

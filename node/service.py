@@ -403,7 +403,7 @@ class Node:
         return await self.runner.template(producer, now_ms)
 
     async def build_next(self, before: Template, sealed: SealedHeader, *, now_ms: int) -> Template | None:
-        """Build a template on a mined block that is not yet submitted; None if that block must be submitted first."""
+        """Build a template on top of a mined, unsubmitted block; None if that block must be submitted first."""
         return await self.runner.next_template(before, sealed, now_ms)
 
     async def submit_block(self, block: Block) -> ChainUpdate:

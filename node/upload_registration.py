@@ -58,7 +58,7 @@ _ADVICE_OVER_HTTP: Final = (
     ("mark it without a watermark", "add watermark=false"),
     ("mark it without another one", "add watermark=false"),
 )
-"""Text replacements that make the client's error advice name the query parameters of `POST /v1/marked-images`."""
+"""Pairs of (old, new) text that adapt error advice for HTTP callers, who use query parameters and not options."""
 _STOPPING: Final = "this node is stopping; try again"
 
 
@@ -95,10 +95,10 @@ class _OpenClient:
 
 
 class MarkingClients:
-    """Implements the API's `MarkingPort` with one `AsyncMarkingClient` for each key that is in use.
+    """Marks and registers the images that programs upload to the node's API, with one client for each signing key.
 
-    A key can be decrypted only with its token. So a client is opened only by a request, even if images from
-    before a restart are still queued.
+    The node stores such a key encrypted, and can decrypt it only with the API token that a request brings. So
+    images that are still queued from before a restart wait until the next request with that token.
     """
 
     def __init__(self, config: NodeConfig, network_id: bytes) -> None:
@@ -110,7 +110,7 @@ class MarkingClients:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def check_certificate(self) -> None:
-        """Raise CertificateError, TooOpen or OSError unless the certificate and its key can sign images."""
+        """Raise CertificateError, UnsafePermissions or OSError unless the certificate and its key can sign images."""
         from ..media.marks.certificates import read_certificates, read_key  # noqa: PLC0415
         from ..media.marks.load_marker import FILE_BYTES_MAX, read_pem  # noqa: PLC0415
 
@@ -119,7 +119,10 @@ class MarkingClients:
         read_key(read_private_file(key, max_bytes=FILE_BYTES_MAX), certificates, str(key))
 
     def warn_of_backlog(self) -> None:
-        """Log a warning for each key whose queued images cannot be delivered until a request brings its token."""
+        """Log a warning for each key that has marked images left in its queue.
+
+        The node cannot register them until a request brings the API token that decrypts the key.
+        """
         for public in keys_with_backlog(self._config.data_dir):
             _log.warning(
                 "marked images of key %s are not confirmed yet; their registration goes on with the next request to "
@@ -140,7 +143,11 @@ class MarkingClients:
             )
 
     async def receipt(self, file_hash: bytes, sender: Sender, *, wait: int) -> dict[str, Any]:
-        """Return a marked file's receipt as JSON, after `wait` confirmations or `RECEIPT_WAIT_SECONDS`."""
+        """Return as JSON how far a marked file's registration has got.
+
+        First wait until it has `wait` confirmations, but for no longer than one request may
+        (`RECEIPT_WAIT_SECONDS`).
+        """
         async with self._client_of(sender) as client:
             try:
                 found = await client.receipt(file_hash.hex(), wait=wait, timeout_seconds=RECEIPT_WAIT_SECONDS)

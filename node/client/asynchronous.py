@@ -246,7 +246,10 @@ class AsyncNodeClient:
         )
 
     def _trust_store(self) -> TrustStore | None:
-        """Return the trusted network's trust store, in the data directory or else a temporary folder."""
+        """Return the store of block headers and checkpoints that earlier audits verified.
+
+        It is kept in the data directory, or else in a temporary folder. Return None if no network is trusted.
+        """
         if self._trusted is None:
             return None
         return TrustStore(
@@ -325,7 +328,10 @@ class AsyncNodeClient:
         skip_damaged: bool = False,
         model: Model | str | None = None,
     ) -> BatchPlan:
-        """Check images as `submit` does, and return what it would register. The node is asked only for its genesis."""
+        """Check images as `submit` does, and return what it would register, without registering anything.
+
+        The only request to the node is for the network's genesis file.
+        """
         folder = await in_thread(load_batch, images, lambda *_: None, skip_damaged=skip_damaged)
         folder, draft = draft_batch(
             folder, private=private, encrypt=encrypt, unpublished=unpublished, upload=upload, model=model
@@ -335,7 +341,7 @@ class AsyncNodeClient:
     async def resume(
         self, *, key: LedgerKey, wait: int = 0, timeout_seconds: float = WAIT_SECONDS
     ) -> list[ResumedBatch]:
-        """Continue the unfinished batches of `key` in the outbox, and return a receipt or an error for each.
+        """Continue the interrupted submissions that `key` signed, and return a receipt or an error for each batch.
 
         The arguments are those of `submit`; the timeout applies to each batch.
         """
@@ -348,7 +354,7 @@ class AsyncNodeClient:
         return [batch async for batch in batches]
 
     def _outbox(self) -> Outbox:
-        """Return the data directory's outbox, or else a temporary one."""
+        """Return the folder that keeps signed statements until they are on the chain. It may be a temporary one."""
         if self._cached_outbox is None:
             if self._data_dir is not None:
                 self._cached_outbox = Outbox.of(self._data_dir)
@@ -359,11 +365,11 @@ class AsyncNodeClient:
     async def wait(
         self, receipt: SubmissionReceipt, *, confirmations: int = 1, timeout_seconds: float = WAIT_SECONDS
     ) -> SubmissionReceipt:
-        """Wait until every part of a submitted batch has `confirmations` confirmations; return the updated receipt.
+        """Wait until a submitted batch has `confirmations` confirmations, and return the updated receipt.
 
         Raises:
-            RefusedError: the node dropped a part.
-            CheckFailedError: the timeout expired, or a part was never acknowledged.
+            RefusedError: the node dropped one of the batch's statements.
+            CheckFailedError: the timeout expired, or one of the statements never reached a node.
         """
         clock = asyncio.get_running_loop().time
         deadline = clock() + timeout_seconds
@@ -391,9 +397,11 @@ class AsyncNodeClient:
         wait: int = 0,
         timeout_seconds: float = WAIT_SECONDS,
     ) -> StatementStatus:
-        """Withdraw an image, a batch, a stage, or image number `record` of a batch.
+        """Withdraw a registration. It stays visible on the chain, marked as withdrawn.
 
-        `key` must be the author's or an administrator's. An image is given as a path, bytes or a hash.
+        `target` is an image (a path, bytes or a hash), a batch, or a stage such as a registered model. With
+        `record`, only the image at that position in the batch is withdrawn. `key` must be the author's or an
+        administrator's.
         """
         from ...consensus.kinds import Kind
         from .submitting.retraction import draft_retraction, find_retracted
@@ -429,7 +437,10 @@ class AsyncNodeClient:
         wait: int = 0,
         timeout_seconds: float = WAIT_SECONDS,
     ) -> StatementStatus:
-        """Let a viewer, named by their public ledger key, open a batch that `key` submitted with `encrypt`."""
+        """Allow another person to decrypt the images of a batch that `key` submitted with `encrypt`.
+
+        `viewer` is the public key with which that person signs on the chain.
+        """
         from ...consensus.kinds import Kind
         from .viewing import draft_grant
 
@@ -458,10 +469,10 @@ class AsyncNodeClient:
         return await save_images(self.api, wanted, key, folder, trusted=self._trusted)
 
     def events(self, *, statement: bytes | None = None) -> AsyncGenerator[Event, None]:
-        """Yield the node's events indefinitely. With `statement`, omit the receipt events of all other statements.
+        """Yield the node's events, such as new blocks and changes in a statement's status, without end.
 
-        The client reconnects if the connection breaks. Events missed meanwhile are lost, but the current tip
-        is reported.
+        With the id of a `statement`, status changes of other statements are left out. The client reconnects
+        if the connection breaks. Events missed meanwhile are lost, but the current tip is reported.
         """
         return follow(self.api, statement=statement, patience_seconds=self._patience_seconds)
 

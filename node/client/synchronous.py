@@ -222,7 +222,7 @@ class NodeClient:
     def resume(
         self, *, key: LedgerKey, wait: int = 0, timeout_seconds: float = WAIT_SECONDS
     ) -> list[ResumedBatch]:
-        """Continue the unfinished batches of `key` in the outbox; see `AsyncNodeClient.resume`."""
+        """Continue the interrupted submissions that `key` signed; see `AsyncNodeClient.resume`."""
         return self._run(self._client.resume(key=key, wait=wait, timeout_seconds=timeout_seconds))
 
     def wait(
@@ -243,7 +243,7 @@ class NodeClient:
         wait: int = 0,
         timeout_seconds: float = WAIT_SECONDS,
     ) -> StatementStatus:
-        """Withdraw an image, a batch or a stage; see `AsyncNodeClient.retract`."""
+        """Withdraw the registration of an image, a batch or a provenance stage; see `AsyncNodeClient.retract`."""
         return self._run(
             self._client.retract(
                 target, key=key, reason=reason, record=record, wait=wait, timeout_seconds=timeout_seconds

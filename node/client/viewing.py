@@ -30,7 +30,11 @@ if TYPE_CHECKING:
 FETCHED_AT_ONCE: Final = 8
 
 DecryptionKey: TypeAlias = "bytes | X25519PrivateKey | LedgerKey"
-"""A key that can decrypt a private batch: its content key, a viewer's key, or its author's ledger key."""
+"""A key that can decrypt a private batch's images.
+
+It is the batch's symmetric key as bytes, the private key of a viewer who was granted access, or the signing
+key of the batch's author.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -114,7 +118,7 @@ def checked_statement(data: bytes, wanted: bytes, network_id: bytes) -> tuple[St
 
 
 async def find_grant(client: NodeApi, grant_id: bytes, network_id: bytes, height: int) -> ViewGrant:
-    """Fetch a view grant by its id, and check that it is still valid at `height`.
+    """Fetch the statement that gives a viewer access to an encrypted batch, and check that it is valid at `height`.
 
     Raises:
         UsageError: the statement is not a view grant.
@@ -151,7 +155,7 @@ async def find_batch(client: NodeApi, batch_id: bytes, network_id: bytes) -> Pri
 
 
 async def granted_key(client: NodeApi, batch: bytes, viewer: X25519PrivateKey, network_id: bytes) -> bytes:
-    """Return a batch's content key, decrypted from the newest valid grant for this viewer.
+    """Return the symmetric key of an encrypted batch, taken from the newest valid grant of access to `viewer`.
 
     Raises:
         NotFoundError: the viewer has no grant for the batch.
@@ -207,7 +211,7 @@ async def _open_image(client: NodeApi, batch: PrivateBatch, key: bytes, number: 
 
 
 def _decrypt_and_check(number: int, record: Record, sealed: bytes, key: bytes) -> DecryptedImage:
-    """Decrypt one file, and check its file hash and pixel hash against its record."""
+    """Decrypt one downloaded image, and check that both the file and its pixels have the registered hashes."""
     from ...consensus.base.hashing import sha256
     from ...media.formats.identification import format_of
     from ...media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
@@ -231,7 +235,7 @@ def _decrypt_and_check(number: int, record: Record, sealed: bytes, key: bytes) -
 
 
 async def authors_key(client: NodeApi, batch_id: bytes, author: LedgerKey, network_id: bytes) -> bytes:
-    """Derive an encrypted batch's content key from its author's ledger key, and test it on the first image.
+    """Derive the symmetric key of an encrypted batch from its author's signing key, and test it on the first image.
 
     Raises:
         RefusedError: another key registered the batch.
@@ -282,7 +286,10 @@ async def save_images(
 async def _resolve_subject(
     client: NodeApi, subject: Path | bytes, network_id: bytes
 ) -> tuple[PrivateBatch, range]:
-    """Resolve a batch id, image hash or image file to a private batch and the record numbers to save."""
+    """Find the private batch that the user wants to decrypt, and the positions of the wanted images in it.
+
+    `subject` is a batch's id, which selects all its images, or the hash or path of one image.
+    """
     from .auditing.audited_image import open_image
 
     if isinstance(subject, Path):
@@ -337,10 +344,11 @@ async def draft_grant(
     until_height: int | None,
     trusted: bytes | None,
 ) -> ViewGrant:
-    """Return a view grant that encrypts a batch's content key for a viewer.
+    """Build the unsigned statement that lets `viewer` decrypt a private batch.
 
-    `key` is the content key, or the author's ledger key. The viewer's encryption key is taken from the node,
-    unverified.
+    The statement carries the batch's symmetric key, encrypted for the viewer. `key` is that symmetric key, or
+    the author's signing key from which it is derived. The viewer's public encryption key is taken from the
+    node, unverified.
     """
     from ...consensus.payloads import ViewGrant
     from ..keys import view_keys

@@ -52,17 +52,18 @@ def encrypted_image_size(size_bytes: int) -> int:
 
 
 def content_key(author: LedgerKey, manifest_hash: bytes) -> bytes:
-    """Derive the key that encrypts the batch with this manifest hash. Its author can derive it again at any time.
+    """Derive the symmetric key that encrypts a private batch's images, from its author's signing key.
 
-    The key comes from a deterministic signature that is never published, and reveals nothing about the
-    author's private key.
+    `manifest_hash` identifies the batch: it is the hash of its list of files. The author can derive the same
+    key again at any time, so it need not be stored. The key comes from a deterministic signature that is
+    never published, and reveals nothing about the author's private key.
     """
     secret = author.sign(Purpose.VIEW_KEY, _NO_NETWORK, manifest_hash)
     return _derive(secret, salt=None, info=b"facechain/content-key/v1")
 
 
 def encrypt_image(image: bytes, key: bytes) -> bytes:
-    """Encrypt an image file with its batch's content key."""
+    """Encrypt an image file with its batch's symmetric key. The same file and key always give the same bytes."""
     nonce_key = _derive(key, salt=None, info=b"facechain/sealed-nonce/v1")
     nonce = hmac.digest(nonce_key, image, "sha256")[:NONCE_BYTES]
     cipher = _cipher(key, nonce)
@@ -80,7 +81,7 @@ def decrypt_image(data: bytes, key: bytes) -> bytes:
     """Decrypt an encrypted image file.
 
     Raises:
-        SealedFileInvalid: the format or version is unknown, the key is wrong, or the data was modified.
+        EncryptedFileInvalid: the format or version is unknown, the key is wrong, or the data was modified.
     """
     if not is_encrypted_image(data):
         raise EncryptedFileInvalid(expected="an encrypted image", got="the file is not encrypted")

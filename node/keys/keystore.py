@@ -55,10 +55,10 @@ class KeystoreError(ReportedError):
     def __init__(
         self, what: str, *, expected: str | None = None, got: str | None = None, advice: str = ""
     ) -> None:
-        """Describe a problem with a key file.
+        """Describe a problem with a key file. `advice` says what the user can do.
 
-        `what` is the whole message, unless `expected` and `got` describe a mismatch; it then only names the
-        file or key. `advice` says what the user can do.
+        Usually `what` is the whole message. If `expected` and `got` are given, `what` only names the file or
+        key, and the message is built from all three.
         """
         super().__init__(what, expected, got, advice)
         self.what = what
@@ -109,7 +109,10 @@ def write_key_file(path: Path, key: LedgerKey | NodeKey, passphrase: bytes | Non
 
 
 def inspect_key_file(path: Path) -> KeyInfo:
-    """Read a key file's kind and public key without decrypting it. Raises KeyNotFound, KeyFileInvalid or TooOpen."""
+    """Read a key file's kind and public key without decrypting it.
+
+    Raises KeyNotFound, KeyFileInvalid or UnsafePermissions.
+    """
     return _inspect(path, _read(path))
 
 
@@ -119,7 +122,7 @@ def read_key_file(path: Path, key_type: type[AnyKey], ask: Ask) -> AnyKey:
     Raises:
         KeyNotFound, KeyFileInvalid: the file is missing, or is not a valid key file.
         KeyRefused: the key is of another kind, or the passphrase is wrong.
-        TooOpen: other users can access the file.
+        UnsafePermissions: other users can access the file.
     """
     text = _read(path)
     info = _inspect(path, text)
@@ -189,10 +192,11 @@ class Keystore:
         _create(target, content.encode())
 
     def import_file(self, name: str, source: Path, *, ask: Ask, passphrase: Ask | None) -> KeyInfo:
-        """Import an Ed25519 key in PKCS#8 PEM form, written by facechain or by another program.
+        """Copy an Ed25519 private key from a PEM file (PKCS#8) into the keystore. Any program may have written it.
 
-        An encrypted key keeps its passphrase, which `ask` supplies. For an unencrypted key, `passphrase`
-        supplies a new one; if it is None, the key is stored unencrypted.
+        If the file is encrypted, `ask` is called for its passphrase, and the stored key keeps that
+        passphrase. If it is not, `passphrase` is called for a new one; without that callback, the key is
+        stored unencrypted.
         """
         self.check_free(name)
         text = _read(source)

@@ -20,7 +20,7 @@ def open_node_key(data_dir: Path) -> NodeKey:
     """Load the node's identity key, creating it if it does not exist.
 
     Raises:
-        KeyRefused, KeyFileInvalid, TooOpen: the file cannot be used.
+        KeyRefused, KeyFileInvalid, UnsafePermissions: the file cannot be used.
     """
     path = data_dir / NODE_KEY_FILE
     if not path.exists():

@@ -35,7 +35,7 @@ class UnsafePermissions(ReportedError):
 
 
 def make_private_directory(path: Path) -> None:
-    """Create a folder with mode 0700, and any parents. Raises TooOpen if it exists and others have access."""
+    """Create a folder with mode 0700, and any parents. Raises UnsafePermissions if it exists and others have access."""
     path.parent.mkdir(parents=True, exist_ok=True)
     path.mkdir(mode=DIRECTORY_MODE, exist_ok=True)
     _check_mode(path, path.stat().st_mode, DIRECTORY_MODE)
@@ -47,7 +47,10 @@ def create_private_file(path: Path, content: bytes) -> None:
 
 
 def read_private_file(path: Path, *, max_bytes: int) -> bytes:
-    """Read up to `max_bytes` + 1 bytes, so that a longer file is detectable. Raises TooOpen if others have access."""
+    """Read a file that must be private. Raises UnsafePermissions if other users have access to it.
+
+    One byte more than `max_bytes` is read, so that the caller can tell if the file is too long.
+    """
     with path.open("rb") as file:
         _check_mode(path, os.fstat(file.fileno()).st_mode, FILE_MODE)
         return file.read(max_bytes + 1)

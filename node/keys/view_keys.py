@@ -1,7 +1,8 @@
-"""View keys: the X25519 keys with which viewers receive the content keys of private batches.
+"""The X25519 keys of viewers, the people who may be granted access to encrypted images.
 
-This module stores a view key in a file, and encrypts (*wraps*) a content key to it with HPKE (RFC 9180) for a
-view grant. The images themselves are encrypted in :mod:`.sealed_files`.
+This module reads and writes a viewer's key file. It also encrypts (*wraps*) a batch's symmetric key for a
+viewer with HPKE (RFC 9180), so that it can be put on the chain. The images themselves are encrypted in
+:mod:`.encrypted_files`.
 
 Source: ``docs/protocol.md``, section "Payloads".
 """
@@ -45,7 +46,7 @@ class KeyWrapContext:
     batch: bytes
     """Statement id of the batch."""
     viewer: bytes
-    """The viewer's public ledger key."""
+    """The public key with which the viewer signs on the chain; not the viewer's encryption key."""
 
     @property
     def info(self) -> bytes:
@@ -84,7 +85,7 @@ def read_view_key(path: Path, ask: Ask) -> X25519PrivateKey:
     Raises:
         KeyFileInvalid: the file is not a view key.
         KeyRefused: the passphrase is wrong.
-        TooOpen: other users can access the file.
+        UnsafePermissions: other users can access the file.
     """
     data = read_private_file(path, max_bytes=MAX_FILE_BYTES)
     text = data.decode("utf-8", errors="replace")
@@ -98,7 +99,10 @@ def read_view_key(path: Path, ask: Ask) -> X25519PrivateKey:
 
 
 def wrap(content_key: bytes, encryption_key: bytes, grant: KeyWrapContext) -> bytes:
-    """Encrypt a 32-byte content key to a viewer's public X25519 key. Raises ValueError if that key is weak."""
+    """Encrypt a private batch's 32-byte symmetric key, so that only one viewer can decrypt it.
+
+    `encryption_key` is that viewer's public X25519 key. Raises ValueError if it is a weak key.
+    """
     return _SUITE.encrypt(content_key, X25519PublicKey.from_public_bytes(encryption_key), grant.info)
 
 

@@ -7,10 +7,10 @@ possible.
 
 :mod:`.controller` decides when to mine. It starts when statements are waiting, and otherwise sleeps until an
 empty *heartbeat* block is due. It abandons a search as soon as the tip changes. To avoid stale blocks,
-producers stagger their starts in an order derived from the tip's hash (:mod:`.turn`).
+producers stagger their starts in an order derived from the tip's hash (:mod:`.producer_order`).
 
 The search runs in low-priority child processes, so that it cannot stall the node's event loop.
-:mod:`.workers` divides the nonce space among them, restarts them and checks their results. Each process
+:mod:`.worker_pool` divides the nonce space among them, restarts them and checks their results. Each process
 (:mod:`.worker`) starts with a plain `hashlib` loop (:mod:`.search`), and may switch to a faster backend
 (:mod:`.backends`): machine code generated with LLVM, or a CUDA kernel. If that fails to compile, it continues
 with `hashlib`.

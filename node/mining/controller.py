@@ -1,7 +1,7 @@
 """The mining loop, which turns block templates into signed blocks and decides when to mine and when to wait.
 
 With an empty mempool, the miner sleeps until an empty *heartbeat* block is due. It also waits while its key
-may not sign blocks, while the clock is wrong, and for its turn among the producers (:mod:`.turn`). A new tip
+may not sign blocks, while the clock is wrong, and for its turn among the producers (:mod:`.producer_order`). A new tip
 cancels the search at once. A sole producer submits full, easy blocks several at a time.
 
 The chain, the clock and the nonce search are passed in as interfaces, so this module depends on neither the
@@ -34,7 +34,7 @@ CLOCK_SECONDS: Final = 2.0
 TEMPLATE_SECONDS_MAX: Final = 5.0
 """Maximum time spent searching on one block template. It is then rebuilt with the current time and new statements."""
 TOGETHER_SECONDS: Final = 0.1
-"""Time during which a network's only producer collects the full blocks that it mines, to submit them together."""
+"""For how long a network's only producer keeps mining further full blocks before it submits them all at once."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,19 +48,19 @@ class MiningSituation:
     median_time_ms: int
     """The median timestamp of the last 11 blocks, which the next block's timestamp must exceed."""
     may_seal: bool
-    """Whether the mining key may sign the next block.
+    """Whether this node's key is allowed to produce the next block.
 
-    It needs the producer role, and the limit on one producer's share of recent blocks must not rule it out.
+    The key needs the producer role. A network may also bar a key that produced too many of the recent blocks.
     """
     share_until_ms: int = 0
-    """Earliest timestamp for the mining key's next block, if it has signed its maximum share of recent blocks.
+    """The earliest timestamp that this producer's next block may have; 0 if there is no such restriction.
 
-    0 if it has not.
+    A network can delay a producer that has mined too many of the recent blocks.
     """
     turn_ms: int = 0
     """How long this producer delays mining the next block, so that producers start one after another."""
     is_alone: bool = False
-    """Whether this is the only active producer and the chain accepts several blocks at once (`submit_blocks`)."""
+    """Whether the miner may mine several blocks before submitting them, because no other producer is active."""
     has_statements: bool
     """Whether the mempool has statements waiting for a block."""
     is_clock_wrong: bool = False
@@ -82,10 +82,11 @@ def mining_situation(
     hashes_per_second: float = 0.0,
     takes_several: bool = False,
 ) -> MiningSituation:
-    """Collect what the miner needs to know about the chain's tip. `view` is the state after that tip.
+    """Collect the facts that decide whether and when the key `producer` should mine the next block.
 
-    `first_producers` are the producers named in the genesis. `hashes_per_second` is this node's hash rate, or
-    0 if unknown. `takes_several` says that the chain implements `build_next` and `submit_blocks`.
+    `view` is the ledger's state after the tip. `first_producers` are the producers named in the genesis.
+    `hashes_per_second` is this node's hash rate, or 0 if it is unknown. `takes_several` says whether the node
+    can accept several mined blocks in one call.
     """
     context = tree.context(tree.tip)
     version = view.schedule().version_at(context.height)
@@ -144,13 +145,13 @@ class MiningChain(Protocol):
 
 
 class MultiBlockChain(MiningChain, Protocol):
-    """A chain that also accepts several mined blocks at once. It is used when `MiningSituation.is_alone` is set."""
+    """An interface through which a network's only producer mines several blocks and submits them together."""
 
     async def build_next(self, before: Any, sealed: SealedHeader, *, now_ms: int) -> MiningTemplate | None:
-        """Build the block template that follows a mined block that has not been submitted yet.
+        """Build the template for the next block, on top of a block that was mined but is not on the chain yet.
 
-        `before` is that block's template, and `sealed` its signed header. Return None if that block must be
-        submitted first.
+        `before` is the mined block's template, and `sealed` its signed header. Return None if the mined block
+        must be submitted before another can be built.
         """
         ...
 
@@ -222,7 +223,11 @@ class MinerController:
             await self.mine_one()
 
     async def mine_one(self) -> None:
-        """Run one round of the mining loop. It may return without a block when the chain must be read again."""
+        """Try once to mine and submit the next block.
+
+        If it is too early to mine, or the tip changes, return without a block. The caller then simply calls
+        again.
+        """
         self._wakeup.clear()
         self._tip_hash = None
         self._statements_came = False
@@ -263,9 +268,11 @@ class MinerController:
     async def _mine_successors(
         self, template: MiningTemplate, sealed: SealedHeader, begun_ms: int
     ) -> list[Block]:
-        """Mine and return further blocks on top of the unsubmitted block with this `template` and header `sealed`.
+        """Mine more blocks on top of a block that was just mined, so that all can be submitted together.
 
-        Stop after a block that is not full, or `TOGETHER_SECONDS` after the time `begun_ms`.
+        `template` and `sealed` are that block's template and signed header. Return the additional blocks.
+        Mining stops at the first block that is not full, or a fraction of a second (`TOGETHER_SECONDS`) after
+        the time `begun_ms`.
         """
         chain, blocks = cast("MultiBlockChain", self._chain), list[Block]()
         while len(template.body.statements) == self._params.max_statements:
@@ -290,10 +297,10 @@ class MinerController:
         return max(now_ms, situation.median_time_ms + 1)
 
     def _seconds_to_start(self, situation: MiningSituation) -> float:
-        """Return the seconds to wait before mining the next block.
+        """Return how many seconds this producer should wait before it starts mining the next block.
 
-        A producer waits for its turn among the producers, and while it has signed its maximum share of recent
-        blocks. With an empty mempool, it also waits until an empty block is due.
+        Producers start one after another, so it waits for its turn. It waits longer if it mined too many of
+        the recent blocks. If the mempool is empty, it also waits until an empty block is due.
         """
         if not situation.has_statements:
             return self._seconds_to_heartbeat(situation)

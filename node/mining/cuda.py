@@ -17,7 +17,10 @@ from .prefilter_search import FirstWordSearch
 from .sha256_midstate import ROUND_CONSTANTS
 
 AT_ONCE: Final = 2**30
-"""Maximum number of nonces per kernel launch. Their offsets must stay below `NOTHING`, which means "no match"."""
+"""Maximum number of nonces that one launch of the GPU kernel tests.
+
+The kernel reports a match as a signed 32-bit offset, whose largest value is reserved for "no match".
+"""
 
 LANES = tl.constexpr(1_024)
 """Number of nonces that one instance of the kernel tests."""
@@ -35,7 +38,10 @@ class CudaSearch(FirstWordSearch):
     group = 1
 
     def __init__(self, device: str = "cuda") -> None:
-        """Compile the kernel, which takes seconds, and test it. Raises CodeIsWrong or any error from Triton or CUDA."""
+        """Compile the GPU kernel, which takes seconds, and test it against `hashlib`.
+
+        Raises SearchSelfTestFailed, or any error from Triton or CUDA.
+        """
         self._device = device
         self.check(nonces=LANES.value)
 
@@ -59,10 +65,14 @@ def _rotate_right(word: tl.tensor, bits: tl.constexpr) -> tl.tensor:
 
 @triton.jit  # type: ignore[untyped-decorator]
 def _find(words: tl.tensor, count: tl.tensor, found: tl.tensor) -> None:
-    """Atomically lower `found` to the offset of the first nonce whose hash's first word is within the limit.
+    """The GPU kernel: hash `count` consecutive nonces, and store the offset of the first promising one in `found`.
 
-    `words` is the result of `words_of`, followed by high, low and limit as in `FirstWordSearch.first`. The
-    rounds follow FIPS 180-4, section 6.2.2. The message schedule is a sliding window of sixteen variables.
+    A nonce is promising if the first 32 bits of its hash do not exceed a limit. `words` holds 17 values: the
+    SHA-256 midstate (8), the header's remaining words before the nonce (6), the upper and lower half of the
+    first nonce, and the limit. `found` is updated with an atomic minimum.
+
+    The rounds follow FIPS 180-4, section 6.2.2. The message schedule is a sliding window of sixteen
+    variables.
     """
     numbers = tl.program_id(0) * LANES + tl.arange(0, LANES)
     zero = tl.zeros((LANES,), tl.uint32)

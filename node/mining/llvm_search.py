@@ -1,6 +1,6 @@
 """The nonce search as machine code that LLVM generates for this CPU (needs the `mining` extra).
 
-This module picks the best variant from :mod:`.sha256_code`, compiles it and calls it through ctypes, which
+This module picks the best variant from :mod:`.sha256_llvm`, compiles it and calls it through ctypes, which
 releases the GIL during the search.
 """
 
@@ -44,7 +44,7 @@ class CompiledSearch(FirstWordSearch):
 
         Raises:
             RuntimeError: LLVM cannot generate code for this CPU.
-            CodeIsWrong: the generated code finds different nonces than `hashlib`.
+            SearchSelfTestFailed: the generated code finds different nonces than `hashlib`.
         """
         llvm.initialize_native_target()
         llvm.initialize_native_asmprinter()
@@ -60,7 +60,11 @@ class CompiledSearch(FirstWordSearch):
         self.check()
 
     def words(self, prefix: bytes) -> Sequence[int]:
-        """Return the same SHA-256 midstate and header tail as `words_of`, computed by the faster compiled code."""
+        """Precompute the part of a block header's hash that is the same for every nonce, using the compiled code.
+
+        Return the SHA-256 midstate after the first 128 bytes (8 words), then the 6 header words before the
+        nonce.
+        """
         words, state = _PREFIX.unpack(prefix), _STATE(*INITIAL)
         for start in range(0, TAIL // 4, 16):
             self._advance(state, _BLOCK(*words[start : start + 16]))

@@ -26,19 +26,24 @@ class SearchSelfTestFailed(Exception):
 
 
 class FirstWordSearch(ABC):
-    """A faster drop-in replacement for `search.search`. Subclasses filter nonces by their hash's first 32 bits."""
+    """Base class of the compiled and GPU nonce searches.
+
+    A subclass quickly finds nonces whose hash is small enough in its first 32 bits. This class then checks
+    their whole hash with `hashlib`. An instance is called like the function `search.search`.
+    """
 
     name: str
     """The backend's name, for messages."""
     group: int
-    """Number of nonces that the `first` method tests at once. It reports which such set matched, not which nonce."""
+    """How many consecutive nonces the fast search hashes together. It reports a match only for such a group."""
 
     @abstractmethod
     def first(self, words: Sequence[int], high: int, low: int, count: int, limit: int) -> int:
-        """Return the offset of the first group of nonces with a hash whose first word is at most `limit`, or -1.
+        """Scan `count` consecutive nonces for one whose hash, in its first 32 bits, is at most `limit`.
 
-        `words` is the result of `words_of`. The nonces have `high` as their upper 32 bits, and `low` to `low
-        + count - 1` as their lower 32 bits.
+        Nonces are hashed in groups. Return how far from the starting nonce the first group with a match
+        begins, or -1 if there is no match. `high` and `low` are the upper and lower 32 bits of the starting
+        nonce. `words` is the header's precomputed hash state, from `words_of`.
         """
 
     def __call__(self, prefix: bytes, target: int, start: int, count: int) -> int | None:
@@ -62,11 +67,11 @@ class FirstWordSearch(ABC):
         return None
 
     def words(self, prefix: bytes) -> Sequence[int]:
-        """Return the SHA-256 midstate and the remaining words of a header prefix. See `words_of`."""
+        """Precompute the part of a block header's hash that is the same for every nonce; see `words_of`."""
         return words_of(prefix)
 
     def check(self, nonces: int = 2**14) -> None:
-        """Run a self-test, and raise CodeIsWrong unless this search finds the same nonces as `hashlib`."""
+        """Run a self-test, and raise SearchSelfTestFailed unless this search finds the same nonces as `hashlib`."""
         prefix = bytes(range(PREFIX_BYTES))
         for target in (2**255, 2**245):
             expected, got = search(prefix, target, 0, nonces), self(prefix, target, 0, nonces)
@@ -78,5 +83,9 @@ class FirstWordSearch(ABC):
 
 @lru_cache(maxsize=4)
 def words_of(prefix: bytes) -> tuple[int, ...]:
-    """Return the SHA-256 midstate after a header's first 128 bytes (8 words), then the 6 words before the nonce."""
+    """Precompute the part of a block header's hash that is the same for every nonce.
+
+    `prefix` is the header without its nonce. Return 14 words of 32 bits: the SHA-256 midstate after the first
+    128 bytes (8 words), then the header's remaining 6 words.
+    """
     return *state_after(prefix[:TAIL]), *struct.unpack(f">{(PREFIX_BYTES - TAIL) // 4}I", prefix[TAIL:])

@@ -17,14 +17,20 @@ from ...consensus.chain import HeaderNode
 RECENT_BLOCKS: Final = 60
 """Number of recent blocks that are examined to find the active producers. One that mined none counts as absent."""
 PLACES_MAX: Final = 3
-"""Maximum number of time slots that a producer waits for its turn to mine. Producers further back start together."""
+"""Producers start mining one after another, but none waits for more than this many others.
+
+All producers further back in the order start at the same time.
+"""
 SLOT_MS_MAX: Final = 2_000
 """Longest time slot between two producers' starts: enough for an easy block to be found and to propagate."""
 SLOTS_OF_SPACING: Final = 5
 
 
 def recent_producer_keys(tip: HeaderNode, first: Collection[bytes]) -> frozenset[bytes]:
-    """Return the keys that mined recent blocks. On a young chain, also include `first`, the genesis producers."""
+    """Return the keys of the active producers: those that mined one of the recent blocks up to `tip`.
+
+    While the chain is still short, the producers named in the genesis (`first`) count as active too.
+    """
     recent = takewhile(lambda node: node.height > 0, islice(tip.ancestors(), RECENT_BLOCKS))
     return frozenset(node.producer for node in recent).union(first if tip.height < RECENT_BLOCKS else ())
 

@@ -137,9 +137,13 @@ def _intrinsic(builder: ir.IRBuilder, name: str, *values: Value) -> Value:
 
 Pair = tuple[Value, Value]
 Rounds = Callable[[ir.IRBuilder, Pair, Value], Pair]
-"""Emits four SHA-256 rounds on the two halves of a state, given message words plus round constants."""
+"""The type of a function that emits LLVM IR for four rounds of SHA-256.
+
+Its arguments are the builder, the hash state as two vectors of four words, and the four message words with
+their round constants added. It returns the new state.
+"""
 Schedule = Callable[[ir.IRBuilder, Sequence[Value]], Value]
-"""Emits the computation of the next four words of the message schedule from the last sixteen."""
+"""The type of a function that emits LLVM IR for the next four words of SHA-256's message schedule."""
 
 
 def _quads(interleaved: int, rounds: Rounds, schedule: Schedule) -> Hashes:
@@ -150,7 +154,7 @@ def _quads(interleaved: int, rounds: Rounds, schedule: Schedule) -> Hashes:
     is_x86 = rounds is _x86_rounds
     order = ((5, 4, 1, 0), (7, 6, 3, 2)) if is_x86 else ((0, 1, 2, 3), (4, 5, 6, 7))
     first_word = 3 if is_x86 else 0
-    """The lane of the first state register that contains word A, the first word of the hash."""
+    """The position of the hash's first 32-bit word in the vector register that holds it. x86 and ARM differ."""
 
     def write(builder: ir.IRBuilder, given: Arguments, offset: Value) -> Value:
         start = tuple(_quad(builder, [given.state[at] for at in half]) for half in order)
@@ -207,7 +211,11 @@ def _shuffle(builder: ir.IRBuilder, first: Value, second: Value, order: Sequence
 
 
 def _x86_rounds(builder: ir.IRBuilder, state: Pair, words: Value) -> Pair:
-    """Emit four rounds as two `sha256rnds2`. The state's halves are F E B A and H G D C, lowest lane first."""
+    """Emit LLVM IR for four SHA-256 rounds, as two x86 `sha256rnds2` instructions, and return the new state.
+
+    `state` is two vectors with SHA-256's working variables A to H, in the order that the instruction needs:
+    (F, E, B, A) and (H, G, D, C), lowest element first.
+    """
     first, second = state
     after_two = _intrinsic(builder, "llvm.x86.sha256rnds2", second, first, words)
     upper = _shuffle(builder, words, words, (2, 3, 0, 1))
@@ -246,7 +254,7 @@ class _Lanes:
         self.kind = ir.VectorType(WORD, lanes)
 
     def same(self, word: Value) -> Value:
-        """Return a vector with the runtime value `word` in every lane."""
+        """Emit LLVM IR that copies the 32-bit value `word` into every element of a vector, and return that vector."""
         one = self.builder.insert_element(ir.Constant(self.kind, ir.Undefined), word, WORD(0))
         return _shuffle(self.builder, one, one, [0] * self.count)
 
@@ -268,7 +276,10 @@ class _Lanes:
         return builder.add(builder.add(words[-16], small), builder.add(words[-7], large))
 
     def rounds(self, state: Sequence[Value], block: Sequence[Value]) -> tuple[Value, ...]:
-        """Emit the 64 rounds for one block and return the working variables. The caller adds the previous state."""
+        """Emit LLVM IR for the 64 rounds of SHA-256 on one message block, and return the eight working variables.
+
+        To finish the compression, the caller must add the initial `state` to them.
+        """
         builder, words = self.builder, list(block)
         a, b, c, d, e, f, g, h = state
         for turn, round_constant in enumerate(ROUND_CONSTANTS):
@@ -286,7 +297,7 @@ class _Lanes:
 
 
 def _vector(count: int) -> Hashes:
-    """Return an emitter that hashes `count` nonces at once, one in each vector lane."""
+    """Return a function that emits LLVM IR to hash `count` nonces at once with ordinary SIMD instructions."""
 
     def write(builder: ir.IRBuilder, given: Arguments, offset: Value) -> Value:
         lanes = _Lanes(builder, count)

@@ -36,7 +36,10 @@ spent since the previous report.
 
 NO_JOB: Final = 0
 FAILURE: Final = 2**64 - 1
-"""Job number that marks a backend failure report. Its nonce field is the length of the UTF-8 text that follows."""
+"""A reserved job number, with which a worker tells its parent that the fast nonce search could not be loaded.
+
+The error message follows such a report as UTF-8, and the report's nonce field holds its length in bytes.
+"""
 FAILURE_BYTES_MAX: Final = 400
 NICENESS: Final = 10
 """The `nice` increment of a worker process, so that mining yields to all other work on the machine."""
@@ -101,7 +104,11 @@ class Worker:
     """The main loop of a mining process, which reads jobs from one file descriptor and reports to another."""
 
     def __init__(self, jobs: int, reports: int, backend: MiningBackend = MiningBackend.HASHLIB) -> None:
-        """Start with `hashlib`. `backend` is compiled after `PLAIN_SECONDS` of searching, and then takes over."""
+        """Set up a worker that reads jobs from the file descriptor `jobs` and writes results to `reports`.
+
+        It first searches with `hashlib`. The faster `backend` is compiled only once it has searched for a
+        while.
+        """
         self._backend = backend
         self._searched_ns = 0
         self._jobs = jobs
@@ -146,9 +153,9 @@ class Worker:
         return self._read()
 
     def _compile_when_due(self, nanoseconds: int) -> None:
-        """Add `nanoseconds` to the total search time.
+        """Count `nanoseconds` of searching, and start compiling the faster search once the total makes it worthwhile.
 
-        At `PLAIN_SECONDS`, start compiling the faster backend in a thread.
+        The compiler runs in a thread, so the search with `hashlib` continues meanwhile.
         """
         self._searched_ns += nanoseconds
         if self._backend is not MiningBackend.HASHLIB and self._searched_ns >= PLAIN_SECONDS * 1e9:
@@ -156,9 +163,9 @@ class Worker:
             self._backend = MiningBackend.HASHLIB
 
     def _adapt(self, count: int, nanoseconds: int) -> None:
-        """Choose how many nonces to search between two checks for a new job, aiming at `CHUNK_SECONDS`.
+        """Adjust how many nonces are tried between two checks for a new job.
 
-        The last search tried `count` nonces in `nanoseconds`.
+        The checks should be about 30 ms apart. The last search tried `count` nonces in `nanoseconds`.
         """
         least, most = CHUNK_NONCES
         self._chunk = max(least, min(most, int(count * CHUNK_SECONDS * 1e9 / max(1, nanoseconds))))

@@ -162,7 +162,10 @@ class MiningWorkerPool:
                 await self._restart(slot, slot.process)
 
     def _on_task_end(self, task: asyncio.Task[None]) -> None:
-        """Pass an unexpected error in a reader task on to the pending `mine` call, which would otherwise hang."""
+        """If the task that reads a worker's reports crashed, make the waiting `mine` call raise its error.
+
+        That call would otherwise wait forever.
+        """
         error = None if task.cancelled() else task.exception()
         if error is not None and self._found is not None and not self._found.done():
             self._found.set_exception(error)

@@ -48,9 +48,10 @@ ENVIRONMENT_PREFIX: Final = "FACECHAIN_NODE_"
 CONFIG_VARIABLE: Final = "FACECHAIN_NODE_CONFIG"
 """The environment variable that names a configuration file to use instead of the data directory's."""
 FOREIGN_VARIABLES: Final = ("START_", "CONFIG", "PORT", "SERVICE_")
-"""Environment variables that start with `FACECHAIN_NODE_` plus one of these prefixes are not node settings.
+"""Prefixes that, after `FACECHAIN_NODE_`, mark an environment variable as not being a node setting.
 
-They are command options, or are set by Docker and Kubernetes for a service called facechain-node.
+Such variables are ignored instead of being reported as unknown settings. They are options of commands, or are
+set by Docker and Kubernetes for a service called facechain-node.
 """
 
 MAX_FILE_BYTES: Final = 2**20
@@ -248,7 +249,7 @@ def load_config(
             in the data directory, if present.
 
     Raises:
-        ConfigError: a setting is unknown or invalid, or the file cannot be read.
+        SettingsError: a setting is unknown or invalid, or the file cannot be read.
     """
     environment = environment or {}
     explicit = _from_overrides(overrides or {})
@@ -269,7 +270,11 @@ def load_config(
 
 
 def trust_list_files(data_dir: DataDir, environment: Mapping[str, str]) -> tuple[Path | None, Path | None]:
-    """Return the settings `c2pa_trust` and `c2pa_tsa_trust`, which commands share with the node."""
+    """Return the paths of the node's two lists of trusted C2PA authorities: for signers, and for time stamps.
+
+    They are read from the node's settings, so that commands trust the same authorities. A path is None if
+    unset.
+    """
     own = {
         name: text
         for name, text in environment.items()
@@ -285,7 +290,7 @@ def trust_list_files(data_dir: DataDir, environment: Mapping[str, str]) -> tuple
 
 
 def render_config(config: NodeConfig) -> str:
-    """Return `config` as TOML that reads back as the same settings; those without a value are comments."""
+    """Return the node's settings as the text of a TOML configuration file. Unset settings are commented out."""
     lines: list[str] = []
     for key, setting in SETTINGS.items():
         value = getattr(config, key)

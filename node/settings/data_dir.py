@@ -18,7 +18,7 @@ PRIVATE_MODE: Final = 0o700
 CHAIN_FILE: Final = "chain.pem"
 KEY_FILE: Final = "key.pem"
 ROOT_FILE: Final = "root.pem"
-"""The root certificate's file name. Like `CHAIN_FILE` and `KEY_FILE`, it is in `DataDir.certificate`."""
+"""The name of the root certificate's file, in the folder of the certificates that sign marked images."""
 
 _OTHERS: Final = stat.S_IRWXG | stat.S_IRWXO
 
@@ -104,7 +104,7 @@ class DataDir:
 
     @property
     def bucket_index(self) -> Path:
-        """The SQLite index of the uploaded images that are in S3-compatible storage."""
+        """The SQLite database that lists which uploaded images the node keeps in S3-compatible storage."""
         return self.root / "image-store.sqlite"
 
     @property
@@ -114,12 +114,15 @@ class DataDir:
 
     @property
     def erasures(self) -> Path:
-        """File of the erasure requests that the node has found in blocks."""
+        """The file in which the node records the requests to delete image files that it has found in blocks."""
         return self.root / "erasures"
 
     @property
     def references(self) -> Path:
-        """Folder of small copies of unpublished images, which the node never shows."""
+        """The folder of thumbnails of images whose files are not published.
+
+        The node uses them to confirm visual matches, and never serves them.
+        """
         return self.root / "references"
 
     def create(self) -> DataDir:

@@ -50,7 +50,7 @@ _GRANTABLE: Final = MappingProxyType({role.label: role for role in (Role.PRODUCE
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GenesisDocument:
-    """A genesis with the signatures that it has so far, each of which was verified."""
+    """The content of a genesis file while its administrators sign it: the genesis, and the valid signatures so far."""
 
     genesis: Genesis
     """The genesis without its signatures."""
@@ -115,7 +115,7 @@ class GenesisDocument:
 
     @classmethod
     def of(cls, genesis: Genesis) -> "GenesisDocument":
-        """Return the document of a signed genesis."""
+        """Convert a fully signed genesis to the form in which it is written to genesis.json."""
         signatures = dict(zip(genesis.administrators, genesis.signatures, strict=True))
         return cls(genesis=replace(genesis, signatures=()), signatures=signatures)
 
@@ -167,10 +167,12 @@ def draft_genesis(
     version: int,
     time_ms: int,
 ) -> GenesisDocument:
-    """Return the unsigned genesis of a new network. Public keys are in ascending order.
+    """Return the definition of a new network, ready for its administrators to sign.
+
+    Each tuple of public keys must be sorted in ascending order.
 
     Raises:
-        DecodeError: a value is invalid, or would not be read back from the file.
+        DecodeError: a value is invalid, or cannot be written to genesis.json and read back.
     """
     roles = ((Role.PRODUCER, producers), (Role.SUBMITTER, submitters))
     genesis = Genesis(
@@ -186,7 +188,10 @@ def draft_genesis(
 
 
 def check_unsigned(genesis: Genesis) -> None:
-    """Validate a genesis apart from its signatures: parameters, order of keys and quorum. Raises DecodeError."""
+    """Check everything in a genesis except its signatures, and raise DecodeError if something is invalid.
+
+    The parameters must be valid, the keys sorted and distinct, and the administrators enough for a quorum.
+    """
     check_params(genesis.params)
     check_params_of_version(genesis)
     if not genesis.administrators:
@@ -232,7 +237,10 @@ def write_document(path: Path, document: GenesisDocument, *, replace_existing: b
 
 
 def params_to_json(params: Params) -> dict[str, int | str]:
-    """Return consensus parameters as JSON: the retarget rule as its name, difficulty bits in hex, the rest as numbers."""
+    """Return a network's consensus parameters as they appear in genesis.json.
+
+    The difficulty adjustment rule is written as its name, the easiest target as hex, and the rest as numbers.
+    """
     numbers = {item.name: int(getattr(params, item.name)) for item in fields(params)}
     content: dict[str, int | str] = {
         name: number for name, number in numbers.items() if number or name not in ADDED_PARAMS
@@ -259,7 +267,11 @@ def params_from_json(value: object) -> Params:
 
 
 def parse_param(name: str, text: str) -> int | Retarget:
-    """Parse one consensus parameter from the command line: a retarget name, hex bits or a decimal number."""
+    """Parse the value of the consensus parameter `name`, as typed on the command line.
+
+    `retarget` takes the name of a difficulty adjustment rule, `pow_limit_bits` hex, and the rest decimal
+    numbers.
+    """
     if name == "retarget":
         return _retarget(text)
     if name == "pow_limit_bits":

@@ -22,11 +22,14 @@ DEFAULT_VERSION: Final = SECOND_VERSION
 """The protocol version with which a new network starts by default."""
 
 SHARED_PRODUCERS_MIN: Final = 3
-"""Minimum number of producers at which the standard preset limits each producer's share of the blocks."""
+"""A new standard network with at least this many producers limits how many recent blocks each may mine."""
 SHARE: Final = 2
 
 AUTHOR_DAY_BYTES: Final = 64 * 2**20
-"""The default daily quota of one author: about 650,000 public images, three times the size of CelebA."""
+"""How many bytes of statements one key may add to a new network's chain per day, by default.
+
+That is enough to register about 650,000 public images, three times as many as the CelebA data set has.
+"""
 
 PRESETS: Final[Mapping[str, Params]] = MappingProxyType(
     {
@@ -52,10 +55,10 @@ PRESETS: Final[Mapping[str, Params]] = MappingProxyType(
 
 
 def check_new_params(params: Params) -> None:
-    """Validate the parameters of a new network, and refuse those whose blocks released nodes would reject.
+    """Raise DecodeError if the consensus parameters for a new network are invalid.
 
-    Raises:
-        DecodeError: a parameter is invalid.
+    A fixed difficulty that is easier than `pow_limit_bits` is refused too, because nodes of earlier releases
+    would reject every block.
     """
     check_params(params)
     limit = bits_to_target(params.pow_limit_bits)
@@ -70,14 +73,15 @@ def check_new_params(params: Params) -> None:
 def new_network_params(
     preset: str, *, administrators: int, producers: int, version: int, named: Container[str] = ()
 ) -> Params:
-    """Return a preset's parameters, adapted to a new network's numbers of administrators and producers.
+    """Return the consensus parameters for a new network, starting from a named preset.
 
-    The quorum is a majority. From protocol version 2 on, the standard preset also gets a daily quota for
-    authors and, with enough producers, a delay for any producer who mined more than two of the last
-    `producers` blocks.
+    The quorum is set to a majority of the administrators. From protocol version 2 on, the standard preset
+    gets two more rules. Each key has a daily quota of bytes. And if there are enough producers, one that
+    mined more than two of the last `producers` blocks must wait longer for its next.
 
-    `named` lists the parameters that the user overrides. If it includes `spacing_ms`, the heartbeat and
-    half-life revert to those of `Params()`, since the standard ones assume one-minute blocks.
+    `named` lists the parameters that the user sets. If the block interval (`spacing_ms`) is among them, the
+    time until an empty block and the half-life of the difficulty adjustment revert to the defaults of
+    `Params`, because the standard preset's values assume one-minute blocks.
     """
     params = replace(PRESETS[preset], quorum=administrators // 2 + 1)
     if preset == STANDARD and "spacing_ms" in named:

@@ -53,7 +53,7 @@ class Endpoint:
 
 @dataclass(frozen=True, slots=True, kw_only=True, order=True)
 class PinnedBlock:
-    """A block that the active chain must contain."""
+    """A block that the operator requires the node's chain to contain, given by its height and hash."""
 
     height: int
     block_hash: bytes
@@ -100,10 +100,10 @@ class PeerPattern:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SettingType:
-    """The type of a setting, with its description for error messages (`expected`) and its converters.
+    """Describes how one kind of setting, such as a path or a number, is parsed, checked and written.
 
-    `read` validates a TOML value, `text` converts an environment variable for `read`, and `write` converts
-    back to TOML.
+    `read` validates a value from the TOML file. `text` turns an environment variable into such a value.
+    `write` converts a setting back to TOML. `expected` describes the valid values, for error messages.
     """
 
     expected: str
@@ -180,7 +180,10 @@ def _name(text: str) -> str:
 
 
 def _key(text: str) -> str:
-    """Validate a key's name or absolute path. Relative paths are refused, since their base would be ambiguous."""
+    """Validate a setting that names a signing key: either a key's name, or the absolute path of its file.
+
+    A relative path is refused, because it would be unclear which folder it starts from.
+    """
     return text if text.startswith("/") and "\0" not in text else _name(text)
 
 

@@ -43,9 +43,10 @@ def judge_absence_file(
     headers: LightClient | None = None,
     keeper: TrustStore | None = None,
 ) -> JudgedAbsence:
-    """Verify a proof that `pixel_hash` is not registered. Raise DecodeError if the file is malformed.
+    """Verify the proof file `data`, which claims that no image with this pixel hash is registered.
 
-    If `headers` is given, it replaces the headers in the trust store `keeper`.
+    The proof is checked against the block headers in `headers` or, by default, those that the trust store
+    `keeper` saved from earlier audits. Raise DecodeError if the file is malformed.
     """
     from dataclasses import replace
 

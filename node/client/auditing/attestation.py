@@ -28,10 +28,10 @@ _REFUSALS: Final = {
 
 
 def draft_attestation(found: Audit, *, claim: int, note: str) -> tuple[Provenance, Attestation]:
-    """Build the payload that attests that a verified image was reproduced.
+    """Build the unsigned statement that an auditor generated a registered image again and got the same pixels.
 
-    `claim` is the index of one of the image's registrations. Return that registration's provenance and the
-    payload.
+    An image can be registered several times; `claim` selects the registration by its position in
+    `found.claims`. Return that registration's provenance and the statement's payload.
     """
     story = _verified_provenance(found, claim)
     payload = Attestation(

@@ -52,7 +52,10 @@ class AuditedRegistration:
     proof: bytes
     """The proof file, for `facechain verify`."""
     verdict: Verdict
-    """The result of each check of the evidence. Passing them all does not mean that the chain itself is trusted."""
+    """Whether each check of this registration's proof passed.
+
+    A proof can pass them all and still come from a chain that the auditor has no reason to trust.
+    """
     story: Provenance | None
     """The registration's verified provenance; None if a check failed."""
     judged: JudgedClaim | None = None
@@ -73,7 +76,7 @@ class Audit:
     likeness: Candidate | None = None
     """The visual match, if the image was found by its perceptual hash."""
     judgement: Judgement | None = None
-    """The headline and the reasons behind `result`."""
+    """The explanation of `result` for people: a one-line summary and the reasons."""
     lookup: Lookup | None = None
     """The details of the search, including any match by perceptual hash or watermark. None when a hash was audited."""
 
@@ -85,7 +88,7 @@ class Audit:
 
     @property
     def erased_by(self) -> bytes | None:
-        """The key that asked nodes to erase the file of the `primary` registration; None if none is shown."""
+        """The public key that asked nodes to delete the image's file; None if the evidence shows no such request."""
         from ....consensus.audit.provenance import erased_by
 
         story = None if self.primary is None else self.primary.story
@@ -100,11 +103,11 @@ async def audit_hash(
     keeper: TrustStore | None = None,
     ready: PrefetchedEvidence | None = None,
 ) -> Audit:
-    """Audit a pixel hash or file hash.
+    """Find the registrations of the image with this pixel hash or file hash, and verify their proofs.
 
-    Without a trust store (`keeper`), the only trust anchor is a checkpoint chain from the `trusted` network's
-    genesis. `ready` is evidence that `NodeApi.all_evidence` already fetched, or that `PrefetchedVerifier` already
-    verified.
+    `trusted` is the id of the network that the auditor trusts. `keeper` has the headers and checkpoints saved
+    by earlier audits. Without it, a proof is trusted only if signed checkpoints link it to that network's
+    genesis. `ready` has proofs that a bulk audit has already fetched or verified, which saves requests.
     """
     found = await judge_claims(client, digest, None, trusted=trusted, keeper=keeper, ready=ready)
     return _audit(found, digest, None, trusted)
@@ -137,10 +140,10 @@ async def audit_image(
 
 
 async def portable_proof(client: NodeApi, found: Audit) -> bytes | None:
-    """Return a proof file for the audit's primary registration that can be verified with only the genesis.
+    """Return a proof file for an audited image, if possible one that others can verify with only the genesis file.
 
-    This is the proof anchored at the newest checkpoint if that covers the registration, and otherwise the
-    audit's own evidence. Return None if there is no valid evidence.
+    That is possible once a checkpoint includes the registration. Until then, return the proof that the audit
+    itself used. Return None if the audit found no valid proof.
     """
     from ....consensus.audit.evidence_verification import Subject
 
@@ -163,9 +166,10 @@ def audit_proof(
     headers: LightClient | None = None,
     keeper: TrustStore | None = None,
 ) -> Audit:
-    """Audit an image offline, against a proof file. Raise DecodeError if the file is malformed.
+    """Check that a proof file shows `image` to be registered, without asking a node.
 
-    If `headers` is given, it replaces the headers in the trust store `keeper`.
+    The proof is checked against the block headers in `headers` or, by default, those that the trust store
+    `keeper` saved from earlier audits. Raise DecodeError if the file is malformed.
     """
     from ....consensus.audit.evidence import Evidence
     from ....consensus.audit.evidence_verification import Subject

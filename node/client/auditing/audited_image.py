@@ -36,7 +36,10 @@ def read_image(data: bytes, name: str) -> AuditedImage:
 
 
 def read_small(files: Sequence[tuple[str, bytes]]) -> list[AuditedImage | UsageError]:
-    """Apply `read_image` to (name, bytes) pairs, returning errors as values. Simple PNGs are decoded in bulk."""
+    """Decode and hash many image files, given as (name, bytes) pairs. Simple PNGs are decoded together, for speed.
+
+    An invalid file does not raise: its UsageError takes its place in the returned list.
+    """
     from ....media.pixels.png_batch_hashing import hash_png_batch
 
     found: dict[int, AuditedImage | UsageError] = {}

@@ -37,6 +37,10 @@ async def _pixel_hashes(client: NodeApi, batch: bytes) -> tuple[bytes, ...]:
 
 
 async def published_seed(client: NodeApi, batch: bytes) -> bytes | None:
-    """Return the seed that the node shows for a public batch. Check it against the batch's signed commitment."""
+    """Return the random seed from which a batch's images were generated, or None if it was not published.
+
+    The node's answer is not verified here. The caller must compare it with the hash of the seed that the
+    batch's author signed.
+    """
     payload = Statement.decode(await client.statement_bytes(batch)).decode_payload()
     return payload.seed if isinstance(payload, ImageBatch) else None

@@ -31,7 +31,7 @@ GROUP_MAX: Final = 64
 """Maximum number of images whose evidence is fetched in one request."""
 
 GROUP_SECONDS: Final = 0.5
-"""If reading a group of images takes longer than this, the next group is half as large."""
+"""Target time for reading one group of images in a bulk audit. After a slower group, the group size is halved."""
 
 GROUP_PIXELS_MAX: Final = 1 << 26
 """A bulk audit stops adding images to a group once their pixels and files take this many bytes."""
@@ -41,7 +41,7 @@ LoadedInput: TypeAlias = AuditedImage | bytes | ClientError
 
 
 PrefetchedInput: TypeAlias = "tuple[str, LoadedInput, PrefetchedEvidence | None]"
-"""An input's name, its content, and its prefetched evidence if there is any."""
+"""One image or hash of a bulk audit: its display name, what was read, and any proofs fetched in advance."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -109,10 +109,10 @@ async def _audit_one(
 def _judge_some(
     group: Sequence[PrefetchedInput], trusted: bytes | None, keeper: TrustStore | None
 ) -> list[PrefetchedInput]:
-    """Verify the prefetched evidence of a group of images, and return the images that were handled.
+    """Verify the already downloaded proofs of the first images in `group`, and return those images with the results.
 
-    Stop after the first image that needs further requests, since the following ones probably need the same
-    data, such as the headers of new blocks.
+    Stop after the first image whose check needs more data from the node, such as the headers of new blocks.
+    The following images probably need the same data, so the caller fetches it before going on.
     """
     judge = PrefetchedVerifier(trusted, keeper)
     judged: list[PrefetchedInput] = []
@@ -164,7 +164,7 @@ def _digest(found: LoadedInput) -> bytes | None:
 
 
 def _read_some(asked: Iterator[AuditInput], count: int) -> list[tuple[str, LoadedInput]]:
-    """Read and decode up to `count` inputs, stopping early once they take `GROUP_PIXELS_MAX` bytes."""
+    """Read and decode the next `count` images or hashes to audit, or fewer if they fill a group's memory budget."""
     from ....media.pixels.png_batch_decoder import may_be_plain
 
     found: list[tuple[str, LoadedInput | ImageFile]] = []

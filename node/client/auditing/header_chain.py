@@ -24,7 +24,7 @@ PAGE_HEADERS: Final = 2_000
 """Headers requested at a time, about 1 MiB."""
 
 OVERLAP_HEADERS: Final = 8
-"""Headers below the local tip that are requested again, to find where the node's chain forks from the local one."""
+"""How many already known headers a sync downloads again, so that it notices if the node has switched to a fork."""
 
 
 MAX_FILE_BYTES: Final = 2**32
@@ -32,7 +32,7 @@ MAX_FILE_BYTES: Final = 2**32
 
 
 class HeaderChain:
-    """A light client together with the header proofs needed to export its best chain as a file."""
+    """An auditor's own validated copy of the block headers, which can be updated from a node and saved to a file."""
 
     def __init__(self, genesis: Genesis, client: LightClient | None = None) -> None:
         """Start at the genesis, or continue with an existing light client of the same network."""
@@ -74,7 +74,11 @@ class HeaderChain:
             self._roles.setdefault((item.sub_roots[ROLES_ROOT], node.producer), item.role)
 
     def encode(self) -> bytes:
-        """Encode the best chain as a headers file. Each role proof is included only where it is first needed."""
+        """Return the headers of the best chain as the bytes of a headers file.
+
+        A header needs a proof that its producer was allowed to mine. Headers that share such a proof store it
+        only once, with the first of them.
+        """
         from ....consensus.audit.light_client import ProvenHeader
         from ....consensus.audit.role_and_header_files import encode_headers_file
         from ....consensus.audit.state_proof import ROLES_ROOT
@@ -90,7 +94,10 @@ class HeaderChain:
         return encode_headers_file(self.client.genesis, items)
 
     async def follow(self, node: NodeApi, *, now_ms: int, progress: Callable[[int], None]) -> None:
-        """Download and validate the node's headers, starting just below the local tip, or further back after a fork.
+        """Download and validate the block headers that the node has and this chain lacks.
+
+        The download starts a few blocks below the local tip, and goes further back if the node is on another
+        fork.
 
         Raises:
             CheckFailedError: the node sent an invalid header.
@@ -157,7 +164,11 @@ def _refused(source: str, error: ConsensusError) -> CheckFailedError:
 
 
 def _content(path: Path) -> bytes:
-    """Read a headers file. If its magic bytes are wrong, return only those, so that decoding fails cheaply."""
+    """Return the bytes of a file of block headers.
+
+    If the file does not start with the format's magic bytes, return only its first few bytes. The decoder
+    then rejects it without a possibly huge file being read.
+    """
     from ....consensus.audit.role_and_header_files import HEADERS_MAGIC
 
     with path.open("rb") as file:

@@ -22,7 +22,10 @@ if TYPE_CHECKING:
 
 
 async def search_near_duplicates(client: NodeApi, image: AuditedImage) -> VisualSearch:
-    """Ask the node for candidates, and compare them with the image."""
+    """Search for a registered image that looks like `image`.
+
+    The node suggests images with a similar perceptual hash. Their files are downloaded and compared locally.
+    """
     readings = {reading.look: reading for reading in reversed(await in_thread(image.readings))}
     if not readings:
         return VisualSearch()

@@ -15,7 +15,10 @@ if TYPE_CHECKING:
 
 
 async def search_of(client: NodeApi) -> Search:
-    """Fetch the node's status as a `Search`. Fields that older releases lack get harmless defaults."""
+    """Fetch the facts that show whether a node's "not registered" is reliable, such as its height and peer count.
+
+    Facts that a node of an older release does not report get harmless defaults.
+    """
     from ....consensus.audit.search_coverage import Search
 
     status = await client.status()

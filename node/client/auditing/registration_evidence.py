@@ -57,7 +57,11 @@ PrefetchedEvidence: TypeAlias = "tuple[bytes, ...] | JudgedClaims"
 
 
 class PrefetchedVerifier:
-    """Verifies prefetched evidence like `judge_claims`, but without requests, and reads the trust store only once."""
+    """Verifies proof files that a bulk audit has already downloaded.
+
+    It is faster than `judge_claims`, because it sends no requests and loads the auditor's saved headers only
+    once.
+    """
 
     def __init__(self, trusted: bytes | None, keeper: TrustStore | None) -> None:
         self._trusted = trusted
@@ -110,14 +114,16 @@ async def judge_claims(
     search: Search | None = None,
     ready: PrefetchedEvidence | None = None,
 ) -> JudgedClaims:
-    """Fetch and verify the evidence for every registration of a hash. `subject` is the audited image, if any.
+    """Fetch and verify a proof for every registration of the image with the hash `digest`.
 
-    Evidence anchored at the tip is the most complete, so the trust store's headers are synchronised up to the
-    tip. If that fails, evidence anchored at the newest checkpoint is requested instead.
+    Proofs that lead to the node's newest block are the most complete, so the auditor's saved headers
+    (`keeper`) are first extended to that block. If that fails, proofs that lead to the newest checkpoint are
+    used.
 
-    With `distance`, the hash is that of a visual match, and `search` is the failed search for the image
-    itself. `ready` is evidence that `NodeApi.all_evidence` already fetched, or that `PrefetchedVerifier` already
-    verified.
+    `subject` has the hashes of the audited image, or is None if only a hash is audited. `ready` has proofs
+    that a bulk audit has already fetched or verified. If `digest` belongs to an image that only resembles the
+    audited one, `distance` says how much their perceptual hashes differ, and `search` is the earlier search
+    that found no exact match.
 
     Raises:
         Unproven: the node reports registrations, but sends no decodable evidence for them.
@@ -162,9 +168,10 @@ async def _fetch(
     ask: Callable[[bytes, int], Awaitable[bytes]],
     ready: tuple[bytes, ...] | None = None,
 ) -> tuple[Claims, str]:
-    """Fetch the evidence for a hash's registrations, oldest first. Also return why any is missing.
+    """Download the proof of each registration of an image hash, oldest first.
 
-    The oldest registration decides the result, so if the node has pruned that one, no evidence is returned.
+    Return the proofs, and the node's explanation if it could not supply one of them. The oldest registration
+    decides an audit's result, so no proofs are returned if the node has pruned that one.
     """
     from ....consensus.audit.evidence import Evidence
     from ....consensus.base.errors import DecodeError
@@ -189,7 +196,10 @@ async def _fetch(
 
 
 def _kept(claims: Claims, keeper: TrustStore | None) -> TrustAnchors | None:
-    """Load the trust store's anchors. Return None if there is no trust store, or `claims` are from another network."""
+    """Load the headers and checkpoint that earlier audits saved, against which the proofs in `claims` are checked.
+
+    Return None if there is no trust store (`keeper`), or if the proofs belong to another network.
+    """
     genesis = _genesis_for(keeper, claims)
     return None if keeper is None or genesis is None else keeper.own(genesis)
 
@@ -197,13 +207,16 @@ def _kept(claims: Claims, keeper: TrustStore | None) -> TrustAnchors | None:
 async def _follow(
     client: NodeApi, digest: bytes, claims: Claims, keeper: TrustStore | None
 ) -> TrustAnchors | None:
-    """Synchronise the trust store with the node and return its anchors; None if the evidence is from another network."""
+    """Add the node's new headers to the auditor's trust store (`keeper`), and return what the store now trusts.
+
+    Return None if there is no trust store, or if the proofs in `claims` belong to another network.
+    """
     genesis = _genesis_for(keeper, claims)
     return None if keeper is None or genesis is None else await keeper.follow(client, digest, genesis)
 
 
 def _genesis_for(keeper: TrustStore | None, claims: Claims) -> Genesis | None:
-    """Return the genesis of the trust store's network, taken from the evidence; None if no evidence contains it."""
+    """Return the trusted network's genesis, which each of its proofs contains; None if `claims` has no such proof."""
     for evidence in claims.values():
         genesis = genesis_of(evidence)
         if keeper is not None and genesis is not None and genesis.network_id == keeper.network_id:
@@ -223,7 +236,7 @@ def genesis_of(evidence: Evidence) -> Genesis | None:
 
 
 def _covers(own: TrustAnchors, claims: Claims) -> bool:
-    """Return whether the auditor's stored headers include every block at which the evidence in `claims` is anchored."""
+    """Return whether each proof in `claims` leads to a block whose header the auditor has already verified."""
     headers = own.headers
     return headers is not None and all(_is_on(headers, item.anchor) for item in claims.values())
 

@@ -24,17 +24,20 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True, kw_only=True)
 class RemoteRegistry:
-    """Implements `media.verdict.lookup.Registry` for one image, by requests to a node."""
+    """Answers the questions that the search for one image's registration asks, by sending requests to a node.
+
+    The search itself, and the `Registry` interface that this class implements, are in `media.verdict.lookup`.
+    """
 
     client: NodeApi
     image: AuditedImage
     network_id: bytes | None
     keeper: TrustStore | None = None
     ready: PrefetchedEvidence | None = None
-    """Evidence for `image.digest` that was fetched already."""
+    """The image's proofs, if a bulk audit has already fetched or verified them."""
     trustmarks: TrustMarkReader | None = None
     proofs: dict[bytes | None, tuple[bytes, ...]] = field(default_factory=dict)
-    """The verified proof files, keyed by the candidate's pixel hash, or by None for the image itself."""
+    """The proof files fetched so far. The key is None for the image itself, or a similar image's pixel hash."""
 
     async def judge_exact(self) -> Judgement:
         """Audit the registrations of the image's pixel hash.
@@ -76,7 +79,7 @@ class RemoteRegistry:
         return await search_near_duplicates(self.client, self.image)
 
     async def compare(self, candidate: Candidate) -> Comparison | None:
-        """Fetch a candidate's file and compare the image with it."""
+        """Download the registered image that may be this image's original, and compare the pixels of the two."""
         if self.image.pixels is None:
             return None
         return await compare_registered(

@@ -29,7 +29,7 @@ class JudgedRole:
     held: bool
     network_trusted: bool
     vouched: bool = True
-    """False if a trust anchor was required for the proof's block and none covers it."""
+    """False if the proof's block had to be among the auditor's own verified headers, and is not."""
 
 
 async def role_file(node: NodeApi, role: str, key: bytes) -> RoleFile:
@@ -51,16 +51,17 @@ async def role_file(node: NodeApi, role: str, key: bytes) -> RoleFile:
 
 
 def fetch(role: str, key: bytes, *, api: str, data_dir: DataDir) -> RoleFile:
-    """Ask the node at `api` for a role proof; see `role_file`."""
+    """Ask the node at `api` for a proof of when `key` held a role, such as producer. This call blocks."""
     return ask_node(api, data_dir, lambda node: role_file(node, role, key))
 
 
 def fetch_with_headers(
     role: str, key: bytes, keeper: TrustStore | None, *, api: str, data_dir: DataDir
 ) -> tuple[RoleFile, LightClient | None]:
-    """Fetch a role proof, and the trust store's headers after synchronising them with the node.
+    """Fetch a proof of when `key` held a role, together with the block headers against which to check it.
 
-    The headers are None if there is no trust store, or if the node is on another network.
+    The headers are those in the auditor's trust store (`keeper`), after the node's new ones were added. They
+    are None if there is no trust store, or if the node is on another network.
     """
     from ....consensus.params import Genesis
 
@@ -91,9 +92,10 @@ def judge_role(
     headers: HeaderChain | LightClient | None,
     must_vouch: bool = False,
 ) -> JudgedRole:
-    """Verify a role proof, and evaluate it at `height`, by default that of the proof's own block.
+    """Verify a proof of a key's role, and find out whether the key held that role at the block height `height`.
 
-    With `must_vouch`, the result's `vouched` is False unless `headers` reach the proof's block.
+    The default height is that of the block for which the proof was made. With `must_vouch`, the result has
+    `vouched=False` unless that block is among the auditor's own `headers`.
 
     Raises:
         CheckFailedError: the proof is invalid, or does not cover the height.

@@ -32,7 +32,10 @@ HEADERS_FOLLOWED_MAX: Final = 50_000
 
 
 class TrustStore:
-    """The trust store of one network. It caches the headers in memory, so only one audit at a time may use it."""
+    """The files in which an auditor keeps one network's latest verified block headers and checkpoint.
+
+    The headers are cached in memory, so only one audit at a time may use an instance.
+    """
 
     def __init__(self, folder: Path, network_id: bytes) -> None:
         """Keep the network's files in `folder`, which need not exist yet."""
@@ -42,7 +45,7 @@ class TrustStore:
         self._cached_headers: tuple[tuple[int, int], LightClient] | None = None
 
     def own(self, genesis: Genesis | None = None) -> TrustAnchors:
-        """Load the stored trust anchors. Headers are included only if the network's `genesis` is given."""
+        """Load what earlier audits verified: the newest checkpoint and, if `genesis` is given, the block headers."""
         from ....consensus.audit.judgement import TrustAnchors
 
         headers = None
@@ -56,11 +59,11 @@ class TrustStore:
             write_durably(self._checkpoint_file, seen.encode())
 
     async def follow(self, node: NodeApi, digest: bytes | None, genesis: Genesis) -> TrustAnchors:
-        """Synchronise the stored headers with the node as far as they are valid, and return the trust anchors.
+        """Download and validate the node's new block headers, save them, and return all that the auditor now trusts.
 
-        If there are no headers yet, or they are too old, start at the newest checkpoint, or else at the
-        genesis. The checkpoint chain comes with the evidence for the registered hash `digest`, so without a
-        `digest` no checkpoint is used.
+        If no headers are saved yet, or they are far behind, the download starts at the node's newest
+        checkpoint. A node sends its checkpoints only as part of an image's proof, so that needs `digest`, the
+        hash of a registered image. Without a checkpoint, a first download starts at the genesis.
         """
         from ....consensus.audit.judgement import TrustAnchors
         from ....consensus.audit.light_client import LightClient
@@ -121,7 +124,9 @@ class TrustStore:
 
 
 def trusted_network(named: Path | bytes | None, data_dir: DataDir | None) -> bytes | None:
-    """Return the id of the network to trust: the one named by genesis file or id, else the data directory's, else None.
+    """Return the id of the network whose chain the auditor trusts, or None if no network is known.
+
+    `named` is a genesis file or a network id. The default is the network of the data directory.
 
     Raises:
         DecodeError: the genesis file is invalid.
@@ -134,7 +139,10 @@ def trusted_network(named: Path | bytes | None, data_dir: DataDir | None) -> byt
 
 
 def read_network(named: Path | str | None, data_dir: DataDir | None) -> bytes | None:
-    """Like `trusted_network`, but accept the id as a hex string, and raise UsageError for invalid input."""
+    """Return the id of the network to trust, given its genesis file or its id in hex.
+
+    The default is the data directory's network, or None if there is none. Raise UsageError for invalid input.
+    """
     from ....consensus.base.errors import DecodeError
     from .inputs import read_digest
 
@@ -152,10 +160,11 @@ def trust_store(network_id: bytes | None, data_dir: DataDir) -> TrustStore | Non
 async def _start_at_link(
     node: NodeApi, digest: bytes, genesis: Genesis, seen: SeenLink | None
 ) -> tuple[LightClient | None, SeenLink | None]:
-    """Return a light client that starts at the node's newest checkpoint, and that checkpoint.
+    """Start a light client at the node's newest checkpoint, so that older headers need not be downloaded.
 
-    The checkpoint chain comes from the evidence for the registered hash `digest`. If it is missing or
-    invalid, return None and `seen`, the checkpoint that was known before.
+    The checkpoints are taken from the node's proof for the registered image `digest`. Return the light client
+    and the checkpoint. If the checkpoints are missing or invalid, return None and `seen`, the checkpoint that
+    the auditor knew before.
     """
     from ....consensus.audit.checkpoint_chain import SeenLink, check_links
     from ....consensus.audit.evidence import Evidence

@@ -65,7 +65,7 @@ class NodeApi(NodeSession):
         return Account.of(await self.get(f"/v1/accounts/{public.hex()}"))
 
     async def roles(self, height: int | None = None) -> Roles:
-        """Return the roles of all keys. `held` refers to `height`, by default that of the next block."""
+        """Return the roles of all keys, and whether each role is held at `height` (default: the next block's)."""
         query = {} if height is None else {"height": str(height)}
         return Roles.of(await self.get("/v1/roles", query))
 
@@ -74,14 +74,15 @@ class NodeApi(NodeSession):
         return Proposals.of(await self.get("/v1/proposals"))
 
     async def checkpoint(self) -> BlockName | None:
-        """Return the highest checkpoint with a quorum, None when there is none yet."""
+        """Return the newest block that enough administrators have signed to make it final; None if there is none."""
         fields = Fields.of("checkpoint", await self.get("/v1/checkpoint"))
         return None if fields.is_null("checkpoint") else BlockName.of(fields.content["checkpoint"])
 
     async def checkpoints(self, at: Iterable[int] = ()) -> Checkpoints:
-        """Return the administrators' votes for blocks, from the newest checkpoint on.
+        """Return the newest final block (checkpoint), and the administrators' votes for the blocks after it.
 
-        The response also has the block hashes at the heights `at`, read from the same state of the chain.
+        `at` lists block heights whose hashes the response should include too. They are read together with the
+        votes, so both describe the same chain.
         """
         from .checkpoints import Checkpoints
 
@@ -105,7 +106,7 @@ class NodeApi(NodeSession):
         return status
 
     async def statement(self, statement_id: bytes) -> StatementStatus:
-        """Return a statement's progress towards the chain. Raise NotFoundError if the node does not know it."""
+        """Return whether a statement is still waiting or is in a block. Raise NotFoundError if the node lacks it."""
         return StatementStatus.of(await self.get(f"/v1/statements/{statement_id.hex()}"))
 
     async def statement_bytes(self, statement_id: bytes) -> bytes:
@@ -114,7 +115,10 @@ class NodeApi(NodeSession):
         return content
 
     async def encryption_key(self, public: bytes) -> bytes | None:
-        """Return the encryption key of a viewer, None for a key without that role."""
+        """Return the public key with which images are encrypted for the viewer who has the signing key `public`.
+
+        Return None if that key does not have the role of viewer.
+        """
         fields = Fields.of("account", await self.get(f"/v1/accounts/{public.hex()}"))
         found = [entry for entry in fields.objects("entries") if entry.text("role") == "viewer"]
         held = [entry for entry in found if entry.flag("held")]
@@ -173,7 +177,10 @@ class NodeApi(NodeSession):
             ) from error
 
     async def batches_by_root(self, author: bytes, root: bytes) -> tuple[bytes, ...]:
-        """Return the ids of an author's batches whose records have this Merkle root, on the chain or in the mempool."""
+        """Return the ids of the batches in which `author` has already submitted exactly this list of images.
+
+        `root` is the Merkle root of the images' records. Both the chain and the mempool are searched.
+        """
         answer = await self.get(f"/v1/batches/by-root/{author.hex()}/{root.hex()}")
         return Fields.of("batches", answer).hashes("ids")
 
@@ -186,7 +193,10 @@ class NodeApi(NodeSession):
         return len(await self._claims(digest))
 
     async def file_registrations(self, file_hash: bytes) -> tuple[Registration, ...]:
-        """Return the registrations of a file hash, oldest first, ignoring any that use the same hash as a pixel hash."""
+        """Return the registrations of the file with this SHA-256, oldest first.
+
+        Unlike `registrations`, this does not match images whose pixel hash has that value.
+        """
         found = map(Registration.of, await self._claims(file_hash, {"file_only": "true"}))
         return tuple(
             item for item in found if item.file_hash in {file_hash, None}
@@ -201,7 +211,10 @@ class NodeApi(NodeSession):
     async def steps(
         self, step: str | None = None, *, author: bytes | None = None
     ) -> AsyncGenerator[RegisteredStep, None]:
-        """Yield batches (`image-batch`), models (`training`) and the other stages, newest first, page after page."""
+        """Yield the registered image batches and provenance stages (such as a model's training), newest first.
+
+        `step` selects one type, such as `image-batch` or `training`, and `author` selects one signing key.
+        """
         query = {} if step is None else {"step": step}
         if author is not None:
             query["author"] = author.hex()
@@ -216,7 +229,7 @@ class NodeApi(NodeSession):
     async def batch_images(
         self, batch: bytes, *, cluster: int | None = None
     ) -> AsyncGenerator[BatchImage, None]:
-        """Yield the images of a batch, or of one of its clusters, page after page."""
+        """Yield the images of a registered batch. With `cluster`, yield only those in that group of similar faces."""
         query = {} if cluster is None else {"cluster": str(cluster)}
         while True:
             page = Fields.of("images", await self.get(f"/v1/batches/{batch.hex()}/images", query))
@@ -236,13 +249,17 @@ class NodeApi(NodeSession):
         return tuple(found)
 
     async def evidence(self, digest: bytes, claim: int) -> bytes:
-        """Return the proof file for registration number `claim` of a hash, anchored at the tip."""
+        """Return a proof that the image with the hash `digest` is registered in the chain up to its newest block.
+
+        An image can be registered several times. `claim` selects the registration; 0 is the oldest.
+        """
         return await self._evidence(digest, {"claim": str(claim)})
 
     async def all_evidence(self, digests: Sequence[bytes]) -> tuple[tuple[bytes, ...] | None, ...]:
-        """Return the proof files of all registrations of up to 64 hashes, in one request.
+        """Fetch the proof files of up to 64 image hashes in one request, one file for each registration.
 
-        An entry is None if that hash must be requested separately. A node of release 0.1.0 yields only None.
+        The result has one entry for each hash. An entry is None if the caller must request that hash's proofs
+        separately. With a node of release 0.1.0, every entry is None.
         """
         from ....consensus.base.encoding import as_bytes, as_list, unpack
         from ....consensus.base.errors import DecodeError
@@ -265,7 +282,10 @@ class NodeApi(NodeSession):
             ) from error
 
     async def linked_evidence(self, digest: bytes, claim: int) -> bytes:
-        """Like `evidence`, but anchored at the newest checkpoint, if one covers the registration."""
+        """Return a proof that an image is registered, ending at the newest checkpoint if that includes the image.
+
+        The arguments are those of `evidence`, whose proofs end at the newest block instead.
+        """
         from ....consensus.audit.evidence import VERSION
 
         return await self._evidence(digest, {"claim": str(claim), "version": str(VERSION)})
@@ -288,10 +308,11 @@ class NodeApi(NodeSession):
         return (await self.search_looks(asked, limit=limit)).matches
 
     async def search_looks(self, asked: Sequence[tuple[bytes, int]], *, limit: int) -> PerceptualSearch:
-        """Search for registered images near any of the (perceptual hash, maximum distance in bits) pairs in `asked`.
+        """Search for registered images that look like an image, given one or more of its perceptual hashes.
 
-        A request carries only two distances, so the second pair's also applies to all later pairs. A node of
-        release 7d22a30 is sent one request for each hash.
+        `asked` has pairs of a perceptual hash and the number of bits by which a match may differ from it. A
+        request has room for only two such limits, so the second pair's limit also applies to all later pairs.
+        A node of release 7d22a30 is sent one request for each hash.
         """
         (first, distance), *others = asked
         query = {"max_distance": str(distance), "limit": str(limit)}
@@ -366,10 +387,11 @@ class NodeApi(NodeSession):
         await self._request("POST", "/v1/objects", body=join_objects(files), content_type=OCTETS)
 
     async def put_references(self, key: LedgerKey, references: Mapping[bytes, bytes]) -> int:
-        """Upload thumbnails of unpublished images, keyed by file hash, and return how many of them the node holds.
+        """Upload thumbnails of images whose files stay unpublished, so that the node can confirm visual matches.
 
-        `key` must have registered the images first. See `media.matching.reference_thumbnail.make_reference`. A node of
-        release a9bab1c stores none.
+        `references` maps each image's file hash to its thumbnail; see
+        `media.matching.reference_thumbnail.make_reference`. `key` must be the first key that registered the
+        images. Return how many of the thumbnails the node now has. A node of release a9bab1c stores none.
         """
         from ...wire.reference_upload import REFERENCES_MAX, sign_references
 
@@ -384,12 +406,15 @@ class NodeApi(NodeSession):
         return held
 
     async def role_proof(self, role: str, key: bytes) -> bytes:
-        """Return the encoded proof of a key's role."""
+        """Download a proof of the block heights at which `key` held a role, such as producer. It is unverified."""
         content: bytes = await self._request("GET", f"/v1/proofs/roles/{role}/{key.hex()}", octets=True)
         return content
 
     async def header_proofs(self, first: int, limit: int) -> bytes:
-        """Return up to `limit` block headers with their proofs, from height `first`, as length-prefixed frames."""
+        """Download up to `limit` block headers from the height `first` on, for a light client.
+
+        Each header comes with the proofs needed to validate it, and is preceded by its length.
+        """
         query = {"first": str(first), "limit": str(limit)}
         content: bytes = await self._request("GET", "/v1/proofs/headers", query=query, octets=True)
         return content

@@ -16,7 +16,7 @@ BLOCKS_BETWEEN: Final = 64
 """Blocks from one checkpoint to the next: ten minutes of the standard network."""
 
 MARGIN_BLOCKS: Final = 6
-"""Default depth below the tip at which a block is voted for, since a reorganisation is then unlikely."""
+"""By default, administrators vote for a block once this many blocks follow it, so a reorganisation is unlikely."""
 
 
 class _VotedBlock(Protocol):
@@ -63,7 +63,7 @@ class Checkpoints:
     blocks: Mapping[int, EndorsedBlock]
     """The blocks that have votes, by height, from the highest down to the current checkpoint."""
     chain: Mapping[int, bytes]
-    """The block hashes at the requested heights. Heights above the tip are omitted."""
+    """The hash of the node's block at each height that the request asked about, except heights above the tip."""
     content: Mapping[str, Any]
 
     @classmethod
@@ -83,7 +83,7 @@ class Checkpoints:
 
     @property
     def final_height(self) -> int:
-        """Height of the checkpoint in force, 0 without one."""
+        """The height of the newest checkpoint, up to which the chain is final; 0 if there is no checkpoint."""
         return 0 if self.in_force is None else self.in_force.height
 
     def approvals(self, height: int) -> frozenset[bytes]:
@@ -92,16 +92,16 @@ class Checkpoints:
         return frozenset() if block is None else block.approvals & self.administrators
 
     def lacking(self) -> list[tuple[EndorsedBlock, list[bytes]]]:
-        """Return each block that only some administrators voted for, highest first, with the keys of the others."""
+        """Return the blocks that still lack some administrators' votes, highest first, each with those missing keys."""
         found = [(block, sorted(self.administrators - block.approvals)) for block in self.blocks.values()]
         return [(block, keys) for block, keys in found if keys]
 
     def due(self, key: bytes, *, every: int, depth: int) -> tuple[int, ...]:
-        """Return the heights that the administrator `key` should vote for now, in ascending order.
+        """Return the block heights that the administrator `key` should now vote for as checkpoints, lowest first.
 
-        These are the newest multiple of `every` that is `depth` blocks deep, and every block that changed the
-        administrators. The outgoing administrators must sign such a block while they can, or the checkpoint
-        chain would not lead to their successors.
+        A block is voted for only when at least `depth` blocks follow it. Of those, the newest block whose
+        height is a multiple of `every` is due. So is every block that changed the set of administrators: the
+        outgoing ones must sign it while they can, or the checkpoint chain would not lead to their successors.
         """
         deepest = self.height - depth
         wanted = {deepest - deepest % every, *self.changes}
@@ -120,11 +120,13 @@ class Checkpoints:
         return height, height + depth
 
     def find_contradiction(self, votes: Iterable[_Vote]) -> _Vote | None:
-        """Return an earlier vote that voting on this chain would contradict, or None.
+        """Return one of an administrator's earlier votes that conflicts with the node's chain, or None if none does.
 
-        `votes` is ordered from the highest block down, and :attr:`chain` must cover their heights. Apart from
-        votes that can never reach a quorum, they are all for one chain, so the search ends at the first vote
-        on this chain.
+        A vote conflicts if it is for a block of another branch that could still become a checkpoint.
+
+        `votes` is ordered from the highest block down, and `chain` must have the block hashes at their
+        heights. The votes that can still reach a quorum are all for one branch, so the search ends at the
+        first vote for the node's chain.
         """
         is_majority = 2 * self.quorum > len(self.administrators)
         for vote in votes:

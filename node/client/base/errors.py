@@ -27,9 +27,9 @@ class ClientError(ReportedError):
         self.advice = advice
 
     def because(self, cause: Any) -> Self:
-        """Append the message of `cause`, the error for a rejected image or archive, to this error and return self.
+        """Append the reason why an image or archive was rejected to this error's message, and return this error.
 
-        The attributes `expected` and `got` are copied from `cause`, but not printed.
+        `cause` is the original exception. Its attributes `expected` and `got` are copied, but not printed.
         """
         self.message += f": {truncate(cause.message, _REASON_CHARACTERS_MAX)}"
         self.expected, self.got = cause.expected, truncate(cause.got, _REASON_CHARACTERS_MAX)

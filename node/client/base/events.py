@@ -63,7 +63,9 @@ class ReceiptEvent(Event):
 async def follow(
     api: NodeApi, *, statement: bytes | None, patience_seconds: float
 ) -> AsyncGenerator[Event, None]:
-    """Yield a node's events indefinitely. With `statement`, omit the receipt events of all other statements.
+    """Yield a node's events, such as new blocks and changes in a statement's status, and reconnect as needed.
+
+    With the id of a `statement`, status changes of other statements are left out.
 
     Raises:
         UnreachableError: the first connection failed, or reconnecting failed for `patience_seconds`.

@@ -95,10 +95,11 @@ class NodeSession:
         patience_seconds: float = 0.0,
         proxy_patience_seconds: float = 0.0,
     ) -> None:
-        """Configure requests to the base URL `api`. Raise UsageError if it is invalid.
+        """Set up requests to the node whose base URL is `api`. Raise UsageError if the URL is invalid.
 
-        A request that the node answers with `Retry-After` is retried for up to `patience_seconds`. If a
-        reverse proxy answers that way, the longer of that and `proxy_patience_seconds` applies.
+        A busy node answers with a `Retry-After` header, and the request is then retried for up to
+        `patience_seconds`. `proxy_patience_seconds` can allow more time for such answers from a reverse
+        proxy.
         """
         self._url = base_url(api)
         self.api = without_credentials(self._url)
@@ -341,7 +342,10 @@ def _retry_after(status: int, headers: Mapping[str, str]) -> float | None:
 
 
 def _proxy_note() -> str:
-    """Return a note that HTTP proxy environment variables are ignored, if any is set. It omits their values."""
+    """Return a hint for connection errors: that variables such as HTTP_PROXY are ignored. Empty if none is set.
+
+    The hint names the variables, but not their values.
+    """
     names = sorted(name for name, value in os.environ.items() if value and name.lower() in _PROXY_VARIABLES)
     return f"; proxy variables are not supported, so {', '.join(names)} had no effect" if names else ""
 

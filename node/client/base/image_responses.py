@@ -17,7 +17,7 @@ class PerceptualMatch:
     pixel_hash: bytes
     file_hash: bytes
     look: bytes | None = None
-    """The queried perceptual hash that this image matched; None if the response does not name it."""
+    """Which of the perceptual hashes in the search request this image matched; None if the node does not say."""
     height: int = 0
     """The height of the block that contains the registration."""
 
@@ -86,7 +86,7 @@ class Registration:
     file_hash: bytes | None
     is_retracted: bool
     is_disputed: bool
-    """The author's key was reported as compromised before this block."""
+    """Whether administrators have since declared the author's key compromised from before this registration."""
     content: Mapping[str, Any]
     """The registration's complete JSON object."""
 

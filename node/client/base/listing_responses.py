@@ -75,7 +75,7 @@ class ImageStatus:
     headline: str
     claims: int
     file_state: FileState | None = None
-    """The state (such as published) of the file of the hash's oldest registration.
+    """The state of the image's file on the nodes, such as published or erased, by its oldest registration.
 
     None if the hash is not registered, or if the node is of release a9bab1c, which does not report it.
     """
@@ -84,7 +84,7 @@ class ImageStatus:
 
     @classmethod
     def of(cls, fields: Fields) -> Self:
-        """Parse one item of the `image_responses` list in a response to `POST /v1/look-ups`."""
+        """Parse one item of the list "images" in a response to `POST /v1/look-ups`."""
         file = None if fields.content.get("file") is None else Fields.of("file", fields.content["file"])
         return cls(
             hash=fields.hash("hash"),

@@ -32,7 +32,10 @@ class AnswerError(CheckFailedError):
 
 
 class Receipt(StrEnum):
-    """A statement's progress towards the chain, in order. `SEALED` means included in a block."""
+    """How far a submitted statement has got: queued at the node, relayed to peers, in a block, or confirmed.
+
+    `SEALED` is the state of a statement that is in a block.
+    """
 
     QUEUED = "queued"
     RELAYED = "relayed"
@@ -44,7 +47,10 @@ class Receipt(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Fields:
-    """Typed access to the fields of a JSON object. A wrong type raises AnswerError, which mentions `what`."""
+    """Reads the fields of a JSON object in a node's response, and raises AnswerError if one has the wrong type.
+
+    `what` is the name of the response in error messages.
+    """
 
     what: str
     content: Mapping[str, Any]
@@ -162,7 +168,10 @@ class Account:
     roles: tuple[str, ...]
     """The roles that the key holds at the next block's height."""
     next_sequence: int
-    """The sequence number for the key's next statement, counting those in the node's mempool."""
+    """The number that the key's next statement must carry. Each key numbers its statements consecutively.
+
+    The key's statements that still wait in the node's mempool are counted.
+    """
 
     @classmethod
     def of(cls, value: object) -> Self:
@@ -229,11 +238,11 @@ class Proposal:
     height: int
     approvals: tuple[bytes, ...]
     effective_height: int | None
-    """The height at which the proposal reached its quorum; None while it is open."""
+    """The block height at which enough administrators had approved the proposal; None while it is still open."""
     name: str | None = None
     """The name that the proposal gives the key."""
     quorum: int | None = None
-    """The proposed new quorum, if the action is `quorum`."""
+    """For a proposal to change how many administrators must agree, the new number; otherwise None."""
 
     @classmethod
     def of(cls, fields: Fields) -> Self:
@@ -256,7 +265,7 @@ class Proposals:
     """The administrators' open and accepted proposals, from `GET /v1/proposals`."""
 
     quorum: int
-    """Approvals that a proposal needs."""
+    """The number of administrators who must approve a proposal for it to take effect."""
     entries: tuple[Proposal, ...]
     content: Mapping[str, Any]
 
@@ -331,7 +340,10 @@ class BlockName:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StatementStatus:
-    """A statement's progress towards the chain, from `POST /v1/statements` or `GET /v1/statements/{id}`."""
+    """Whether a submitted statement is still waiting, is in a block, or was dropped.
+
+    This is the response of `POST /v1/statements` and `GET /v1/statements/{id}`.
+    """
 
     id: bytes
     receipt: Receipt

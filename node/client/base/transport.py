@@ -29,7 +29,7 @@ class HttpResponse:
     """An HTTP response: its status and headers, and its body as a stream."""
 
     def __init__(self, line: _HttpConnection, response: h11.Response) -> None:
-        """Normalise header names to title case, as in `Retry-After`."""
+        """Wrap a received status line and headers. Header names are stored in title case, as in `Retry-After`."""
         self.status: int = response.status_code
         self.headers: Mapping[str, str] = {
             name.decode("ascii").title(): value.decode("latin-1") for name, value in response.headers
@@ -128,7 +128,10 @@ class _HttpConnection:
         self._protocol = h11.Connection(h11.CLIENT, max_incomplete_event_size=HEAD_BYTES_MAX)
 
     async def ask(self, request: h11.Request, body: bytes) -> h11.Response:
-        """Send a request and return the response head. A refusal may arrive before the whole body is sent."""
+        """Send a request, and return the response's status line and headers.
+
+        The server may refuse the request before it has received the whole body.
+        """
         try:
             for part in (request, h11.Data(data=body), h11.EndOfMessage()):
                 self._writer.write(self._protocol.send(part) or b"")

@@ -1,7 +1,8 @@
-"""Recognises the output of `facechain anonymize`, so that it is registered privately and with a descriptive stage.
+"""Recognises photographs whose faces `facechain anonymize` replaced, so that they are registered privately.
 
-An original photograph would match its anonymised copy's perceptual hash, so such images are never registered
-publicly. They are recognised by the record file in their folder, or else by their C2PA manifests.
+The anonymised copy has nearly the same perceptual hash as the original photograph. Publishing that hash would
+link the two, so such images are never registered publicly. They are recognised by the record that the command
+leaves in its output folder, or else by their C2PA manifests.
 """
 
 from __future__ import annotations
@@ -28,13 +29,18 @@ from .source import BatchRejected
 from .stages import StageDraft, model_stage
 
 METHODS_MAX: Final = 15
-"""Most models, or sets of stand-ins, in one batch. One stage detail has room for this many digests."""
+"""Maximum number of anonymiser set-ups (model weights and replacement faces) that one batch's images may come from.
+
+The batch's provenance statement has room to list only this many.
+"""
 
 
 def select_results(path: Path, source: Source, found: PlainImages) -> tuple[PlainImages, StageDraft] | None:
-    """Select the images whose faces were replaced, and build their stage. Return None if none were anonymised.
+    """If a folder holds output of `facechain anonymize`, select the images in which a face was replaced.
 
-    Every other image is omitted, because it may be an original or have the pixels of one.
+    Return those images, and an unsigned provenance statement that describes the anonymisation. Every other
+    image is omitted, because it may be an original photograph or have the pixels of one. Return None if the
+    folder holds no such output.
 
     Raises:
         BatchRejected: the output has no replaced face, or is mixed with other images.
@@ -74,7 +80,10 @@ def _record_of(path: Path, source: Source, found: PlainImages) -> AnonymizationR
 
 
 def _record_above(path: Path, source: Source) -> AnonymizationRecord | None:
-    """Load the anonymisation record from a parent folder of the batch. Listed files must all share one record."""
+    """Load the record of its results that `facechain anonymize` left in a parent folder; None if there is none.
+
+    Raise BatchRejected if the images were given as a list and do not all belong to the same record.
+    """
     given = map(source.image, source.names) if isinstance(source, ListedImages) else [path]
     files = {record_above(item) if isinstance(item, Path) else None for item in given}
     if len(files) > 1:
@@ -105,9 +114,11 @@ def _by_manifests(path: Path, found: PlainImages) -> tuple[PlainImages, StageDra
 def _stage(
     path: Path, counts: Counter[tuple[bytes | None, str | None]], details: tuple[tuple[str, str], ...]
 ) -> StageDraft:
-    """Build the batch's model stage from the number of images for each pair of (weights, stand-ins).
+    """Build the unsigned provenance statement that says which anonymiser models replaced the faces in a batch.
 
-    A stage has one artifact. If several models painted the images, it names none there, and lists each in its details.
+    `counts` has the number of images for each combination of model weights and set of replacement faces
+    ("stand-ins"). The statement's main field holds only one weights hash. If there are several, that field
+    names none, and the statement's details list them all.
     """
     if len(counts) > METHODS_MAX:
         raise BatchRejected(

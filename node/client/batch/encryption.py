@@ -50,7 +50,11 @@ def encrypted_records(
 def read_encrypted_files(
     key: bytes, folder: BatchFolder, wanted: frozenset[bytes] | None = None
 ) -> Iterator[tuple[bytes, bytes]]:
-    """Encrypt each distinct image, and yield the encrypted file's hash and bytes; see `read_objects`."""
+    """Encrypt a batch's images with `key`, and yield the hash and bytes of each encrypted file.
+
+    Identical files are yielded once. With `wanted`, only the encrypted files that have those hashes are
+    yielded.
+    """
     from ....consensus.base.hashing import sha256
 
     sealed = (encrypt_image(data, key) for _, data in read_objects(folder))

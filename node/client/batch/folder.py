@@ -65,12 +65,12 @@ class BatchFolder:
     height: int
     records: Records
     looks: tuple[bytes, ...]
-    """Perceptual hash of each record."""
+    """The perceptual hash of each image, in the same order as `names`."""
     public: bool
     """False when the producer marked the batch as private."""
     seed: bytes | None
     seed_commitment: bytes | None
-    """For a private batch, the hash that commits to its secret seed, taken from the generation's provenance record."""
+    """For a private batch, a hash of the secret random seed, which is registered instead of the seed itself."""
     micro_batch: int
     manifest_hash: bytes
     stages: tuple[StageDraft, ...]
@@ -79,25 +79,34 @@ class BatchFolder:
     filter: str | None
     """The provenance stage that filtered the images, as its label in this folder or its statement id in hex."""
     sizes: tuple[SizeRun, ...] = ()
-    """The runs of consecutive images of equal size; empty if all images have the same size."""
+    """The width and height of the images, for each stretch of consecutive images that share them.
+
+    Empty if all images have the same width and height.
+    """
     left_out: tuple[str, ...] = ()
     """The files in a plain folder that were omitted, for example because they are not images."""
     damaged: tuple[BatchRejected, ...] = ()
     """The error for each image that was skipped as damaged."""
     litter: tuple[str, ...] = ()
-    """Hidden and system files and folders in a plain folder."""
+    """The names of hidden files and operating system files, such as `.DS_Store`, that were ignored."""
     seeds: tuple[tuple[int, bytes | None], ...] = ()
-    """(image count, seed) for each sequence of images that share a watermark seed; empty if all use `seed`."""
+    """The seeds from which the images' watermarks were derived, if there is more than one; otherwise empty.
+
+    Each pair is a number of consecutive images, and the seed that they share.
+    """
     warnings: tuple[str, ...] = ()
-    """Warnings for the user, such as about watermarks that will not lead to this batch."""
+    """Warnings to show the user, for example that an image's registration cannot be found by its watermark."""
     source: Source | None = None
     """The source of the images, if they were given as a list and so cannot be opened through `path`."""
     marked_model: Model | None = None
-    """The generator model that all images' C2PA manifests name, if the batch takes its model from them."""
+    """The generator model that the C2PA manifests of all images name, if the batch does not name one itself."""
     disclosures: tuple[tuple[str, tuple[str, ...]], ...] = ()
     """Each kind of private data found in the images' metadata, with the files that contain it."""
     has_indices_from_names: bool = False
-    """Whether the records' generator indices are the numbers in the file names of a plain folder."""
+    """Whether each image is registered under the number in its file name, such as 42 for `00000042.png`.
+
+    This is only set for an ordinary folder of images, not for the output of `facechain produce`.
+    """
 
     @property
     def omitted(self) -> tuple[str, ...]:
@@ -111,9 +120,10 @@ def read_batch(
     on_progress: Progress = lambda _done, _total: None,
     skip_damaged: bool = False,
 ) -> BatchFolder:
-    """Read and check a produced batch, a folder of images, a zip archive of either, or one image.
+    """Read and check the images at `path`, and return them as a batch that is ready to be submitted.
 
-    With `skip_damaged`, the images of a plain folder that cannot be registered are omitted.
+    `path` is an output folder of `facechain produce`, an ordinary folder of images, a zip archive of either,
+    or one image. With `skip_damaged`, unusable images in an ordinary folder are left out.
 
     Raises:
         BatchRejected: the batch is invalid; the message names the files.
@@ -158,9 +168,9 @@ def read_objects(
 
 
 def _batch_root(source: Source) -> Source:
-    """Return the part of `source` in which to look for batch.json.
+    """Step into the only top-level folder of an archive or folder, if the batch's batch.json is in there.
 
-    That is its single top-level folder if batch.json is there, and `source` itself in all other cases.
+    Zipping a batch's folder adds such a level. In all other cases, return `source` unchanged.
     """
     top = _top_folder(source)
     return SubSource(source, top) if top and top + BATCH_FILE in source.names else source
@@ -245,7 +255,11 @@ def _with_marked_model(folder: BatchFolder, models: set[Model | None]) -> BatchF
 
 
 def _by_seed(images: Sequence[ImageFacts], seeds: Mapping[str, bytes]) -> Sequence[ImageFacts]:
-    """Sort each sequence of equally sized images by watermark seed. Images without a seed come last."""
+    """Reorder images so that those whose watermarks come from the same seed are next to each other.
+
+    One statement can register only images with the same seed, width and height. `images` is already grouped
+    by width and height, and that grouping is kept. Within a group, images without a watermark seed come last.
+    """
     if not seeds:
         return images
     ordered: list[ImageFacts] = []
@@ -268,14 +282,17 @@ def _check_none_produced(source: Source) -> None:
 
 
 def _sidecars(source: Source) -> frozenset[str]:
-    """Return the names of facechain's own metadata files. A manifest.json counts only next to a stage.json."""
+    """Return the names of the metadata files that facechain's commands wrote next to the images.
+
+    A manifest.json is taken to be facechain's only if a stage.json is next to it.
+    """
     top = _top_folder(source)
     own = [top + name for name in SIDECARS] if top + STAGE_FILE in source.names else []
     return frozenset([*own, *(name for name in source.names if name.rpartition("/")[2] == NUMBERING_FILE)])
 
 
 def _stages_beside(source: Source) -> tuple[StageDraft, ...]:
-    """Load the stage records from the stage.json next to the images; empty if there is no such file."""
+    """Load the images' provenance (such as the model's training) from the stage.json next to them, if it exists."""
     name = _top_folder(source) + STAGE_FILE
     if name not in source.names:
         return ()
@@ -289,9 +306,10 @@ def _last(stages: Sequence[StageDraft], stage_type: str) -> str | None:
 
 
 def _indices(names: Sequence[str]) -> list[int]:
-    """Return a generator index for each file: the number in its name.
+    """Return the number under which each image file is registered, such as 42 for `00000042.png`.
 
-    If any number is missing, too large or repeated, number all files 0, 1, 2, ... instead.
+    If any name has no such number, or a number is too large or repeated, number all files 0, 1, 2, ...
+    instead.
     """
     found = [_NUMBERED.fullmatch(name) for name in names]
     numbers = [int(match[1]) for match in found if match is not None]
@@ -350,7 +368,10 @@ def _records(source: Source, facts: _BatchFields) -> Records:
 
 
 def _compare(source: Source, facts: _BatchFields, records: Records, images: Sequence[ImageFacts]) -> None:
-    """Check a produced batch's stored hashes, size and manifest against its actual images."""
+    """Raise BatchRejected if the images in a folder from `facechain produce` differ from what its metadata says.
+
+    The hashes, the width and height, and manifest.json are compared.
+    """
     for record, image in zip(records, images, strict=True):
         for what, expected, got in (
             ("pixel hash", record.pixel_hash, image.pixel_hash),
@@ -379,7 +400,10 @@ def _compare(source: Source, facts: _BatchFields, records: Records, images: Sequ
 
 
 def _check_perceptual_hashes(source: Source, looks: bytes, *, public: bool) -> None:
-    """Check perceptual.bin against the images. A public batch without that file is incomplete, and is rejected."""
+    """Raise BatchRejected if the perceptual hashes stored in perceptual.bin differ from `looks`, the computed ones.
+
+    A public batch must have that file; a private one need not.
+    """
     is_there = PERCEPTUAL_FILE in source.names
     column = source.read(PERCEPTUAL_FILE, max_bytes=HASH_BYTES * IMAGES_MAX) if is_there else b""
     if is_there and column != looks:
@@ -395,7 +419,7 @@ def _check_perceptual_hashes(source: Source, looks: bytes, *, public: bool) -> N
 
 
 def _commitment(stages: Sequence[StageDraft]) -> bytes | None:
-    """Return the seed's commitment hash from the provenance stage that generated the images; None if there is none."""
+    """Return the hash of the secret seed that generated the images, as their provenance states it; else None."""
     for stage in reversed(stages):
         text = dict(stage.details).get("seed_commitment", "")
         if re.fullmatch(r"[0-9a-f]{64}", text):

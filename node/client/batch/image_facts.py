@@ -24,7 +24,7 @@ GROUP_BYTES: Final = 2**20
 """Image files are collected up to this total size, and then decoded together."""
 
 _LARGE_IMAGE: Final = threading.Lock()
-"""Held while a large image is in memory: one may take 800 MB, and several threads examine images."""
+"""A lock that lets only one thread at a time decode a large image, because one may take 800 MB of memory."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -23,7 +23,7 @@ SKIPPED: Final = "to leave them out, add --skip-damaged"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SizeRun:
-    """A run of `count` consecutive images of the same size in a batch."""
+    """A stretch of `count` consecutive images in a batch that all have the same width and height in pixels."""
 
     count: int
     width: int
@@ -32,7 +32,7 @@ class SizeRun:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PlainImages:
-    """The examined images of an ordinary folder, grouped by size, and the files that were omitted."""
+    """The hashed images of an ordinary folder, grouped by width and height, and the files that were left out."""
 
     images: tuple[ImageFacts, ...]
     left_out: tuple[str, ...]
@@ -41,7 +41,7 @@ class PlainImages:
 
     @property
     def sizes(self) -> tuple[SizeRun, ...]:
-        """The runs of consecutive images of equal size."""
+        """The width, height and length of each stretch of consecutive images that have the same dimensions."""
         runs = [(size, len(list(run))) for size, run in groupby(self.images, key=_size)]
         return tuple(SizeRun(count=count, width=width, height=height) for (width, height), count in runs)
 
@@ -49,11 +49,13 @@ class PlainImages:
 def read_images_of(
     path: Path, source: Source, beside: frozenset[str], on_progress: Progress, *, skip_damaged: bool
 ) -> PlainImages:
-    """Examine every image of a source. `beside` names the metadata files that the caller reads itself.
+    """Decode and hash every image in a folder or archive, and note which files were left out.
+
+    `beside` names metadata files that the caller reads itself, so they are not reported as left out.
 
     Raises:
-        BatchRejected: there is no image, or some are invalid and `skip_damaged` is not set. It names all of
-            them.
+        BatchRejected: there is no image, or some are invalid and `skip_damaged` is not set. The error names
+            all invalid images.
     """
     chosen, others = split_images(path, source, beside=beside, error=BatchRejected)
     images: list[ImageFacts] = []

@@ -11,7 +11,11 @@ from .source import BatchRejected
 
 
 class ListedImages:
-    """A `Source` for a list of images. Each is named after its position, which becomes its generator index."""
+    """Presents a list of images, given as paths or bytes, as if it were a folder of files.
+
+    The files are named by their position in the list: `00000000.png`, `00000001.png` and so on. That position
+    is also the number under which an image is registered.
+    """
 
     def __init__(self, images: Sequence[Path | bytes]) -> None:
         given: Sequence[object] = images  # callers may be untyped, and a str is a sequence too

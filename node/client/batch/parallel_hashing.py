@@ -32,11 +32,11 @@ SMALL_BYTES: Final = 2**14
 """Images whose files average fewer bytes than this are treated as small, and decoded in bulk."""
 
 GROUPS_EACH: Final = 4
-"""Minimum number of groups of images for each decoding thread, so that a small folder is spread evenly."""
+"""A folder's images are split into at least this many work units for each thread, so that all threads get work."""
 
 DECODE_AHEAD: Final = 2 * DECODERS
 SMALL_AHEAD: Final = 16
-"""Groups of small images in progress at once, if worker processes are running."""
+"""How many groups of small images are queued for hashing at once while worker processes are running."""
 
 PROCESSES: Final = min(7, (os.cpu_count() or 1) - 1)
 PROCESSES_FROM: Final = 4_096
@@ -57,7 +57,11 @@ def manifest_bytes(images: Sequence[ImageFacts]) -> bytes:
 
 
 def examine_all(path: Path, source: Source, names: Sequence[str], on_progress: Progress) -> list[ImageFacts]:
-    """Hash all images in parallel. Raise BatchRejected at the first that is invalid or differs in size."""
+    """Hash a batch's images in parallel, and return the results in order.
+
+    Raise BatchRejected at the first image that is invalid, or whose width or height differs from the first
+    one's.
+    """
     images: list[ImageFacts] = []
     for found in examine_each(path, source, names, on_progress):
         if isinstance(found, BatchRejected):
@@ -70,10 +74,10 @@ def examine_all(path: Path, source: Source, names: Sequence[str], on_progress: P
 def examine_each(
     path: Path, source: Source, names: Sequence[str], on_progress: Progress
 ) -> Iterator[ImageFacts | BatchRejected]:
-    """Hash images in parallel, and yield for each, in order, its facts or the reason why it cannot be registered.
+    """Hash images in parallel, and yield each one's hashes, or the reason why it cannot be registered.
 
-    Small files are examined one group at a time in this process, since threads would contend for the GIL. If
-    there are thousands, worker processes share the work.
+    The results are in the order of `names`. Small files are not spread over threads, which would contend for
+    the GIL. If there are thousands of them, worker processes share the work instead.
     """
     if not names:
         raise BatchRejected(f"{path} contains no images")
@@ -111,7 +115,10 @@ def examine_each(
 
 
 class _SmallImages:
-    """Distributes groups of small images between this process and worker processes, one group to each at a time."""
+    """Hashes small images in this process and, if there are many, in worker processes too.
+
+    Each process handles one group of images at a time.
+    """
 
     def __init__(self, source: Source) -> None:
         self._source = source
@@ -121,7 +128,7 @@ class _SmallImages:
 
     @property
     def ahead(self) -> int:
-        """The number of image groups to keep in progress. It is higher with worker processes, which are slow to start."""
+        """How many groups of images to queue for hashing at once: one, or several if there are worker processes."""
         return SMALL_AHEAD if self._processes else 1
 
     def expect(self, images: int) -> None:

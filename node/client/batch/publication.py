@@ -20,10 +20,11 @@ DISCLOSED: Final = (
 
 
 def apply_publication(folder: BatchFolder, *, private: bool, unpublished: bool, upload: bool) -> BatchFolder:
-    """Prepare a batch to be submitted as published, unpublished or private.
+    """Prepare a batch for the level of privacy that the submitter chose.
 
-    If its files will be published and uploaded, add warnings about private data in them. In an unpublished or
-    private batch, record indices that came from file names are replaced by 0, 1, 2, ...
+    For a published batch, nodes serve the files to anyone, so warnings about private metadata in them are
+    added. For an unpublished batch (perceptual hashes on the chain, but no files on nodes) or a private one
+    (neither), the images are renumbered 0, 1, 2, ... if their numbers came from their file names.
 
     Raises:
         BatchRejected: the batch is to be unpublished, but its seed lets anyone generate the images again.

@@ -1,7 +1,7 @@
-"""Reads the stage records of a batch folder (docs/batch-folder.md), and turns them into statement payloads.
+"""Reads a batch's provenance from its folder (docs/batch-folder.md), and turns it into statement payloads.
 
-On disk, stages refer to each other by label. The labels are replaced by statement ids as the stages are
-signed.
+Provenance consists of stages: steps in making the images, such as training the model. On disk, stages refer
+to each other by short labels. The labels are replaced by statement ids as the stages are signed.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from ....media.marks.generator_model import Model
 
 MODEL_LABEL: Final = "model"
-"""The label of the stage record that `model_stage` creates."""
+"""The name by which a batch refers to its unsigned statement about the model that generated its images."""
 STAGES_MAX: Final = 64
 """Maximum number of provenance stages (such as training or filtering) in one batch."""
 
@@ -59,7 +59,7 @@ class StageDraft:
 
 
 def model_stage(model: Model) -> StageDraft:
-    """Return the provenance stage that names a batch's generator model. Its label is `MODEL_LABEL`."""
+    """Return an unsigned provenance statement saying that `model` generated a batch's images."""
     stage = model.stage()
     return StageDraft(
         label=MODEL_LABEL,
@@ -77,14 +77,19 @@ def is_statement_id(reference: str) -> bool:
 
 
 def resolve(reference: str, ids: Mapping[str, bytes]) -> bytes:
-    """Return the statement id for a provenance stage's label or hex id. Raise KeyError if `ids` lacks the label."""
+    """Return the id of the statement that registers a provenance stage, such as a model's training.
+
+    `reference` is either that id in hex, or the stage's label in the batch folder. A label is looked up in
+    `ids`, and raises KeyError if it is missing.
+    """
     return bytes.fromhex(reference) if is_statement_id(reference) else ids[reference]
 
 
 def mark_unpublished(stages: tuple[StageDraft, ...], model: str | None) -> tuple[tuple[StageDraft, ...], str]:
-    """Flag a batch's files as unpublished, in the provenance stage of its model.
+    """Record in a batch's provenance that nodes must not store or serve its image files.
 
-    `model` is that stage's label; if it is None, a stage is created. Return all stages and the label.
+    The flag is added to the stage (provenance statement) that describes the generator model. `model` is that
+    stage's label; if it is None, a stage for an unnamed model is created. Return all stages and the label.
 
     Raises:
         BatchRejected: the model's stage is already on the chain, or has no space for another detail.
@@ -131,7 +136,10 @@ def read_stage_list(value: object, what: str) -> tuple[StageDraft, ...]:
 
 
 def _read(item: Any, where: str) -> StageDraft:
-    """Parse one stage record, and check its limits by a round trip through the consensus decoder."""
+    """Parse the JSON of one provenance stage, such as a training. Raise BatchRejected if it is invalid.
+
+    The stage is encoded and decoded once, to check that it is within the limits that nodes enforce.
+    """
     try:
         draft = StageDraft(
             label=_text(item["label"]),

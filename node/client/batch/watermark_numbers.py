@@ -1,7 +1,9 @@
-"""Finds the seed and number under which each watermarked image must be registered for its watermark to resolve.
+"""Works out how watermarked images must be registered, so that their watermarks can be looked up later.
 
-Seeds are taken from the images' C2PA manifests, and from the sidecar files that `facechain mark` writes in
-the batch's folder or a parent folder. A watermark that will not lead to the registration causes a warning.
+A watermark encodes a few bytes derived from a random seed, and the image's number. A node finds the image
+only if it is registered with that same seed and number. The seeds are taken from the images' C2PA manifests,
+and from the list of watermarks (a "sidecar" file) that `facechain mark` writes into its output folder. A
+watermark that a node will not be able to look up causes a warning.
 """
 
 from __future__ import annotations
@@ -49,28 +51,33 @@ class WatermarkNumbers:
     """The watermark seeds and numbers of a batch's images, with warnings about those that could not be determined."""
 
     by_name: Mapping[str, tuple[bytes, int]]
-    """Seed and number of each image whose watermark can lead to its registration."""
+    """Maps an image's file name to the seed and the number from which its watermark was made, if both are known."""
     warnings: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _SidecarEntry:
-    """The watermark list (sidecar file) in the folder closest above an image, and the image's path relative to it."""
+    """Links an image to the list of watermarks that `facechain mark` wrote in its folder or a parent folder.
+
+    `name` is the image's path relative to that list.
+    """
 
     numbering: Numbering
     name: str
 
     @property
     def code(self) -> bytes | None:
-        """The watermark code that the sidecar lists for this file name. The file may have been replaced since."""
+        """The watermark that `facechain mark` recorded for this file name, or None. The file may have changed since."""
         return self.numbering.code_of(self.name) if self.name in self.numbering.numbers else None
 
 
 def find_numbers(path: Path, source: Source, images: Sequence[ImageFacts]) -> WatermarkNumbers:
-    """Return the watermark seed and number of each image in a batch.
+    """Find the seed and the number from which each image's watermark was made.
+
+    An image must be registered with both, or a node cannot find it by its watermark.
 
     Raises:
-        BatchRejected: a sidecar file is damaged.
+        BatchRejected: a list of watermarks that `facechain mark` wrote is damaged.
     """
     sidecars, entries = _sidecars(path, source, [image.name for image in images])
     offered = {seed for image in images if image.watermark for seed in image.watermark.seeds}
@@ -98,21 +105,22 @@ def find_numbers(path: Path, source: Source, images: Sequence[ImageFacts]) -> Wa
 
 
 def indices_of(names: Sequence[str], numbers: Mapping[str, int]) -> list[int]:
-    """Return each named image's index in its batch, which is its watermark number in `numbers`.
+    """Return the number under which each of the files `names` is registered.
 
-    Images without a watermark number are numbered consecutively after the highest one.
+    A watermarked image keeps the number that its watermark encodes, as given in `numbers`. The other images
+    are numbered consecutively after the highest of those.
     """
     following = count(max(numbers.values()) + 1)
     return [numbers[name] if name in numbers else next(following) % len(NUMBERS) for name in names]
 
 
 def numbered(path: Path, source: Source, names: Sequence[str]) -> tuple[bytes, list[int]] | None:
-    """Return the seed and generator indices that a batch's only sidecar file lists for `names`, or None.
+    """Look up image files in the list of watermarks that `facechain mark` wrote, without reading the images.
 
-    Unlike `find_numbers`, this does not read the images.
+    Return the seed of the watermarks and each image's number, or None if none of `names` is listed.
 
     Raises:
-        BatchRejected: the sidecar is damaged, or there are several.
+        BatchRejected: the list is damaged, or there are several lists.
     """
     sidecars, entries = _sidecars(path, source, names)
     if len(sidecars) > 1:
@@ -122,14 +130,17 @@ def numbered(path: Path, source: Source, names: Sequence[str]) -> tuple[bytes, l
 
 
 def _code_prefix(seed: bytes) -> bytes:
-    """Return the prefix that all watermark codes of a seed share."""
+    """Return the leading bytes that are the same in all watermark codes made from `seed`."""
     return split_code(watermark_code(seed, 0))[0]
 
 
 def _code_of(
     source: Source, image: ImageFacts, entry: _SidecarEntry | None
 ) -> tuple[bytes | None, str | None]:
-    """Return an image's watermark code (None if unknown), and a warning template (None if nothing is wrong)."""
+    """Return the code in an image's watermark, and the text of a warning if it is not what the metadata says.
+
+    The code is None if it is unknown, and the warning is None if nothing is wrong.
+    """
     if (found := image.watermark) is not None:
         return found.code, NOT_CONFIRMED if found.code is None else None if found.fits_manifest else CHANGED
     # The file is in a folder of marked images, and another program may have removed its manifest.
@@ -149,7 +160,10 @@ def _code_of(
 def _sidecars(
     path: Path, source: Source, names: Sequence[str]
 ) -> tuple[list[Numbering], dict[str, _SidecarEntry]]:
-    """Load the watermark lists (sidecar files) of a batch, and map each image to the closest list that covers it."""
+    """Load the lists of watermarks that `facechain mark` wrote in a batch's folder, or above or below it.
+
+    Return the lists, and a mapping from each image's name to the nearest list that covers the image's folder.
+    """
     inside = {
         name.removesuffix(NUMBERING_FILE): _decode(
             source.read(name, max_bytes=NUMBERING_BYTES_MAX), source.describe(name)
@@ -168,9 +182,9 @@ def _sidecars(
 
 
 def _entries(numbering: Numbering, below: Mapping[str, str]) -> dict[str, _SidecarEntry]:
-    """Return an entry for each image in a folder that the watermark sidecar file `numbering` covers.
+    """Link each image to the list of watermarks `numbering`, if that list names any file in the image's folder.
 
-    `below` maps image names to their paths relative to that file.
+    `below` maps the images' names to their paths relative to the list's file.
     """
     folders = {name.rpartition("/")[0] for name in numbering.numbers}
     return {
@@ -181,9 +195,9 @@ def _entries(numbering: Numbering, below: Mapping[str, str]) -> dict[str, _Sidec
 
 
 def _sidecars_above(path: Path, source: Source, names: Sequence[str]) -> dict[Path, dict[str, str]]:
-    """Find watermark sidecar files in the parent folders of a batch.
+    """Find the lists of watermarks that `facechain mark` wrote in the folders above a batch's images.
 
-    Return a mapping from each file to {image name: the image's path relative to that file}.
+    Return a mapping from each list's path to {image name: the image's path relative to that list}.
     """
     if not isinstance(source, ListedImages):
         file = _numbering_above(path.absolute()) if path.is_dir() else None
@@ -201,7 +215,7 @@ def _sidecars_above(path: Path, source: Source, names: Sequence[str]) -> dict[Pa
 
 
 def _numbering_above(folder: Path) -> Path | None:
-    """Return the path of the nearest watermark sidecar file in `folder` or its parents."""
+    """Find the list of watermarks that `facechain mark` wrote in `folder`, or else in the nearest parent."""
     files = (each / NUMBERING_FILE for each in (folder, *folder.parents))
     return next((file for file in files if file.is_file()), None)
 

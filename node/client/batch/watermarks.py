@@ -1,8 +1,8 @@
-"""Reads an image's watermark code, its seed and its generator model from the pixels and the C2PA manifests.
+"""Reads an image's watermark, and the model that generated it, from its pixels and its C2PA manifests.
 
-Manifest signatures are not checked, so facechain's own watermark is always read from the pixels. Reading a
-TrustMark needs trained models, so its code is taken from the manifest, provided that this names exactly these
-pixels.
+The manifests' signatures are not checked here, so facechain's own watermark is always read from the pixels.
+Reading Adobe's TrustMark watermark would need trained models. Its code is therefore taken from the manifest,
+but only if the pixel hash in that manifest matches the image.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ class WatermarkFacts:
     code: bytes | None
     """The 8-byte watermark code; None if it could not be confirmed."""
     seeds: tuple[bytes, ...]
-    """The seeds stated in the file's manifests, not yet checked against the code."""
+    """The random seeds from which the watermark was made, according to the file's C2PA manifests; unverified."""
     fits_manifest: bool
     """Whether the file's C2PA manifest matches the image's actual pixels and watermark code."""
 
 
 def examine_watermark(data: bytes, pixels: Pixels, pixel_hash: bytes) -> WatermarkFacts | None:
-    """Return a file's watermark code and seeds; None if no manifest in it declares a watermark."""
+    """Read an image's watermark, if one of the file's C2PA manifests says that it has one; else return None."""
     if min(pixels.width, pixels.height) < SMALLEST_SIDE or b"c2pa" not in data:
         return None
     from ....media.marks.manifest import SEED, TRUSTMARKED, WATERMARK
@@ -81,7 +81,10 @@ def read_code(data: bytes, pixels: Pixels, *, may_be_cropped: bool = False) -> b
 
 
 def _registrations(data: bytes) -> list[dict[str, Any]]:
-    """Return facechain's registration assertion from each manifest, newest first. Other signers may add manifests."""
+    """Return the data that facechain stored in a file's C2PA manifests, such as the watermark code, newest first.
+
+    All manifests are searched, because another program may have added its own after facechain's.
+    """
     from ....media.marks.manifest_store import REGISTRATION, find_store, read_assertions, split_store
 
     store = find_store(data)

@@ -32,7 +32,11 @@ PROGRAM: Final = (
 LENGTH: Final = struct.Struct(">I")
 """The length prefix of a request, whose body is file paths separated by NUL bytes."""
 FACTS: Final = struct.Struct(f">{HASH_BYTES}s{HASH_BYTES}s{HASH_BYTES}sIIQ16s")
-"""One image's result: pixel, file and perceptual hashes, width (0 if rejected), height, size and media type."""
+"""The binary layout in which a worker process reports one image.
+
+The fields are the pixel hash, the file hash, the perceptual hash, the width, the height, the file size in
+bytes and the media type. A width of 0 tells the parent process to examine the image itself.
+"""
 REFUSED: Final = bytes(FACTS.size)
 
 

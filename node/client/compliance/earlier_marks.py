@@ -23,10 +23,10 @@ def manifests_in(data: bytes) -> dict[str, bytes] | None:
 def has_lost_marks(
     manifests: dict[str, bytes] | None, problems: Iterable[str], expected: Collection[str]
 ) -> bool:
-    """Return whether an earlier C2PA manifest of a file is missing or was changed.
+    """Return whether a C2PA manifest that an image had before it was marked is now missing or altered.
 
-    `problems` are C2PA's failure codes for the file, and `expected` the labels of the manifests in its
-    original.
+    `manifests` are the marked file's manifests by label, or None if they are damaged. `problems` are the C2PA
+    validation errors of that file. `expected` has the labels of the manifests in the unmarked original.
     """
     if manifests is None:
         return True
@@ -43,7 +43,11 @@ def has_lost_marks(
 
 
 def manifests_of_originals(folder: Path, names: Collection[str]) -> dict[str, frozenset[str]]:
-    """Map each marked file's name to the manifest labels of its original, matched by name and else by stem."""
+    """Find the unmarked original of each marked file in `folder`, and return the labels of its C2PA manifests.
+
+    The result is keyed by the marked file's name. The original has the same name, or differs only in its
+    extension.
+    """
     found = {}
     with open_source(folder) as source:
         known = set(source.names)

@@ -37,7 +37,11 @@ class ImageMarks:
     """The image's C2PA manifest, as `media.marks.mark_summary` reports it."""
     has_watermark: bool
     is_recovered: bool
-    """Whether a copy without metadata leads back to the manifest or, for an unpublished file, to the registration."""
+    """Whether the image can still be traced after it was saved as a JPEG without metadata.
+
+    For an image whose file the nodes serve, the node must find its C2PA manifest from that JPEG. For any
+    other image, a search as in `facechain detect` must find its registration.
+    """
     has_self_made_signer: bool = False
     """Whether the signer's certificate does not come from a public authority."""
     has_earlier_marks: bool = False
@@ -71,11 +75,15 @@ async def check_image_marks(
     originals: Path | None = None,
     tracer: CopyTracer | None = None,
 ) -> AsyncIterator[ImageMarks]:
-    """Yield the marks found in each record's image, skipping images that are not available.
+    """Check the C2PA manifest and the watermark of each registered image in `records`, and yield the findings.
 
-    `roots` are PEM certificates to trust in addition to `trust`. `originals` has the files from before
-    marking, named as in `folder`. Each image is also tested as a copy without metadata, which must lead back
-    to its C2PA manifest, or to its registration if a `tracer` is given.
+    The files come from `folder` or from the node; images that neither has are skipped. `originals` is a
+    folder with the same files from before marking. `roots` are PEM certificates to trust in addition to
+    `trust`.
+
+    Each image is also saved as a JPEG without metadata, to test whether it can still be traced. If a `tracer`
+    is given, it must find the JPEG's registration. Otherwise the JPEG is uploaded, and the node must find the
+    image's manifest.
     """
     from ....consensus.base.hashing import sha256
 
@@ -114,7 +122,7 @@ class CopyTracer:
     trustmarks: TrustMarkReader
 
     async def leads_to(self, copy: bytes, record: Record) -> bool:
-        """Return whether looking up the copy finds this record of the batch."""
+        """Return whether a search for the edited image `copy` finds `record`, the registration of its original."""
         from ....media.verdict.audited_image import examine_image
 
         registry = (RemoteRegistry if self.has_perceptual_hashes else _WatermarkRegistry)(
@@ -131,7 +139,10 @@ class CopyTracer:
 
 
 class _WatermarkRegistry(RemoteRegistry):
-    """A registry without the visual search, so that a private batch's perceptual hashes are not sent to the node."""
+    """Looks an image up on a node by its exact hashes and its watermark only, never by visual similarity.
+
+    This keeps the perceptual hashes of private images from being sent to the node.
+    """
 
     async def search_visually(self) -> VisualSearch:
         return VisualSearch()
@@ -171,7 +182,10 @@ def _read_manifests(
 def _read_pixels(
     data: bytes, record: Record, header: BatchHeader, trustmarks: TrustMarkReader
 ) -> tuple[bool, bytes]:
-    """Return whether the image's watermark refers to its record, and a JPEG copy without metadata."""
+    """Check an image's watermark, and make a JPEG copy without metadata for the robustness test.
+
+    Return whether the watermark identifies the image's own registration (`record`), and the JPEG's bytes.
+    """
     from PIL import Image
 
     from ....media.pixels.pixel_hashing import decode_image
@@ -207,10 +221,11 @@ def _originals(folder: Path, names: Sequence[str]) -> dict[str, frozenset[str]]:
 
 
 def _files(folder: Path, records: Sequence[Record], *, is_public: bool) -> dict[bytes, tuple[str, bytes]]:
-    """Find the records' images in a folder or archive, and map each pixel hash to the file's name and bytes.
+    """Find the files of registered images in a folder or archive. Return {pixel hash: (file name, bytes)}.
 
-    For an encrypted batch the chain has the hashes of the encrypted files, so images are matched by their
-    pixels. Among files with the same pixels, the registered one is preferred, then one with a manifest.
+    Files are matched with `records` by their file hash. A private batch may have registered the hashes of
+    encrypted files, so its images are matched by their pixels too. If several files have the same pixels, the
+    registered file or one with a C2PA manifest is preferred.
     """
     from ....consensus.base.hashing import sha256
     from ....media.marks.manifest_store import find_store

@@ -44,7 +44,10 @@ class Measure:
     """The command with which a user can check this measure."""
     is_optional: bool = False
     trial: str = ""
-    """Why the measure is met only in a trial set-up, and what to do; empty if it is met in production too."""
+    """A warning that this measure is met only in a test set-up, for example with a self-made certificate.
+
+    It also says what to do. Empty if the measure would be met in production too.
+    """
 
     def as_json(self) -> dict[str, Any]:
         """Return the measure as a JSON object."""
@@ -58,7 +61,7 @@ class ComplianceFacts:
     story: Provenance
     """The verified provenance of the batch's first image."""
     against: str
-    """Why the registration is not verified; empty if it is."""
+    """What the audit found wrong with the batch's registration; empty if the registration is valid."""
     images: Sequence[ImageMarks]
     api: str
     is_published: bool = True
@@ -74,9 +77,10 @@ def judge_measures(batch: ComplianceFacts) -> Iterator[Measure]:
 
 
 def _share(number: int, batch: ComplianceFacts, what: str) -> tuple[MeasureState, str]:
-    """Rate a compliance measure that `number` of the examined images meet. Return its state and an explanation.
+    """Rate a requirement as met, partly met or not met, given that `number` of the sampled images meet it.
 
-    `what` completes the sentence "N of M images examined ...".
+    Return the rating and a sentence for the report. `what` completes that sentence: "N of M images examined
+    ...".
     """
     total = len(batch.images)
     if not total:

@@ -134,7 +134,11 @@ async def _open_batch(client: NodeApi, digest: bytes) -> tuple[ImageBatch, Batch
 async def _verify(
     client: NodeApi, digest: bytes, payload: ImageBatch, trusted: bytes | None, keeper: TrustStore | None
 ) -> tuple[Provenance, str]:
-    """Audit the batch's first image. Return its provenance, and the objections to it as text ("" if verified)."""
+    """Check that a batch is validly registered, by auditing its first image.
+
+    Return the image's provenance, and a text that says what is wrong with the registration (empty if nothing
+    is).
+    """
     found = await audit_hash(client, payload.records[0].pixel_hash, trusted=trusted, keeper=keeper)
     for claim in found.claims:
         if claim.story is not None and claim.story.batch == digest and claim.judged is not None:

@@ -21,7 +21,11 @@ REVOCATION_EXTENSIONS: Final = frozenset(
 
 
 def is_self_made(certificate: x509.Certificate) -> bool:
-    """Return whether a certificate lacks both an OCSP responder and a revocation list, unlike publicly issued ones."""
+    """Return whether a certificate seems self-made rather than issued by a public authority.
+
+    Public authorities say where to check for revocation (an OCSP responder or a revocation list). A
+    certificate that names neither is taken to be self-made.
+    """
     try:
         return REVOCATION_EXTENSIONS.isdisjoint(extension.oid for extension in certificate.extensions)
     except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):

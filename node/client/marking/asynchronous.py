@@ -55,7 +55,7 @@ _log: Final = logging.getLogger("facechain.marking")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Resources:
-    """The resources of an open `AsyncMarkingClient`."""
+    """The objects that an `AsyncMarkingClient` holds while it is open, such as its queue and its node connection."""
 
     marker: Marker
     queue: ImageQueue
@@ -386,14 +386,17 @@ class AsyncMarkingClient:
             ) from problem
 
     async def backlog(self) -> int:
-        """Return how many images of this key are in the outbox: waiting for a batch, a node or their confirmations."""
+        """Return how many marked images of this key are still queued on disk, unsent or not yet confirmed."""
         return await in_thread(self._open.queue.count)
 
 
 def _prepare(
     marker: Marker, image: Markable, form: str | None, quality: int | None
 ) -> tuple[tuple[int, int], Callable[[bytes | None, bytes], MarkedImageData]]:
-    """Validate an image. Return its size, and a function that marks it, given a watermark code and a seed."""
+    """Check that an image can be marked. Return its (width, height), and a function that does the marking.
+
+    That function takes the watermark code to embed and the seed from which the code was made.
+    """
     from ....media.marks.encode_image import Encoding, plain_image
     from ....media.pixels.frames import decoding, open_checked
     from ....media.pixels.limits import check_container

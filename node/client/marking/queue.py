@@ -1,4 +1,4 @@
-"""The durable queue in which marked images wait for registration, and the allocator of their watermark numbers.
+"""The queue on disk in which marked images wait to be registered. It also gives each its watermark number.
 
 Each key has one SQLite database. Every change is one synced transaction, so threads and processes may share
 it, and a crash loses no image that `mark` returned. An image stays until its batch has enough confirmations.
@@ -6,8 +6,9 @@ it, and a crash loses no image that `mark` returned. An image stays until its ba
     outbox/marking/KEY/queue.sqlite     this database
     outbox/marking/KEY/groups, stages   the batches being delivered, in the format of `Outbox`
 
-To resolve a watermark, a node opens only a few of the batches whose number range includes it. So that ranges
-rarely overlap, each `BatchKey` of image takes its numbers from a reserved range (a "run"), and no batch spans two
+To look up a watermark, a node searches only a few of the batches whose range of numbers includes the
+watermark's number. The ranges of batches should therefore rarely overlap. So images that can share a batch
+(see `BatchKey`) take their numbers from a range reserved for them, called a "run", and no batch spans two
 runs.
 """
 
@@ -37,7 +38,10 @@ if TYPE_CHECKING:
 DATABASE: Final = "queue.sqlite"
 VERSION: Final = 1
 RUN_NUMBERS: Final = 8_192
-"""The size of a reserved range of watermark numbers. That many records fit into one statement of 1 MiB."""
+"""How many consecutive watermark numbers are reserved at a time for images that can share a batch.
+
+That many images can be registered in one statement of 1 MiB.
+"""
 BUSY_SECONDS: Final = 60.0
 
 _SETTINGS: Final = """
@@ -71,12 +75,12 @@ class BacklogFullError(RefusedError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchKey:
-    """The properties that all images of one batch must share: model, publication and size."""
+    """Decides which images can be registered in one batch: those with the same model, privacy level and dimensions."""
 
     model: Model
     publication: Publication
     size: tuple[int, int]
-    """The width and height of the input. A rotated JPEG is registered with its displayed size instead."""
+    """The width and height in pixels before marking. A JPEG with a rotation flag is registered at its rotated size."""
 
     def encode(self) -> str:
         """Return the JSON string that is stored in the database's `kind` columns."""
@@ -177,7 +181,10 @@ class ImageQueue:
             yield connection
 
     def take_number(self, kind: BatchKey, limits: BacklogLimits) -> tuple[bytes, int]:
-        """Reserve and return a seed and an unused watermark number. Raise BacklogFullError if the queue is full."""
+        """Reserve an unused watermark for the next image, and return the seed and number from which it is made.
+
+        Raise BacklogFullError if the queue is full.
+        """
         name = kind.encode()
         with self._transaction() as db:
             self._check_limits(db, limits)
@@ -226,11 +233,11 @@ class ImageQueue:
             return db.execute("SELECT max(id) FROM images").fetchone()[0] or 0
 
     def gather(self, *, age_ms: int, now_ms: int, up_to: int = 0) -> tuple[PendingBatch, ...]:
-        """Group the queued images that are due into batches, and return all batches, oldest first.
+        """Put the queued images that have waited long enough into batches, and return all batches, oldest first.
 
-        A group is due if its first image is `age_ms` old or has an id of at most `up_to`. No new batch of a
-        kind is made until a node has acknowledged the previous one, so that an outage leaves a few large
-        batches. A batch's id is that of its first image.
+        Images that can share a batch are taken once the first of them is `age_ms` old, or has an id of at
+        most `up_to`. They keep waiting while no node has acknowledged the previous batch of such images, so
+        that an outage leaves a few large batches. A batch's id is that of its first image.
         """
         with self._transaction() as db:
             due = db.execute(
@@ -282,7 +289,10 @@ class ImageQueue:
         ]
 
     def keep_places(self, batch: PendingBatch, places: Sequence[tuple[bytes | None, int]]) -> None:
-        """Store the statement id and record number under which each image of a batch was registered, in order."""
+        """Remember where each image of a delivered batch was registered.
+
+        Each item of the list is the id of an image's statement, and the image's position in that statement.
+        """
         with self._transaction() as db:
             rows = db.execute(
                 "SELECT id, statement, record FROM images WHERE batch = ? ORDER BY id", (batch.id,)
@@ -357,7 +367,11 @@ def _prepare(connection: sqlite3.Connection, database: Path) -> None:
 
 
 def _start_run(db: sqlite3.Connection) -> tuple[bytes, int]:
-    """Reserve a new range of watermark numbers; return its seed and first number. An exhausted seed is replaced."""
+    """Reserve the next unused range of watermark numbers, and return its seed and its first number.
+
+    A watermark is made from a seed and a number. Once a seed's numbers are used up, a new random seed is
+    chosen.
+    """
     seed, first = db.execute("SELECT seed, free FROM counter").fetchone()
     if seed is None or first not in NUMBERS:
         seed, first = secrets.token_bytes(32), 0

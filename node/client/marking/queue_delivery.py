@@ -1,8 +1,11 @@
-"""Delivers queued marked images to a node, as one batch for each `BatchKey` of image in each block interval.
+"""Sends the marked images that wait in the queue on disk to a node, to be registered.
 
-Every step is idempotent: the queue fixes a batch's images before anything is signed, the same images map to
-the same outbox group, and a statement that the node already has is not sent again. A batch is deleted once it
-has enough confirmations.
+About once per block, the waiting images with the same model, privacy level and dimensions become one batch. A
+batch is deleted from the queue once it has enough confirmations.
+
+Every step can safely be repeated after a crash. The queue fixes a batch's images before anything is signed,
+the same images always get the same outbox folder, and a statement that the node already has is not sent
+again.
 """
 
 from __future__ import annotations
@@ -30,9 +33,9 @@ if TYPE_CHECKING:
     from .queue import BatchKey, ImageQueue, PendingBatch
 
 TICK_SECONDS: Final = 0.25
-"""The polling interval for the queue, and for a delivery lock that another process holds."""
+"""Seconds between checks for newly queued images, and between attempts to get the lock for sending them."""
 FIRST_RETRY_SECONDS: Final = 5.0
-"""The delay between delivery attempts until the network's block interval is known."""
+"""Seconds between attempts to send queued images, until a node has reported the time between blocks."""
 REPORT_SECONDS: Final = 600.0
 """The interval at which a persistent delivery failure is logged."""
 REFERENCES_BYTES: Final = 4 * 2**20
@@ -42,10 +45,14 @@ _log: Final = logging.getLogger("facechain.marking")
 
 
 class Courier:
-    """Delivers one key's queue of marked images. A file lock serialises couriers, so that the key signs in order."""
+    """Registers the marked images in one key's queue with a node, in the background.
+
+    Several processes may share the queue. A file lock lets only one deliver at a time, so that the key's
+    statements are signed in order.
+    """
 
     def __init__(self, queue: ImageQueue, api: NodeApi, author: Author, *, confirmations: int) -> None:
-        """`confirmations`: how many blocks must confirm a batch before it leaves the outbox."""
+        """A batch stays in the queue until `confirmations` blocks have confirmed it."""
         self._queue = queue
         self._api = api
         self._author = author
@@ -60,7 +67,10 @@ class Courier:
         """The error of the last delivery attempt; None if it succeeded."""
 
     async def run(self) -> NoReturn:
-        """Deliver forever: once in each block interval while images are queued, and whenever a new batch is due."""
+        """Send queued images to the node until cancelled, retrying after any error.
+
+        A delivery runs about once per block, and also as soon as an image has waited for one block interval.
+        """
         clock = asyncio.get_running_loop().time
         next_round = 0.0
         while True:
@@ -93,14 +103,15 @@ class Courier:
         )
 
     async def deliver(self, *, up_to: int = 0) -> int | None:
-        """Run one delivery pass, and return the lowest confirmation count of the images with ids up to `up_to`.
+        """Send the queued images that are due to the node, and check on those that were sent before.
 
-        Those images are batched at once, without waiting for the block interval. Return None if one of them
-        has not reached the node yet.
+        Images whose queue id is at most `up_to` are sent at once, without waiting for more to fill their
+        batch. Return the lowest number of confirmations among those images, or None if one of them has not
+        reached the node.
 
         Raises:
-            ClientError: the node is unreachable, or has refused a batch. Batches of other kinds were still
-                delivered.
+            ClientError: the node is unreachable, or has refused a batch. A refusal does not hold up images of
+                another model, privacy level or size.
         """
         with ExitStack() as stack:
             while True:
@@ -186,7 +197,7 @@ class Courier:
         return min((status.confirmations for status in found), default=None)
 
     def _keep(self, batch: PendingBatch) -> OutboxBatch:
-        """Return the outbox entry for a queued batch, writing it if it does not exist yet."""
+        """Save a batch of queued images in the outbox, ready to be signed. An existing copy is reused."""
         from ....consensus.records import Records
         from ....consensus.statement import seed_commitment
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 PENDING: Final = "pending"
-"""The receipt level of an image that is queued locally and has not reached a node."""
+"""The status of a marked image that is still queued on the local disk and has not reached a node."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -14,14 +14,14 @@ class MarkedImage:
     """A marked image file, whose registration is queued on disk and is delivered in the background."""
 
     data: bytes = field(repr=False)
-    """The file. Hand it on unchanged: encoding it again removes the manifest."""
+    """The bytes of the marked image file. Pass them on unchanged: re-encoding removes the C2PA manifest."""
     media_type: str
     pixel_hash: bytes
     file_hash: bytes
     watermark: bytes | None
     """The 8-byte watermark code in the pixels; None if no watermark was requested."""
     notes: tuple[str, ...] = ()
-    """Sentences that say what marking could not preserve of the input."""
+    """Messages for the user about anything in the input image that was lost when it was marked."""
 
     @property
     def handle(self) -> str:

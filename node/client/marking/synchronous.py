@@ -121,7 +121,7 @@ class MarkingClient:
     def receipt(
         self, image: MarkedImage | str, *, wait: int = 0, timeout_seconds: float = WAIT_SECONDS
     ) -> ImageReceipt:
-        """Return the receipt of a marked image or of its handle; see `AsyncMarkingClient.receipt`."""
+        """Return how far a marked image's registration has got; see `AsyncMarkingClient.receipt`."""
         return self._run(self._client.receipt(image, wait=wait, timeout_seconds=timeout_seconds))
 
     def flush(self, *, wait: int = 0, timeout_seconds: float = WAIT_SECONDS) -> None:
@@ -129,5 +129,5 @@ class MarkingClient:
         self._run(self._client.flush(wait=wait, timeout_seconds=timeout_seconds))
 
     def backlog(self) -> int:
-        """Return how many images of this key are in the outbox."""
+        """Return how many marked images of this key are still queued on disk, unsent or not yet confirmed."""
         return self._run(self._client.backlog())

@@ -1,9 +1,12 @@
-"""Delivers a batch from the outbox to a node: first its stages, then its parts, then its image files.
+"""Signs a batch that is stored in the outbox and sends it to a node.
 
-Each statement is signed, written to the outbox, sent, and polled until it has enough confirmations. Nothing
-is sent twice: a statement that the node already has is reused, and so is an identical stage or part by the
-same author. If another statement takes a sequence number meanwhile, the affected statement is signed again,
-as are those that refer to it. Statements that the node loses are sent again.
+First come the statements about its provenance ("stages"), then those that register its images ("parts"), and
+then the image files. Each statement is signed, written to the outbox, sent, and polled until it has enough
+confirmations.
+
+Nothing is sent twice: a statement that the node already has is reused, and so is an identical one by the same
+author. Each key numbers its statements. If another statement takes a number meanwhile, the affected statement
+is signed again, as are those that refer to it. Statements that the node loses are sent again.
 """
 
 from __future__ import annotations
@@ -37,10 +40,10 @@ if TYPE_CHECKING:
 
 POLL_SECONDS: Final = 0.25
 SIGNINGS_MAX: Final = 8
-"""Maximum number of attempts to sign one statement when its sequence number keeps being taken."""
+"""How often a statement is signed again because another statement of the same key has taken its sequence number."""
 
 SEQUENCE_REFUSALS: Final = frozenset({"bad-sequence", "sequence-taken", "sequence-gap"})
-"""The refusal codes after which signing again with a new sequence number helps."""
+"""A node's error codes for a statement with the wrong sequence number, which is then signed again."""
 
 RESUME_ADVICE: Final = "the batch is kept in the outbox; to send it, run `facechain submit --resume`"
 
@@ -66,10 +69,11 @@ class BatchDelivery:
         with_objects: bool | None = None,
         on_progress: Progress = lambda *_: None,
     ) -> None:
-        """Prepare the delivery of the outbox entry `group`.
+        """Prepare to send `group`, a batch that is stored in the outbox.
 
-        `folder` is the batch if it is already loaded; otherwise it is read again for the upload.
-        `with_objects` says whether to upload the images; None keeps the choice of the original submission.
+        `folder` is the batch's images if they are already loaded; otherwise they are read from disk again for
+        the upload. `with_objects` says whether to upload the image files; None keeps the choice of the
+        original submission.
         """
         self._with_objects = with_objects
         self._client = client
@@ -85,11 +89,13 @@ class BatchDelivery:
         """The progress so far; None until the node's genesis has been fetched."""
 
     async def run(self, *, wait: int) -> SubmissionReceipt:
-        """Send all statements and files, wait for `wait` confirmations of every part, and return the receipt.
+        """Send the batch's statements and image files to the node, and return the receipt.
+
+        Return only once every statement that registers images has `wait` confirmations.
 
         Raises:
-            ClientError: the node is unreachable or refuses, or the timeout expired; `receipt` says what is
-                missing.
+            ClientError: the node is unreachable or refuses, or the timeout expired. The attribute `receipt`
+                then says which statements are missing.
         """
         self._deadline = asyncio.get_running_loop().time() + self._timeout_seconds
         await in_thread(self._prepare, await self._client.genesis())
@@ -132,9 +138,9 @@ class BatchDelivery:
         self._update_receipt()
 
     def _bind_to_network(self, genesis: Genesis) -> Draft:
-        """Record the node's network in the unsigned batch (the draft), and return the draft.
+        """Tie a saved batch to the node's network, and return the batch's unsigned description.
 
-        Raise RefusedError if the batch already belongs to another network.
+        Raise RefusedError if the batch was first submitted to another network.
         """
         draft = self._group.draft()
         if draft.network is None:
@@ -209,10 +215,10 @@ class BatchDelivery:
         await self._ensure_submitted(item, part.payload, header, kept=kept, others=others)
 
     async def _can_reuse(self, statement_id: bytes, header: BatchHeader) -> bool:
-        """Return whether the earlier batch `statement_id` of the same images can replace a new one with `header`.
+        """Return whether these images need no new registration, because the earlier `statement_id` is good enough.
 
-        The earlier batch must be at least as public. It must also have the same seed, or the images'
-        watermarks would not lead to it.
+        `header` describes the new registration. The earlier one must be at least as public. It must also have
+        the same seed, or a node could not find it by the images' watermarks.
         """
         from ....consensus.statement import ABSENT
 
@@ -241,8 +247,9 @@ class BatchDelivery:
     ) -> None:
         """Ensure that the node has a statement with `payload`, and record its status in `item`.
 
-        Prefer `kept`, the statement already signed in the outbox, or an equivalent one whose id `others`
-        returns. Sign a new statement only if neither can be used.
+        A new statement is signed only as a last resort. The first choice is `kept`, which an earlier attempt
+        signed and saved. The second is an equivalent statement on the node; calling `others` returns the ids
+        of those.
         """
         if kept is not None and await self._is_held(item, kept.id):
             item.reused = self._was_complete
@@ -331,7 +338,10 @@ class BatchDelivery:
         return self._deadline - asyncio.get_running_loop().time()
 
     async def _upload_while(self, waiting: Coroutine[Any, Any, None]) -> None:
-        """Upload the images while awaiting `waiting`. If that raises a ClientError, finish the upload first."""
+        """Upload the batch's image files while the coroutine `waiting` waits for confirmations.
+
+        If the wait fails with a ClientError, the upload is still finished before the error is raised.
+        """
         sending = asyncio.create_task(self._send_objects())
         try:
             await waiting
@@ -381,7 +391,7 @@ class BatchDelivery:
         return content_key(self._author(), self.draft.manifest_hash)
 
     async def _wait(self, wait: int) -> None:
-        """Poll until each part has `wait` confirmations, and send again any statement that the node has lost."""
+        """Poll until the batch's images have `wait` confirmations. Resend any statement that the node loses."""
         while any(item.confirmations < wait for item in self._part_items):
             done = min(item.confirmations for item in self._part_items)
             self._on_progress("wait", done, wait)

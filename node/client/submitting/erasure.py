@@ -39,7 +39,7 @@ class ErasureReceipt:
     """The result of an erasure: the status of its statements, and the number of `files` that they cover."""
 
     statements: tuple[StatementStatus, ...]
-    """The erasure statements: one for each batch, or for each file of an image."""
+    """The status of each erasure request that was sent: one for each batch, or one for each file of an image."""
     files: int
     warnings: tuple[str, ...]
     """Warnings about files that will not be erased."""
@@ -61,7 +61,9 @@ async def erase(
     wait: int,
     timeout_seconds: float,
 ) -> ErasureReceipt:
-    """Erase the files of an image, a batch or a multi-part submission, and wait for `wait` confirmations.
+    """Ask all nodes to delete the files of an image or a batch, and wait for `wait` confirmations of the request.
+
+    The target may also be a large submission that was split into several batches.
 
     Raises:
         NotFoundError: the node knows no such image or batch.
@@ -95,9 +97,10 @@ async def erase(
 async def _plan_image(
     client: NodeApi, target: WithdrawalTarget, claims: list[RegistrationRecord], key: bytes | None
 ) -> _Plan:
-    """Plan the erasure of an image: one request for each of its registered files that `key` registered first.
+    """Work out which erasure requests are needed to delete an image from the nodes.
 
-    If `key` is None, files are included regardless of who registered them.
+    The same pixels may be registered as several files, and each file needs its own request. A key may erase
+    only the files that it registered first. `key` is None for an administrator, who may erase any file.
     """
     requests, warnings = [], []
     for file_hash, pixel_hash in {claim.file_hash: claim.pixel_hash for claim in claims}.items():
@@ -153,9 +156,10 @@ async def _plan_batch(client: NodeApi, batch: bytes, key: bytes | None) -> _Plan
 
 
 async def _belongs_to_another(client: NodeApi, file: ImageStatus, author: bytes) -> bool:
-    """Return whether a key other than `author` registered the file first.
+    """Return whether a key other than `author` registered the file first, so that `author` cannot erase it.
 
-    The node is asked again, because the bulk lookup behind `file` may have matched a pixel hash instead.
+    `file` comes from a lookup that matches pixel hashes as well as file hashes. Before answering yes, the
+    node is therefore asked again, about the file hash alone.
     """
     if file.file_author in {None, author}:
         return False

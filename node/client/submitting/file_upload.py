@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from .outbox import Draft
 
 UPLOADS_AT_ONCE: Final = 8
-"""Concurrent requests to an older node that accepts only one image in each."""
+"""How many images are uploaded in parallel to a node of an older release, which takes one image per request."""
 
 GROUPS_AT_ONCE: Final = 2
 GROUP_IMAGES: Final = 4_096
@@ -34,7 +34,7 @@ GROUP_BYTES: Final = 8 * 2**20
 """Maximum total size of the image files in one bulk upload request."""
 
 SMALLEST_LIMIT_BYTES: Final = 2**20
-"""Every node accepts files up to this size, so its limit is requested only for larger ones."""
+"""Every node accepts image files up to this size. A node is asked for its own limit only if a file is larger."""
 
 REFUSED_NAMED_MAX: Final = 3
 """Maximum number of refused files that an upload's result lists by name."""
@@ -58,11 +58,14 @@ async def send_objects(
     *,
     content_key: bytes | None = None,
 ) -> dict[str, Any]:
-    """Upload the batch's files that the node lacks, encrypted if `content_key` is given, and return a summary.
+    """Upload the batch's image files that the node lacks, encrypted if `content_key` is given.
 
-    In the summary, `sent` is the number of files that the node holds. If it lacks any, `failed` is their
-    number and `skipped` the reason. `not_shared` counts the sent files that are too large to pass between
-    nodes.
+    Return a summary with these keys, of which only the first is always present:
+
+    - `sent`: the number of the batch's files that the node now has.
+    - `failed`: the number that it still lacks.
+    - `skipped`: the reason why it lacks them.
+    - `not_shared`: the number of uploaded files that are too large for nodes to pass on to each other.
     """
     from ..batch.folder import read_batch, read_objects
 
@@ -99,7 +102,10 @@ async def send_objects(
 
 
 async def max_file_bytes(client: NodeApi) -> int:
-    """Return the largest file size in bytes that a node accepts, or `MAX_FILE_BYTES` if it states no limit."""
+    """Ask a node for the size in bytes of the largest image file that it accepts.
+
+    If the node states no limit, return the size of the largest file that nodes pass to each other.
+    """
     uploads = (await client.status()).content.get("uploads")
     limit = uploads.get("max_file_bytes") if isinstance(uploads, dict) else None
     return limit if isinstance(limit, int) else MAX_FILE_BYTES
@@ -140,7 +146,7 @@ class _Upload:
         self._failure = self._failure or error.diagnostics()
 
     async def recount(self, hashes: list[bytes]) -> None:
-        """After a failure, ask the node what it holds: it may have kept a part of the last request."""
+        """If the upload failed, ask the node how many files it has, since it may have kept some of the last request."""
         if self._failure is not None:
             with suppress(ClientError):
                 if (missing := await self._client.missing_objects(hashes)) is not None:
@@ -208,7 +214,7 @@ def _is_about_a_file(error: ClientError) -> bool:
 
 
 def _groups(files: Iterator[_File]) -> Iterator[list[_File]]:
-    """Group files into requests of at most `GROUP_IMAGES` files and `GROUP_BYTES` bytes."""
+    """Split image files into lists for one upload request each, within the limits on file count and total bytes."""
     group: list[_File] = []
     size = 0
     for digest, data in files:

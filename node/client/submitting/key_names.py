@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 async def named_note(client: NodeApi, name: str, note: str, *, role: str, subject: bytes) -> str:
-    """Return the note for a proposal that grants a key a role, with the key's name added to it.
+    """Add a key's display name to the free-text `note` of a proposal to grant that key a role, and return the text.
 
     Raises:
         UsageError: the name is invalid or resembles another key's, or the key already has the role.
@@ -52,7 +52,10 @@ async def check_proposed_name(client: NodeApi, proposal: bytes) -> None:
 
 
 def _confusable_name(name: str, subject: bytes, roles: Roles, proposals: Proposals | None) -> str | None:
-    """Return another key's name that could be confused with `name`, also among any `proposals`; or None."""
+    """Return the display name of a key other than `subject` that looks like `name`; None if there is none.
+
+    The names of the keys in `roles` are compared and, if `proposals` is given, the proposed names too.
+    """
     from ....consensus.audit.key_names import confusable_name
 
     known = [(entry.key, entry.name) for entry in roles.entries]

@@ -56,15 +56,19 @@ _PLAIN_FIELDS: Final = MappingProxyType(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Draft:
-    """An unsigned batch, as stored in the outbox. With its records and the key, it suffices to sign the statements."""
+    """The description of a batch before it is signed, as it is saved to disk so that a submission can be resumed.
+
+    The batch's statements can be built from this and its list of image hashes, without reading the images
+    again.
+    """
 
     author: bytes
     network: bytes | None
     """The id of the batch's network; None until a node has been reached, if no genesis file named one."""
     key: str
-    """The key's name or path as given to the command, for `--resume`."""
+    """The signing key's name or path, so that `facechain submit --resume` can load the key again."""
     path: str
-    """Where the images are, for `--resume`."""
+    """The path of the batch's images, so that `facechain submit --resume` can still upload them."""
     width: int
     height: int
     public: bool
@@ -79,11 +83,14 @@ class Draft:
     wait: int
     with_objects: bool
     sizes: tuple[tuple[int, int, int], ...] = ()
-    """(count, width, height) for each run of images of equal size; empty if all have the same size."""
+    """(count, width, height) for each stretch of consecutive images with the same dimensions; empty if all match."""
     sealed: bool = False
-    """Whether the images are uploaded encrypted. The records then have the hashes of the encrypted files."""
+    """Whether the images are uploaded encrypted. If so, the chain gets the hashes of the encrypted files."""
     seeds: tuple[tuple[int, bytes | None], ...] = ()
-    """(image count, seed) for each sequence of images that share a watermark seed; empty if all use `seed`."""
+    """The seeds from which the images' watermarks were derived, if there is more than one; otherwise empty.
+
+    Each pair is a number of consecutive images, and the seed that they share.
+    """
 
     @property
     def publication(self) -> Publication:
@@ -166,7 +173,7 @@ def _damaged(what: str, got: str) -> CheckFailedError:
 
 
 class Outbox:
-    """A folder that durably stores submitted batches, each as a `OutboxBatch`, so that they can be resumed."""
+    """A folder that keeps submitted batches on disk, so that a submission can be resumed after a crash."""
 
     def __init__(self, root: Path) -> None:
         """Use the folder `root`, which need not exist yet."""
@@ -178,7 +185,7 @@ class Outbox:
         return cls(data_dir.root / FOLDER)
 
     def keep(self, draft: Draft, records: Records, looks: tuple[bytes, ...]) -> OutboxBatch:
-        """Store a batch durably and return its `OutboxBatch`. If the same batch is already stored, return that group."""
+        """Save a batch to disk before it is sent, and return its folder. A batch that is already saved is reused."""
         group = OutboxBatch(self.root / "groups" / _name(draft, records))
         seeds = _seeds_of(draft)
         if seeds and group.exists and _seeds_of(group.draft()) != seeds:
@@ -203,10 +210,10 @@ class Outbox:
         return tuple(sorted(found, key=lambda group: (group.path.stat().st_mtime_ns, group.path.name)))
 
     def parts_of(self, group_id: bytes) -> tuple[bytes, ...]:
-        """Return the ids of the statements into which a large batch was split, given the `group` id on its receipt.
+        """Return the ids of the statements into which a large batch was split.
 
-        Nodes do not index group ids, so the result is empty unless the submission was completed from this
-        outbox.
+        `group_id` is the id of the whole batch, as shown on its receipt. Nodes cannot look up such ids, so
+        the result is empty unless the submission was completed from this outbox.
         """
         for group in reversed(self.groups()):
             with suppress(CheckFailedError, OSError, KeyError, TypeError, ValueError):  # a damaged receipt
@@ -216,7 +223,11 @@ class Outbox:
         return ()
 
     def stage_id(self, network: bytes, author: bytes, payload: bytes) -> bytes | None:
-        """Return the id of the statement in which `author` already submitted the provenance stage `payload`, or None."""
+        """Return the id of the statement with this `payload` that `author` submitted earlier, or None.
+
+        This lets later batches refer to the same provenance, such as a model's training, without repeating
+        it.
+        """
         try:
             return bytes.fromhex(self._stage_path(network, author, payload).read_text("ascii"))
         except (FileNotFoundError, ValueError):
@@ -237,7 +248,11 @@ def _seeds_of(draft: Draft) -> bytes:
 
 
 def _name(draft: Draft, records: Records, seeds: bytes = b"") -> str:
-    """Derive a batch's folder name from its author, records, publication, seeds and, if known, its network."""
+    """Return the name of a batch's folder in the outbox, such that submitting it again leads to the same folder.
+
+    The name is a hash of the author, the image hashes, the privacy level, the network if known, and any
+    `seeds`.
+    """
     from ....consensus.base.hashing import sha256
 
     openness = 2 if draft.publication is Publication.UNPUBLISHED else int(draft.public)
@@ -246,7 +261,7 @@ def _name(draft: Draft, records: Records, seeds: bytes = b"") -> str:
 
 
 class OutboxBatch:
-    """The outbox folder of one batch, with its draft, records, signed statements and receipt."""
+    """The folder in which one submitted batch is saved: its description, image hashes, statements and receipt."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -257,7 +272,7 @@ class OutboxBatch:
         return (self.path / "batch.json").exists()
 
     def draft(self) -> Draft:
-        """Load the batch's draft from batch.json. Raise CheckFailedError if the file is damaged."""
+        """Load the batch's unsigned description from batch.json. Raise CheckFailedError if the file is damaged."""
         what = str(self.path / "batch.json")
         content = _decode(self.path / "batch.json")
         if content is None or content.get("format") != FORMAT:
@@ -280,12 +295,12 @@ class OutboxBatch:
         return tuple(packed[start : start + HASH_BYTES] for start in range(0, len(packed), HASH_BYTES))
 
     def set_network(self, network: bytes) -> None:
-        """Store the id of the batch's network in its draft."""
+        """Record in the saved batch.json which network the batch is submitted to."""
         content = {**self.draft().to_json(), "network": network.hex()}
         write_durably(self.path / "batch.json", _encode(content))
 
     def statement(self, slot: str) -> Statement | None:
-        """Return the latest signed statement for a slot such as `part-0000`; None if there is none."""
+        """Load one of the batch's signed statements, by a name such as `part-0000`; None if it is not signed yet."""
         from ....consensus.statement import Statement
 
         try:

@@ -1,6 +1,7 @@
-"""Splits a batch into parts that fit the network's limits, builds their headers, and defines the receipt.
+"""Splits a large batch of images into "parts", each small enough for one statement, and defines the receipt.
 
-This module does no I/O; `delivery` signs and sends the parts.
+The receipt tells the submitter how far each statement has got. This module does no I/O; `delivery` signs and
+sends the statements.
 """
 
 from __future__ import annotations
@@ -25,10 +26,10 @@ STATEMENT_OVERHEAD_BYTES: Final = 704
 """Upper bound of a batch statement's size without its records: header (420 bytes), signature, seed and framing."""
 
 LEVELS: Final = (Receipt.REFUSED, Receipt.QUEUED, Receipt.RELAYED, Receipt.SEALED, Receipt.CONFIRMED)
-"""The receipt levels, from least to most progress. A batch has the lowest level of its statements."""
+"""The states of a submitted statement, from least to most progress. A batch is as far as its slowest statement."""
 
 MISSING: Final = "missing"
-"""The receipt level of a statement that no node has acknowledged."""
+"""The state that a receipt shows for a statement that no node has acknowledged."""
 
 
 def make_draft(
@@ -92,11 +93,11 @@ class Part:
     size: tuple[int, int] | None = None
     """The width and height of this part's images; None to use those of the batch."""
     seed_commitment: bytes | None = None
-    """The commitment to this part's seed, if the batch has several seeds."""
+    """The hash of the seed from which these images' watermarks were made; None unless the batch has several seeds."""
 
 
 def records_per_part(params: Params, *, public: bool) -> int:
-    """Return how many records fit into one statement under the network's limits."""
+    """Return how many images one statement can register within the network's size limits."""
     from ....consensus.payloads import MAX_BATCH_RECORDS
     from ....consensus.records import RECORD_BYTES
     from ....media.pixels.perceptual_hashing import HASH_BYTES
@@ -107,7 +108,10 @@ def records_per_part(params: Params, *, public: bool) -> int:
 
 
 def split(draft: Draft, records: Records, looks: Sequence[bytes], params: Params) -> tuple[Part, ...]:
-    """Divide a batch into as few parts as the limits allow, each with images of one size and seed, in record order."""
+    """Split a batch's images into as few statements as the network's size limits allow, keeping their order.
+
+    The images in one statement must share their width, their height and the seed of their watermarks.
+    """
     from ....consensus.payloads import ImageBatch
     from ....consensus.records import RECORD_BYTES, Records
     from ....consensus.statement import seed_commitment
@@ -137,7 +141,10 @@ def split(draft: Draft, records: Records, looks: Sequence[bytes], params: Params
 
 
 def _runs(draft: Draft, images: int) -> Iterator[tuple[int, int, tuple[int, int], bytes | None]]:
-    """Yield (start, end, size, seed) for each run of consecutive images with the same size and seed."""
+    """Cut a batch wherever the images' dimensions or watermark seed change.
+
+    Yield (first position, position after the last, (width, height), seed) for each piece.
+    """
     sizes = draft.sizes or ((images, draft.width, draft.height),)
     seeds = draft.seeds or ((images, draft.seed),)
     size_ends, seed_ends = (list(accumulate(run[0] for run in runs)) for runs in (sizes, seeds))
@@ -214,15 +221,21 @@ class SubmissionReceipt:
     stages: tuple[StatementProgress, ...]
     parts: tuple[StatementProgress, ...]
     objects: Mapping[str, Any]
-    """A summary of the upload: the number of files `sent`, and the reason if any were `skipped`."""
+    """A summary of the upload of the image files.
+
+    The key `sent` is the number of files that the node has. If some were not uploaded, `skipped` says why.
+    """
     left_out: tuple[str, ...] = ()
     """The files of the folder that were not submitted. Empty for a resumed submission."""
     warnings: tuple[str, ...] = ()
-    """Warnings for the user, such as about watermarks that will not resolve. Empty for a resumed submission."""
+    """Warnings for the user, for example that an image's registration cannot be found by its watermark.
+
+    Empty for a resumed submission.
+    """
 
     @property
     def missing(self) -> tuple[str, ...]:
-        """The slots (such as `part-0000`) of the statements that were refused, or that no node has acknowledged."""
+        """The names (such as `part-0000`) of the batch's statements that were refused or have not reached a node."""
         bad = (MISSING, Receipt.REFUSED.value)
         return tuple(f"{item.slot}" for item in (*self.stages, *self.parts) if item.level in bad)
 

@@ -41,7 +41,10 @@ class BatchPlan:
     width: int
     height: int
     sizes: tuple[tuple[int, int, int], ...]
-    """The count, width and height of each run of equally sized images. May be empty if all have one size."""
+    """(count, width, height) for each stretch of consecutive images with the same dimensions.
+
+    May be empty if all images have the same width and height.
+    """
     public: bool
     publication: str
     stages: tuple[str, ...]
@@ -96,9 +99,10 @@ def draft_batch(
     upload: bool = True,
     model: Model | str | None = None,
 ) -> tuple[BatchFolder, Draft]:
-    """Apply the model and the kind of publication to a batch, and return it together with its outbox draft.
+    """Apply the submitter's options, such as the generator's name and the privacy level, to a batch of images.
 
-    `author` is the public key, and `key_name` is stored for resuming. A dry run needs neither.
+    Return the updated batch, and its unsigned description for the outbox. `author` is the signer's public
+    key. `key_name` is saved so that a resumed submission can load the key. A dry run needs neither.
     """
     from ....media.marks.generator_model import Model
     from ..batch.named_model import with_model

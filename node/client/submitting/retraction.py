@@ -17,9 +17,10 @@ if TYPE_CHECKING:
 async def find_retracted(
     client: NodeApi, target: WithdrawalTarget, *, key: bytes, record: int | None
 ) -> tuple[bytes, int | None]:
-    """Resolve a withdrawal's target to a statement id and an optional record number.
+    """Work out which registration the user wants to withdraw.
 
-    For an image, choose the key's own oldest registration, else the oldest of all.
+    Return a statement's id, and the image's position in it (None for the whole statement). If the target is
+    an image with several registrations, choose the oldest one by `key`, or else the oldest of all.
 
     Raises:
         UsageError: a record number is given together with an image.
@@ -42,10 +43,11 @@ async def find_retracted(
 async def draft_retraction(
     client: NodeApi, outbox: Outbox, target: bytes, *, record: int | None, reason: str
 ) -> Retract:
-    """Return the payload that withdraws `target`, or image number `record` of it.
+    """Build the unsigned withdrawal of the statement with the id `target`, or only of its image number `record`.
 
     Raises:
-        UsageError: the reason is not allowed, the target is a group of batches, or it has no such image.
+        UsageError: the reason is invalid, the id is that of a submission that was split into several
+            statements, or there is no such image.
         NotFoundError: the node does not know the target.
         RefusedError: the target is not in a block yet.
     """

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Submitter:
-    """Submits batches to one node through one outbox."""
+    """Registers batches of images with one node, saving each to disk first so that it survives a crash."""
 
     client: NodeApi
     outbox: Outbox
@@ -37,7 +37,10 @@ class Submitter:
     timeout_seconds: float
     on_progress: Progress = lambda _step, _done, _total: None
     on_failure: Callable[[ClientError, SubmissionReceipt | None], object] = lambda _error, _receipt: None
-    """Called before a failed delivery raises its error, with the receipt so far if the node acknowledged a part."""
+    """A callback for a failed submission, called with the error before that is raised.
+
+    Its second argument is the receipt so far, or None if the node has accepted none of the images.
+    """
     on_warning: Callable[[str], object] = lambda _warning: None
     """Called before anything is sent, for each warning that is known by then. The receipt lists all warnings."""
 
@@ -56,7 +59,10 @@ class Submitter:
         return await self.deliver(group, wait=draft.wait, folder=folder, upload=draft.with_objects)
 
     async def _encrypted_records(self, folder: BatchFolder) -> Records:
-        """Return the records of the encrypted files. Reject a file that is too large for the node before signing."""
+        """Encrypt a batch's images, and return their chain entries with the hashes of the encrypted files.
+
+        Raise BatchRejected if an encrypted file is too large for the node, so that nothing is signed in vain.
+        """
         from ..batch.encryption import ENCRYPTED_FILE_BYTES_MAX, encrypted_records
 
         try:
@@ -68,7 +74,11 @@ class Submitter:
     async def deliver(
         self, group: OutboxBatch, *, wait: int, folder: BatchFolder | None = None, upload: bool | None = None
     ) -> SubmissionReceipt:
-        """Deliver a batch from the outbox; see `BatchDelivery` for `folder` and `upload`."""
+        """Sign and send a batch that is saved in the outbox, and wait for `wait` confirmations.
+
+        `folder` is the batch's images, if they are already loaded. `upload` says whether to send the image
+        files; None keeps the choice of the original submission.
+        """
         delivery = BatchDelivery(
             self.client,
             self.outbox,
@@ -148,9 +158,10 @@ async def resume_batches(
 
 
 def unfinished(outbox: Outbox, wait: int) -> Iterator[tuple[OutboxBatch, int]]:
-    """Yield each outbox batch that still lacks statements, confirmations or files, with the confirmations to await.
+    """Yield each saved batch whose submission is incomplete, with the number of confirmations that it needs.
 
-    That number is the larger of `wait` and the one that was first requested.
+    A submission is incomplete if statements, confirmations or uploads are missing. The number is the larger
+    of `wait` and what the original submission asked for.
     """
     for group in outbox.groups():
         draft, receipt = group.draft(), group.receipt()

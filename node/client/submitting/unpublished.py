@@ -31,7 +31,11 @@ ALREADY_PUBLIC: Final = {
 
 
 async def find_public(client: NodeApi, folder: BatchFolder, chosen: Publication) -> list[str]:
-    """Return warnings about images that are already registered more publicly than the visibility `chosen` now."""
+    """Return warnings about images that cannot be kept as private as `chosen`, because they are already public.
+
+    An earlier registration may have published an image's file or its perceptual hash, and a new one cannot
+    undo that.
+    """
     try:
         found = await client.find(list(folder.records.pixel_hashes()))
     except (NotFoundError, RefusedError):  # release 7d22a30 has no bulk lookup

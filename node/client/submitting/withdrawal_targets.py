@@ -25,7 +25,7 @@ class WithdrawalTarget:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RegistrationRecord:
-    """A registration of an image whose record the node has not pruned."""
+    """One registration of an image: its author, its batch, its position in that batch, and its hashes."""
 
     author: bytes
     batch: bytes
@@ -35,9 +35,10 @@ class RegistrationRecord:
 
 
 async def claims_of(client: NodeApi, target: WithdrawalTarget) -> list[RegistrationRecord]:
-    """Return the registrations of the target image, oldest first; empty if the target is a statement id or unknown.
+    """Return the registrations of the image that is to be withdrawn or erased, oldest first.
 
-    Anyone can register any 32 bytes as a pixel hash or a file hash, so both kinds are always searched.
+    The list is empty if the target is a statement's id or an unknown hash. Both pixel hashes and file hashes
+    are always searched, because anyone can register any 32 bytes as either.
 
     Raises:
         NotFoundError: the target is a file that is not registered.

@@ -27,9 +27,9 @@ if TYPE_CHECKING:
     from .vote_file import VoteLog
 
 VOTES_COMPARED_MAX: Final = 150
-"""Maximum number of a key's earlier checkpoint votes that are compared with the node's chain.
+"""Maximum number of an administrator's earlier checkpoint votes that are compared with the node's chain.
 
-Further votes above the newest checkpoint count as conflicts.
+To be safe, any further vote for a block that is not final yet is treated as a vote for a conflicting branch.
 """
 
 
@@ -52,14 +52,14 @@ class CheckpointSigner:
         return cls(key, network_id, VoteFile.of(data_dir, key.public, network_id))
 
     async def vouch(self, client: NodeApi, height: int, *, anew: bool = False) -> StatementStatus:
-        """Sign and submit a checkpoint vote for the block at `height` of the node's chain.
+        """Sign and submit an administrator's vote to make the node's block at `height` a checkpoint.
 
-        An earlier vote for that block is sent again unchanged. With `anew`, it gets a new sequence number and
-        time.
+        If the key has already voted for that block, the same statement is sent again. With `anew`, a new
+        statement is signed instead, with a new sequence number and time.
 
         Raises:
-            Contradiction: the key voted for another block at that height, or for a branch that may still
-                become final.
+            Contradiction: the key voted for another block at that height, or for another branch that may
+                still become final.
             RefusedError: the node refused the statement.
         """
         with self._file.held() as votes:
@@ -120,9 +120,9 @@ async def create_checkpoint(
     wait: int,
     timeout_seconds: float,
 ) -> tuple[int, StatementStatus]:
-    """Sign and submit a checkpoint vote. Return the block's height and the vote's status.
+    """Sign and submit an administrator's vote to make a block final. Return its height and the vote's status.
 
-    If `height` is None, vote for the block `MARGIN_BLOCKS` below the tip.
+    If `height` is None, vote for a block that is far enough below the tip to make a reorganisation unlikely.
     """
     node = await author.greet(client)
     tip = node.height

@@ -53,7 +53,10 @@ class Witness:
         depth: int,
         tell: Callable[[WitnessReport], None],
     ) -> None:
-        """Vote for heights that are multiples of `every`, once `depth` blocks deep. `tell` receives each new status."""
+        """Set up automatic checkpoint votes for every `every`-th block, each cast once `depth` blocks follow it.
+
+        `tell` is called with a report whenever the status changes.
+        """
         self._client = client
         self._author = author
         self._data_dir = data_dir
