@@ -102,7 +102,7 @@ def problem_of(error: ConsensusError | MempoolRefusal, *, following: int | None 
     """Return the HTTP error to send to a client for a broken consensus rule, undecodable data or a mempool refusal.
 
     `following` is the sequence number that the author's next statement must have. The error reports this
-    number if its statement had the wrong one.
+    number if the rejected statement had the wrong one.
     """
     if isinstance(error, MempoolFull):
         seconds = str(error.retry_after_seconds)
