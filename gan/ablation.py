@@ -76,10 +76,10 @@ class ClusterRow:
     silhouette_pixels: float | None
     """Silhouette score of the clusters in the pixels' PCA space, so that all clusterings are comparable."""
     agreement: float
-    """Adjusted Rand index against a reference clustering in the PCA space.
+    """How well this clustering agrees with a reference clustering, as an adjusted Rand index (1 is identical).
 
-    The PCA row is the baseline: even there it is below 1, because k-means finds other clusters from another
-    start.
+    The reference is computed on the pixels' principal components. Even a second clustering of those scores
+    below 1, because k-means finds other clusters from another start.
     """
 
     def to_json(self) -> dict[str, object]:

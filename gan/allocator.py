@@ -14,9 +14,13 @@ M_MMAP_THRESHOLD = -3
 M_MMAP_MAX = -4
 """The `M_` constants are parameter numbers of mallopt(3)."""
 SETTINGS = ((M_MMAP_THRESHOLD, 2**25), (M_TRIM_THRESHOLD, 2**29))
-"""Serve blocks below 32 MiB (the limit of older glibc) from the heap, and trim it only when 512 MiB are free."""
+"""Allocator settings that make glibc reuse freed memory.
+
+Blocks below 32 MiB (the limit of older glibc) come from the heap. The heap shrinks only when 512 MiB are
+free.
+"""
 TRAINING_SETTINGS = ((M_MMAP_MAX, 0), (M_TRIM_THRESHOLD, 2**31 - 1))
-"""Serve blocks of any size from the heap, and trim it only when 2 GiB are free."""
+"""Allocator settings for training: all blocks come from the heap, which shrinks only when 2 GiB are free."""
 
 
 def keep_freed_memory() -> None:

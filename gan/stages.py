@@ -94,7 +94,10 @@ class StageRecord:
 
 
 def make_details(facts: Mapping[str, object]) -> tuple[tuple[str, str], ...]:
-    """Convert facts to a stage record's details: sorted pairs of strings, with floats at six significant digits."""
+    """Convert a dict to the form in which a provenance record stores its details: sorted pairs of strings.
+
+    Floats are written with six significant digits.
+    """
     texts = {key: f"{fact:.6g}" if isinstance(fact, float) else str(fact) for key, fact in facts.items()}
     return tuple(sorted(texts.items(), key=lambda pair: pair[0].encode()))
 
@@ -105,7 +108,11 @@ def is_statement_id(reference: str) -> bool:
 
 
 def extend(stages: Sequence[StageRecord], *added: StageRecord) -> tuple[StageRecord, ...]:
-    """Append records to `stages`, checking that labels are unique and that each input is defined before its use."""
+    """Return the provenance records `stages` followed by `added`, after checking the references between them.
+
+    Each record needs a unique label. Its inputs must be labels of earlier records, or ids of statements on
+    the chain.
+    """
     result = (*stages, *added)
     known: set[str] = set()
     for record in result:

@@ -290,7 +290,10 @@ def _proposal(
 
 
 def _checked(payload: RoleProposal) -> RoleProposal:
-    """Validate a proposal by encoding and decoding it. Raises UsageError if its fields are inconsistent."""
+    """Check a role proposal before it is signed, and return it. Raises UsageError if its fields are inconsistent.
+
+    The check encodes and decodes the proposal, because the decoder enforces the protocol's rules.
+    """
     from ...consensus.base.errors import DecodeError
 
     try:

@@ -67,9 +67,9 @@ def detect_each(
 
 
 def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, ...]:
-    """Return the pixel hashes, in hex, of the batch whose id the user gave instead of an image's hash.
+    """List the images of a batch, for when the user asked to audit a batch's id instead of an image.
 
-    Return () if the audited hash is not the id of a batch or of a multi-statement submission.
+    Returns their pixel hashes in hex, or () if the subject of the audit `found` is not a batch.
     """
     from ...node.client.auditing.batch_contents import pixel_hashes
     from ...node.client.base.api_tokens import ask_node
@@ -84,6 +84,9 @@ def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, 
 def network_and_trust_store(
     trust_network: str | None, data_dir: DataDir
 ) -> tuple[bytes | None, TrustStore | None]:
-    """Return the id of the trusted network and its trust store. Both are None if no network is trusted."""
+    """Return the id of the network that the user trusts, and the checkpoint and headers saved from its earlier audits.
+
+    Both are None if no network is trusted.
+    """
     trusted = trusted_network(trust_network, data_dir)
     return trusted, trust_store(trusted, data_dir)

@@ -72,7 +72,9 @@ def open_marker(
     watermarks: Watermarks | None = None,
     marking: MarkOptions | None = None,
 ) -> Iterator[Marker]:
-    """Check the certificate and its key, and yield a `Marker` that signs with them and embeds `watermarks`.
+    """Yield a `Marker`, which adds signed C2PA manifests to images, using the certificate that `options` names.
+
+    It also embeds watermarks if `watermarks` is given.
 
     Raises:
         CertificateError: the certificate or its key cannot be used for signing.

@@ -12,7 +12,10 @@ from .output import say
 
 
 def raise_failures(failures: Iterable[tuple[str, Any]]) -> None:
-    """Print the error of each failed file but the first, then raise the first, which sets the exit code."""
+    """Report the files that a command could not process. `failures` has each file's name and error.
+
+    The first error is raised, so that it sets the exit code. The others are printed before that.
+    """
     problems = [_with_file_name(source, error) for source, error in failures]
     for problem in problems[1:]:
         say(f"error: {problem}")

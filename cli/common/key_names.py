@@ -14,7 +14,10 @@ if TYPE_CHECKING:
 
 
 def note_with_name(name: str, note: str, *, role: str, subject: bytes, api: str, data_dir: DataDir) -> str:
-    """Return the note of a proposal that grants a role to a key and gives it a name."""
+    """Return the free-text note for a role proposal, extended with a display name for the key `subject`.
+
+    The node is asked whether the name could be confused with that of another key.
+    """
     from ...node.client.base.api_tokens import ask_node
 
     return ask_node(api, data_dir, lambda client: named_note(client, name, note, role=role, subject=subject))

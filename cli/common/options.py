@@ -35,9 +35,10 @@ class LongNameOption(click.Option):
 def bundle_options(
     name: str, kind: Callable[..., object], *options: str
 ) -> Callable[[Callable[..., object]], Callable[..., object]]:
-    """Return a decorator that replaces the keyword arguments `options` with one argument, `name=kind(**options)`.
+    """Return a decorator that passes several click options to a command as one object.
 
-    Put it below the click options, directly above the command's function.
+    The values of `options` become keyword arguments of `kind`, and the command gets the result as its
+    argument `name`. Put the decorator below the click options, directly above the command's function.
     """
 
     def gather(command: Callable[..., object]) -> Callable[..., object]:

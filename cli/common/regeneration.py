@@ -40,7 +40,7 @@ class RegenerationOptions:
 
 
 def regeneration_options(command: Callable[..., object]) -> Callable[..., object]:
-    """Add the options for regenerating an image, passed to the command as `means: Means`."""
+    """Add the options for regenerating an image, passed to the command as `means: RegenerationOptions`."""
     command = bundle_options(
         "means", RegenerationOptions, "checkpoint", "seed", "device", "trustmark_models"
     )(command)

@@ -39,7 +39,10 @@ def receipt_json(status: StatementStatus) -> dict[str, Any]:
 
 
 def receipt_lines(what: str, status: StatementStatus) -> list[str]:
-    """Return a statement's receipt as text lines. `what` labels the statement's id."""
+    """Format the status of a submitted statement as text lines: its id, and the block that has it, if any.
+
+    `what` is the label that is printed before the id.
+    """
     rows: list[tuple[str, object]] = [(what, status.id.hex()), ("receipt", status.receipt.value)]
     if status.height is not None:
         rows += [("block", status.height), ("confirmations", status.confirmations)]

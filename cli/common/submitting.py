@@ -127,7 +127,10 @@ def deliver(
     on_receipt: Callable[[SubmissionReceipt], object],
     author: LedgerKey | None = None,
 ) -> SubmissionReceipt:
-    """Send one batch of the outbox to the node. No command uses this function; it is kept because it was released."""
+    """Send a batch that is waiting in the outbox, the local folder of signed batches, to the node.
+
+    No command uses this function. It is kept for compatibility.
+    """
     from ...node.client.base.api_tokens import ask_node
     from ...node.client.submitting.submitter import Submitter
 
@@ -147,10 +150,10 @@ def deliver(
 
 
 def open_author(target: SubmissionTarget, name: str) -> LedgerKey:
-    """Decrypt the key `name` that signs a batch.
+    """Load and decrypt the signing key `name`, with which a batch is to be signed.
 
-    Raise UsageError if `name` is empty, as it is for outbox batches that were submitted through the Python
-    API.
+    Raises UsageError if `name` is empty. That happens when resuming a batch that a program submitted through
+    the Python API, because the name of its key was not saved.
     """
     if not name:
         raise UsageError(
@@ -161,7 +164,11 @@ def open_author(target: SubmissionTarget, name: str) -> LedgerKey:
 
 
 class SubmissionReporter:
-    """Prints the warnings of submissions, each once, and passes complete and partial receipts to `on_receipt`."""
+    """Tells the user how the submission of a batch went.
+
+    It prints each warning only once. It passes the receipt to the callback `on_receipt`, even if only part of
+    the batch was accepted.
+    """
 
     def __init__(
         self, target: SubmissionTarget, progress: Progress, on_receipt: Callable[[SubmissionReceipt], object]

@@ -51,7 +51,11 @@ class _WatermarkKind(click.Choice[str]):
         super().__init__(KINDS)
 
     def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
-        """Return the kind of watermark. A true value means facechain's own kind, and a false one gives ""."""
+        """Convert the value of `--watermark` to the name of a kind of watermark.
+
+        Booleans are accepted too: "true" or "1" selects facechain's own watermark, and "false" or "0" gives
+        "" for none.
+        """
         if value in KINDS:
             return value
         try:

@@ -66,7 +66,7 @@ class DemoOutcome:
     seconds: float = 0.0
 
     def failures(self) -> list[str]:
-        """Return a description of each observation that differs from its expected value."""
+        """Return a message for each result of the demo, such as an audit's outcome, that is not as expected."""
         wanted = {
             "nodes": NODES,
             "same_tip": True,
@@ -158,9 +158,10 @@ class Demonstration:
             raise CheckFailedError(f"facechain produce failed with exit code {done.returncode}")
 
     def _wait_for_agreement(self, face: bytes) -> DemoBatch:
-        """Wait until all nodes have the same tip, and return the batch that registers the pixel hash `face`.
+        """Wait until the demo's batch of faces has reached all nodes and they have the same tip. Return the batch.
 
-        Raise CheckFailedError if the nodes have that batch in different blocks.
+        `face` is the pixel hash of one of its images. Raises CheckFailedError if nodes have the batch in
+        different blocks.
         """
         self.say("3/6 waiting until every node has the block")
         batches = asyncio.run(self._registered_everywhere(face))
@@ -204,9 +205,10 @@ class Demonstration:
         return result
 
     def _audit_once(self, what: str, node: NodeRecord, *, original: bytes | None) -> str:
-        """Run `facechain audit` against a node, and return its result.
+        """Run `facechain audit` on the file or hash `what`, and return its result, such as "verified".
 
-        If the exit code contradicts the JSON, or the match is not `original`, the returned text says so.
+        `original` is the pixel hash of the registered image that the audit should find. If it finds another,
+        or exits with the wrong code, the returned text says so and the demo's check fails.
         """
         wallet = str(self.network.record.wallet.root)
         done = self._command(
@@ -278,7 +280,7 @@ class Demonstration:
 
 
 async def _wait_for_batch(url: str, face: bytes) -> DemoBatch:
-    """Poll the node at `url` until it has the batch with the pixel hash `face`, and return that batch."""
+    """Poll the node at `url` until the image with the pixel hash `face` is registered there, and return its batch."""
     deadline = time.monotonic() + AGREE_SECONDS
     async with ChainClient(url) as client:
         while True:

@@ -74,7 +74,7 @@ def _verified(report: VerifyReport) -> dict[str, object]:
 
 
 def _in_order(report: VerifyReport) -> list[Check]:
-    """Return the checks of `db verify` sorted by level, which is not the order in which they ran."""
+    """Return the checks of `db verify` in the order for printing: by the `--level` that enables each, lowest first."""
     return sorted(report.checks, key=lambda item: item.level)
 
 

@@ -15,7 +15,10 @@ if TYPE_CHECKING:
     from ...node.mining.backends import MiningBackend
 
 CHUNK_SECONDS = 0.05
-"""The target duration of one search call, long enough that call overhead does not distort the measurement."""
+"""The mining benchmark tries nonces in chunks, each sized to take about this long.
+
+That is long enough for the overhead of a call not to distort the measurement.
+"""
 
 
 @click.group()

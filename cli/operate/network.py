@@ -33,7 +33,10 @@ if TYPE_CHECKING:
 GENESIS_ARGUMENT = click.argument("file", type=click.Path(path_type=Path, dir_okay=False))
 
 PRESET_NAMES = ("standard", "paper", "test")
-"""The keys of `network_presets.PRESETS`, repeated here to avoid importing that module for the help page."""
+"""The choices of `--preset`: named sets of parameters for a new network.
+
+They repeat the keys of `network_presets.PRESETS`, so that the help page need not import that module.
+"""
 
 
 @click.group()
@@ -230,7 +233,10 @@ def show(file: Path, *, as_json: bool) -> None:
 def _params(
     preset: str, settings: Sequence[str], *, administrators: int, producers: int, version: int
 ) -> Params:
-    """Return a preset's parameters with the `--param` settings applied. Raises UsageError for an invalid one."""
+    """Return a new network's consensus parameters: those of `preset`, overridden by the user's `--param` values.
+
+    Raises UsageError if one of those values is invalid.
+    """
     from ...consensus.base.errors import DecodeError
     from ...node.settings.genesis_file import parse_param
     from ...node.settings.network_presets import check_new_params, new_network_params

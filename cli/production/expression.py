@@ -244,9 +244,10 @@ def evaluate(
 def _without_copies(
     faces: "LabelledFaces", chosen: "LabelledFaces", probabilities: "Probabilities"
 ) -> dict[str, Any]:
-    """Score a classifier on those images of `chosen` that are not exact copies of training images.
+    """Score the expression classifier again, without the test images that are exact copies of training images.
 
-    Return {} if none or all of them are copies, or if `chosen` includes the training set.
+    Such copies flatter the result. `chosen` has the images that were evaluated, and `faces` the whole data
+    set. Returns {} if none or all of `chosen` are copies, or if it includes the training set.
     """
     from ...gan.expression.dataset import TRAINING
     from ...gan.expression.scores import score

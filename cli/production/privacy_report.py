@@ -189,7 +189,10 @@ def _row(attack: "Attack") -> tuple[str, ...]:
 
 
 def _guarantee_row(report: "PrivacyReport") -> list[tuple[str, ...]]:
-    """Return the table row with the highest true positive rates that the (ε, δ) guarantee allows any attack."""
+    """Return a row for the table of attacks that shows the best that any attack could do under differential privacy.
+
+    The list is empty if the generator was trained without such a guarantee.
+    """
     cells = [f"at most {share:.2%}" for share in report.bounds.values()]
     name = f"any attack, by ε and δ per {report.guarantee.get('dp_unit')}"
     return [(name, "", "", "", "", "", *cells)] if cells else []

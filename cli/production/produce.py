@@ -65,7 +65,10 @@ STORE_FOLDER = "images"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _FilterOptions:
-    """The options of the release filter. `faces` is the training data set, or None to filter nothing."""
+    """The options for rejecting generated images that resemble a real training face.
+
+    `faces` is the path of the training data set. With None, no image is rejected.
+    """
 
     faces: Path | None
     filter_kind: str
@@ -296,7 +299,10 @@ def _marker(
     key: str | None,
     watermarks: "Watermarks | None",
 ) -> "AbstractContextManager[Marker]":
-    """Open a `Marker` whose manifests name the network, the author's key and the generator."""
+    """Open the object that adds signed Content Credentials (a C2PA manifest) to each generated image.
+
+    The manifests name the network, the author's key and the generator.
+    """
     from ...media.marks.manifest import Origin
     from ...node.client.submitting.statement_signing import known_network
 
@@ -383,7 +389,10 @@ def _release_filter(reference: _FilterOptions, loaded: "LoadedGenerator") -> "Re
 def _ray_work(
     loaded: "LoadedGenerator", options: "ProduceOptions", store: "ImageStore", reference: _FilterOptions
 ) -> "RayWork":
-    """Return the job description for Ray workers. Each worker builds its own release filter from it."""
+    """Describe the batch to be generated, for the worker processes of a Ray cluster.
+
+    The description has only paths and settings. Each worker loads the generator and the real faces itself.
+    """
     from ...gan.batch.open_filter import open_reference_filter
     from ...gan.batch.ray_engine import RayWork
 
@@ -409,7 +418,10 @@ def _ray_work(
 
 @contextmanager
 def _engine(work: "RayWork | None", cluster: _EngineOptions) -> "Iterator[Engine | None]":
-    """Join or start a Ray cluster and yield an engine for `work`. Without `work`, yield None to compute locally."""
+    """Yield an engine that generates the images of `work` on a Ray cluster, which is joined or started for it.
+
+    If `work` is None, yield None, so that the images are generated in this process.
+    """
     if work is None:
         yield None
         return

@@ -17,7 +17,7 @@ DEFAULT_WATTS = 100.0
 MINING_BLOCKS_MAX = 10_000
 """The limit of --mining-blocks. Mining this many takes about five minutes on one core."""
 CHUNK = 2**20
-"""The number of nonces in one search call. A call returns early when it finds a valid nonce."""
+"""The most nonces that the mining benchmark tries in one call of its search function."""
 SEARCHER = "facechain.node.mining.search on one core"
 
 
@@ -109,9 +109,10 @@ def _held_out_faces(run: Path, faces: Path) -> "Pixels":
 
 
 def mine_blocks(count: int) -> "MinedBlocks":
-    """Time the mining of `count` chained headers at the paper's difficulty of four leading hex zeros.
+    """Mine `count` block headers as a benchmark, to compare the time with the one in the PPSA-GAN paper.
 
-    The blocks have no bodies and are not signed.
+    The difficulty is the paper's: a hash with four leading hex zeros. The blocks have no bodies and are not
+    signed.
     """
     from ...consensus.block import HEADER_VERSION, Header
     from ...consensus.params import Params

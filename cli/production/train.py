@@ -177,7 +177,10 @@ def train(
 
 @contextmanager
 def _group(out: Path, device: str) -> "Iterator[ProcessGroup]":
-    """Join the process group for distributed training and yield it. The leading process locks the output folder `out`."""
+    """Yield the group of processes that train together, which without `torchrun` is only this one.
+
+    The first process (rank 0) also locks the output folder `out` against other training runs.
+    """
     from ...gan.training.distributed import open_group
     from ...gan.training.run_lock import lock_run_folder
 

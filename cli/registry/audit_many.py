@@ -114,7 +114,11 @@ def _read_list() -> list[str]:
 def _remaining(
     given: Sequence[Path | str], file: AuditFile | None, on_left_out: Callable[[LeftOut], None] | None = None
 ) -> Iterator[AuditInput]:
-    """Yield each image that has no result in `file` yet, skipping repeated names."""
+    """Yield the images that still have to be audited, each name only once.
+
+    `file` is the output file of `audit --out`. Images for which an earlier run wrote a result there are
+    skipped.
+    """
     from ...node.client.auditing.inputs import each_input
 
     seen: set[str] = set()

@@ -24,7 +24,7 @@ _TRAINING_DETAILS_MAX: Final = 3
 """The text output lists a model's training settings only if there are at most this many."""
 NONE: Final = "none"
 NONE_SHOWN: Final = "none shown"
-"""Printed instead of "none" when a node could have omitted withdrawals or attestations undetected."""
+"""Printed for an empty list of withdrawals or attestations if the node did not prove that the list is complete."""
 
 HEADLINES: Final = {
     Result.VERIFIED: "claimed synthetic: registered, verified",
@@ -32,7 +32,7 @@ HEADLINES: Final = {
     Result.NOT_FOUND: "not registered on this network",
     Result.FAILED: "the evidence is not valid",
 }
-"""Fallback headlines by result, for an audit whose `judgement` is None."""
+"""The one-line summary for each audit result, used if the audit has no more detailed `judgement` to take it from."""
 
 _VERIFIED: Final = re.compile(
     f"(?P<claim>claimed synthetic|{REPLACED_FACES})(?P<reproduced> and reproduced [^:]+)?: registered, verified"
@@ -47,7 +47,10 @@ def headline(audit: Audit) -> str:
 
 
 def plain_headline(text: str) -> str:
-    """Reword the headline of a verified image for text output. JSON and CSV keep the original for compatibility."""
+    """Turn the one-line summary of a successful audit into plainer words for the terminal.
+
+    Other summaries are returned unchanged. JSON and CSV output keep the original wording, for compatibility.
+    """
     match = _VERIFIED.match(text)
     if match is None:
         return text
@@ -248,7 +251,7 @@ def audit_lines(audit: Audit, *, trust_option: str = "--trust-network") -> list[
 
 
 def comparison_lines(comparison: Comparison | None) -> Iterator[str]:
-    """Yield the outcome of the comparison with a registered image, and the regions that differ."""
+    """Yield a line that says in which regions the audited image differs from the registered image that it resembles."""
     if comparison is None:
         yield "not compared with the registered image: the node does not have that file"
     elif not comparison.regions:
@@ -276,7 +279,10 @@ def _match_lines(audit: Audit) -> Iterator[str]:
 
 
 def verdict_lines(verdict: Verdict) -> list[str]:
-    """Return the checks as a table. Hashes are shortened, except in a failed check, where any digit may differ."""
+    """Return a table of the checks that an audit ran on the evidence, with the result of each.
+
+    Hashes are shortened, except in a failed check, where any digit may be the one that differs.
+    """
     return columns(
         ("CHECK", "RESULT", "DETAILS"),
         [

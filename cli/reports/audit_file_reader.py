@@ -41,7 +41,7 @@ class AuditFileContents:
     columns: tuple[str, ...] = ()
     """The CSV file's column names in order, including any that the user added. Empty if it has no header row."""
     kept_bytes: int = 0
-    """The byte offset at which the complete lines end. Only a line cut short by a killed command can follow."""
+    """The length in bytes of the file's complete lines. Anything after them is half a line left by a killed command."""
     needs_line_end: bool = False
 
 
@@ -67,7 +67,11 @@ def read_audit_file(path: Path, file: BinaryIO, *, is_csv: bool) -> AuditFileCon
 
 
 class _Lines:
-    """Iterates over a file's lines, and records the size and line ending of those that were parsed successfully."""
+    """An iterator over the lines of an `audit --out` file that tracks how far the file is valid.
+
+    The parser calls `keep` after each valid result. That tells a later run where to append, and with which
+    line ending.
+    """
 
     def __init__(self, text: Iterator[str], earlier: AuditFileContents, errors: str) -> None:
         self._text = text
@@ -103,10 +107,10 @@ class _Lines:
         self._pending.clear()
 
     def is_broken_off(self, start: str) -> bool:
-        """Return whether all that could not be parsed in the `audit --out` file is one incomplete last line.
+        """Return whether the file's only flaw is an unfinished last line, as a killed `audit --out` leaves it.
 
-        Such a line is safe to truncate. If the file has no results or header row, the line must also match
-        `start`, the text with which `audit` begins a new file.
+        Such a line is safe to delete. If nothing precedes it, the file might be an unrelated one, so the line
+        must then match `start`, the text with which `audit` begins a new file.
         """
         if len(self._pending) != 1 or self.is_ended:
             return False

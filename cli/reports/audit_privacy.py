@@ -1,7 +1,7 @@
-"""Summarises a model's privacy stage in one line: its guarantee and the attacks that succeeded.
+"""Summarises in one line of an audit what a model's author has published on the chain about its privacy.
 
-The stage's details are the author's unverified claims. Details that are not in the format of `facechain
-privacy-report` are counted but not shown.
+That is the differential privacy guarantee, and which attacks succeeded. These are unverified claims. Details
+that are not in the format of `facechain privacy-report` are counted but not shown.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _GUARANTEE: Final = ("dp_delta", "dp_unit")
 
 
 def privacy_line(stage: Stage) -> str:
-    """Return a one-line summary of a privacy stage's guarantee and membership inference results."""
+    """Summarise a model's published privacy report in one line: its guarantee, and the attacks that succeeded."""
     facts = dict(stage.details)
     parts, shown = [stage.name], 0
     if all(name in facts for name in _GUARANTEE):

@@ -40,7 +40,10 @@ _SEVERITY: Final = {
     ExitCode.FAILED: 5,
 }
 _INCONCLUSIVE_SEVERITY: Final = 3
-"""The severity of every exit code that `_SEVERITY` does not list. These codes mean an inconclusive audit."""
+"""The rank of an inconclusive audit when the worst result among many images is chosen for the exit code.
+
+It applies to every exit code that has no rank of its own. Higher is worse.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -92,7 +95,7 @@ def csv_heading() -> str:
 
 
 def csv_line(item: Audited, *, columns: Iterable[str] = COLUMNS, delimiter: str = ",") -> str:
-    """Return one image's audit as a CSV row. A column that is not in `COLUMNS` is left empty."""
+    """Return one image's audit as a CSV row. Columns that the user has added to the file are left empty."""
     row, audit = row_of(item), item.audit
     cells: dict[str, object] = {
         "subject": row.subject,

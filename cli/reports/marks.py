@@ -46,7 +46,7 @@ _Row = tuple[str, object]
 
 
 def marks_lines(marks: Mapping[str, Any]) -> list[str]:
-    """Format the merged results of `read_marks` and `read_watermarks` as text lines."""
+    """Format what was found in an image file as text lines: its C2PA manifest, metadata labels and watermarks."""
     rows = [
         *(() if marks["manifest"] is None else _manifest_rows(marks["manifest"])),
         ("source (IPTC field)", marks["source_field"]),

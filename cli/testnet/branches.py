@@ -41,7 +41,7 @@ class Branch:
         return None if self.fork_height is None else self.height - self.fork_height
 
     def joined_by(self, tip: SharedTip) -> Branch:
-        """Return a copy of this branch with the nodes of `tip` added. `tip` must be a block of this branch."""
+        """Return a copy of this branch that also lists the nodes whose chains end at `tip`, a block of this branch."""
         behind = self.height - tip.height
         return replace(self, nodes={**self.nodes, **dict.fromkeys(tip.nodes, behind)})
 
@@ -90,7 +90,11 @@ def _tips(views: Sequence[NodeSnapshot]) -> tuple[SharedTip, ...]:
 
 
 async def _branches(tips: Sequence[SharedTip], urls: Mapping[str, str]) -> tuple[Branch, ...]:
-    """Add each tip to the first branch that contains its block, or start a new branch. `tips` are sorted by work."""
+    """Group nodes by the branch of the chain that they follow.
+
+    `tips` has the distinct newest blocks of the nodes, the one with most work first. A tip that is an
+    ancestor of an earlier one joins that one's branch. Any other tip starts a new branch.
+    """
     from ...node.client.base.api import NodeApi
 
     branches: list[Branch] = []
@@ -109,7 +113,10 @@ async def _branches(tips: Sequence[SharedTip], urls: Mapping[str, str]) -> tuple
 
 
 async def _branch_index(tip: SharedTip, clients: Sequence[NodeApi]) -> int | None:
-    """Return the index of the first client whose node has `tip` in its chain, or None."""
+    """Find the branch that contains the block `tip`, by asking one node of each known branch.
+
+    Returns that node's position in `clients`, or None if no branch contains the block.
+    """
     for index, client in enumerate(clients):
         with suppress(CommandError):
             if await _hash_at(client, tip.height) == tip.hash:
@@ -118,7 +125,10 @@ async def _branch_index(tip: SharedTip, clients: Sequence[NodeApi]) -> int | Non
 
 
 async def _with_fork_point(branch: Branch, main: Branch, clients: Sequence[NodeApi]) -> Branch:
-    """Return `branch` with its fork point from `main` filled in, or unchanged if a request to a node fails."""
+    """Return a copy of `branch` that records the last block which it shares with the `main` branch.
+
+    If a request to a node fails, `branch` is returned unchanged.
+    """
     trunk, side = clients[0], clients[-1]
 
     async def differs(height: int) -> bool:
@@ -144,9 +154,11 @@ class Agreement:
         self._goal: SharedTip | None = None
 
     async def reached(self, views: Sequence[NodeSnapshot]) -> bool:
-        """Return whether all nodes answer and have the goal block, which was the best tip at an earlier poll.
+        """Return whether the nodes have converged, given their latest status in `views`.
 
-        If no node has that block any more, the next call chooses a new goal.
+        The first call picks the best tip as a target. The nodes have converged once they all answer and have
+        that block in their chains. If a reorganisation removes the block everywhere, the next call picks a
+        new target.
         """
         tips = _tips(views)
         if not tips or any(view.status is None for view in views):

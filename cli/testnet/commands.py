@@ -328,7 +328,11 @@ def _nodes(network: TrialNetwork) -> str:
 
 
 def _take_down_if_owned(root: Path, is_ours: Callable[[ProcessId], bool]) -> None:
-    """Take down the network in `root` if `is_ours` accepts its owner, the `testnet up` process that ran it."""
+    """Stop and delete the test network in `root`, but only if the right process started it.
+
+    `is_ours` decides that. It is called with the `testnet up` process that is recorded as the network's
+    owner.
+    """
     from .network import TrialNetwork
 
     try:

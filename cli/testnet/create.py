@@ -143,9 +143,11 @@ def _write(
     keys: Mapping[str, LedgerKey],
     mining_keys: Mapping[str, LedgerKey],
 ) -> None:
-    """Write the keys, the genesis file, and an API token and an admin token that the wallet and all nodes share.
+    """Write a new test network's genesis file, keys and API tokens to disk.
 
-    Each node's token folder links to the wallet's, so that all nodes accept the named tokens created there.
+    They go into the nodes' data directories and the user's own. All share one API token and one admin token.
+    Each node's token folder links to the user's, so that all nodes accept the tokens that the user creates
+    later.
     """
     from ...node.api.auth.token_file import load_or_create_token
     from ...node.keys.keystore import Keystore
@@ -170,9 +172,10 @@ def _write(
 
 
 def _prepare_marking(record: NetworkRecord, key: LedgerKey) -> None:
-    """Give all nodes the same trial certificate, and create a signing token for the user.
+    """Set up a test network so that its nodes can mark images with Content Credentials and register them.
 
-    The wallet gets no certificate, so that the user can create one there with `certificate new`.
+    All nodes get the same trial certificate. The user gets an API token with which the nodes sign as `key`.
+    The user's own data directory gets no certificate, so that `certificate new` still works there.
     """
     from ...media.marks.trial_certificates import make_trial_chain
     from ...node.api.auth.named_tokens import Scope, Tokens

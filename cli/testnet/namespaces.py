@@ -44,7 +44,10 @@ class Namespaces:
         return self._host(name).inside(*command)
 
     def divide(self, record: NetworkRecord, names: Sequence[str]) -> None:
-        """Set every node's packet filter to enforce the network partition in `record`, even if the node is stopped."""
+        """Split the network as `record.groups` says, by making each node's host drop packets from other groups.
+
+        The hosts of stopped nodes are updated too.
+        """
         for name in record.nodes:
             host = self._host(name)
             host.let_in()
@@ -59,8 +62,9 @@ class Namespaces:
 
 @contextmanager
 def create_hosts(record: NetworkRecord) -> Iterator[NetworkRecord]:
-    """Create a host for each node, and yield the record with the LAN's number. An exception removes the hosts.
+    """Give each node of a test network its own simulated host (a network namespace) on a new virtual LAN.
 
+    Yields `record` with that LAN's number filled in. The hosts are removed if the `with` block raises.
     Namespaces left behind by earlier networks are removed first. Each node is configured to accept admin
     requests from the real machine's address. Raises RefusedError if namespaces cannot be created here.
     """

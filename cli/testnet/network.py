@@ -50,7 +50,11 @@ Until = Callable[[tuple[NodeSnapshot, ...]], bool | Awaitable[bool]]
 
 
 class TrialNetwork:
-    """Controls a test network. `found` creates one and `open` loads one; neither starts any node."""
+    """Starts, stops and queries the node processes of a local test network.
+
+    Create a new network with the method `found`, or load an existing one with `open`. Neither starts any
+    node.
+    """
 
     def __init__(self, record: NetworkRecord) -> None:
         self.record = record
@@ -98,9 +102,9 @@ class TrialNetwork:
         return self.record.nodes[name]
 
     def start_all(self) -> None:
-        """Start all nodes, those without outgoing connections first, and wait until their ports are open.
+        """Start all nodes and wait until their ports are open. Nodes that dial no others start first.
 
-        If any node mines, a checkpoint witness is started too.
+        If any node mines, a process that signs checkpoints (the witness) is started too.
 
         Raises:
             RefusedError: a node exited while starting. The message quotes the end of its log.
@@ -151,7 +155,10 @@ class TrialNetwork:
             self._change(name, process=ProcessId.of(child.pid))
 
     def _await_ports(self, name: str, deadline: float) -> None:
-        """Wait until the node has written its listening addresses to node.json, and save them in the record."""
+        """Wait until the starting node `name` listens on its ports, and save its addresses in testnet.json.
+
+        The node announces them by writing node.json in its data directory.
+        """
         child, run_file = self._children[name], self.record.data_dir(name).root / "node.json"
         while True:
             addresses = _run_file(run_file)
@@ -243,7 +250,10 @@ class TrialNetwork:
         return NodeSnapshot(node=node, is_running=is_running, status=status)
 
     def wait(self, until: Until, *, seconds: float, what: str) -> tuple[NodeSnapshot, ...]:
-        """Poll the nodes until the predicate `until` is true. After `seconds`, raise a CheckFailedError naming `what`."""
+        """Poll the nodes until `until` returns true for their statuses, and return those statuses.
+
+        Raises CheckFailedError after `seconds`. `what` describes the awaited condition in the error message.
+        """
         return asyncio.run(self._wait(until, seconds=seconds, what=what))
 
     async def _wait(self, until: Until, *, seconds: float, what: str) -> tuple[NodeSnapshot, ...]:

@@ -1,7 +1,7 @@
-"""Defines `Site`, the interface for placing and partitioning test network nodes, and its loopback implementation.
+"""Decides where the nodes of a test network run, and how they are cut off from each other for a partition.
 
-The other implementation is in `namespaces`. On loopback there is no packet filter between the nodes, so a
-partition is made by having them ban each other's node keys.
+`Site` is the interface. `Loopback` runs all nodes on loopback addresses, where there is no packet filter, so
+the nodes are made to ban each other instead. The other implementation is in `namespaces`.
 """
 
 from __future__ import annotations
@@ -38,7 +38,10 @@ class Site(Protocol):
         ...
 
     def divide(self, record: NetworkRecord, names: Sequence[str]) -> None:
-        """Apply the record's partition, or the absence of one, to the running nodes `names`."""
+        """Cut the running nodes `names` off from all nodes outside their own group in `record.groups`.
+
+        If there are no groups, they can reach all nodes again.
+        """
         ...
 
     def remove(self) -> None:
@@ -70,7 +73,10 @@ class Loopback:
         return list(command)
 
     def divide(self, record: NetworkRecord, names: Sequence[str]) -> None:
-        """Make each named node ban exactly the nodes on other sides of the partition. A ban disconnects at once."""
+        """Split the network into the groups of `record`, by making each node in `names` ban the nodes of other groups.
+
+        A ban disconnects at once. Bans from an earlier split are lifted.
+        """
         from ...node.keys.node_key import open_node_key
 
         keys = {name: open_node_key(record.data_dir(name).root).public.hex() for name in record.nodes}

@@ -24,7 +24,10 @@ IMPORT_ROOT: Final = str(Path(__file__).parents[3])
 SETTINGS_PREFIX: Final = "FACECHAIN_"
 """Environment variables with this prefix would change a child's settings, so they are not passed on."""
 START_TIME_FIELD: Final = 22 - 3
-"""The index of the start time (field 22) in /proc/PID/stat, counting from the state (field 3)."""
+"""Where a process's start time is among the fields of /proc/PID/stat that follow the command name.
+
+It is field 22 of the whole line, and field 3 is the first after the name.
+"""
 ENDED_STATES: Final = frozenset("ZXx")
 _GUARD: Final = ("sh", "-c", 'read -r word && exit 0; exec "$@"', "sh")
 INTERRUPTS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -78,9 +81,10 @@ def clean_environment(extra: Mapping[str, str] | None = None) -> dict[str, str]:
 
 @contextmanager
 def run_if_killed(command: Sequence[str]) -> Iterator[None]:
-    """Run `command` if this process is killed inside the `with` block, as by SIGKILL or the OOM killer.
+    """Arrange for the clean-up `command` to run if this process is killed inside the `with` block, as by SIGKILL.
 
-    A guard shell reads from a pipe, and runs the command if the pipe closes before we have written to it.
+    A separate shell waits on a pipe from this process. It runs the command if the pipe closes without a
+    message.
     """
     guard = None
     try:

@@ -137,9 +137,10 @@ def _groups(where: str, value: object, known: Sequence[str]) -> tuple[tuple[str,
 def check_groups(
     where: str, groups: Sequence[Sequence[str]], known: Sequence[str]
 ) -> tuple[tuple[str, ...], ...]:
-    """Return a partition's groups, with the nodes that they omit as one more group.
+    """Check the groups of nodes into which the user wants to split a test network, and return them.
 
-    Raises UsageError if a node is named twice, or if there would be only one group.
+    Nodes of `known` that are in no group are added as one more group. Raises UsageError, with `where` at the
+    start of its message, if a node is named twice or there would be only one group.
     """
     named = [name for group in groups for name in group]
     twice = sorted({name for name in named if named.count(name) > 1})

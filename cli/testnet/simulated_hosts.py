@@ -41,7 +41,7 @@ SUBNETS: Final = "10.117"
 """The address prefix of simulated LANs. LAN number N uses the subnet SUBNETS.N.0/24."""
 NUMBERS: Final = 256
 ROUTE_BITS_MIN: Final = 16
-"""A subnet counts as taken if it overlaps an existing route with a prefix of at least this many bits."""
+"""When looking for a free subnet, existing routes with a shorter prefix than this are ignored as too general."""
 OWN_HOST: Final = 1
 FIRST_HOST: Final = 11
 HOSTS_MAX: Final = 200
@@ -53,7 +53,10 @@ PORT: Final = "eth0"
 """The name of the network interface inside each host's namespace."""
 CHAIN: Final = "facechain-cut"
 OWNER_BYTES_MAX: Final = 255
-"""The longest interface alias, which stores a LAN's owner: the kernel's IFALIASZ minus the terminating NUL."""
+"""The longest text, in bytes, that Linux can store as a network interface's alias (IFALIASZ minus the final NUL).
+
+The alias records which test network's folder a simulated LAN belongs to.
+"""
 _NAME: Final = re.compile(rf"{PREFIX}(\d+)(-.+)?")
 
 
@@ -133,9 +136,10 @@ class Lan:
 
     @classmethod
     def claim(cls, owner: str = "") -> Self:
-        """Create a LAN with the lowest free number, and store `owner` as its interface's alias.
+        """Create a simulated LAN on the first free subnet.
 
-        The caller must hold the lock `lan_lock`. Raises RefusedError if no number is free.
+        `owner` is the folder of the test network that will use it. It is stored as the alias of the LAN's
+        network interface. The caller must hold `lan_lock`. Raises RefusedError if no subnet is free.
         """
         if len(os.fsencode(owner)) > OWNER_BYTES_MAX:
             raise UsageError(
@@ -166,7 +170,7 @@ class Lan:
 
     @property
     def owner(self) -> str | None:
-        """The `owner` that was passed to `claim`. None or empty if the creation of the LAN was interrupted."""
+        """The folder of the test network that this LAN was created for. None or empty if its creation was interrupted."""
         return _interfaces().get(self.interface)
 
     @property
@@ -188,11 +192,14 @@ class Lan:
         run("ip", "link", "set", self.interface, "up")
 
     def host(self, name: str, place: int) -> Host:
-        """Return the namespace name and address of the host with index `place`, whether or not it exists."""
+        """Return the namespace name and IP address for the node `name`, without creating anything.
+
+        `place` is the node's position on this LAN, counted from 0. It determines the address.
+        """
         return Host(namespace=f"{PREFIX}{self.number}-{name}", address=str(self.subnet[FIRST_HOST + place]))
 
     def add(self, name: str, place: int) -> Host:
-        """Create the host with index `place`, and connect it to the bridge."""
+        """Create a simulated host for the node `name` on this LAN. `place`, counted from 0, determines its IP address."""
         host, port = self.host(name, place), f"port-{place}"
         run("ip", "netns", "add", host.namespace)
         cable = ("type", "veth", "peer", "name", PORT, "netns", host.namespace)
@@ -246,7 +253,10 @@ def _interfaces() -> dict[str, str]:
 
 
 def _routes() -> list[ipaddress.IPv4Network]:
-    """Return the destinations of this machine's IPv4 routes whose prefix has at least `ROUTE_BITS_MIN` bits."""
+    """Return the IPv4 subnets to which this machine already has routes, so that a simulated LAN can avoid them.
+
+    Very wide routes, such as the default route, are left out.
+    """
     listed = json.loads(run("ip", "-json", "-4", "route", "show", "table", "all") or "[]")
     networks = [ipaddress.IPv4Network(item["dst"]) for item in listed if item["dst"] != "default"]
     return [network for network in networks if network.prefixlen >= ROUTE_BITS_MIN]

@@ -1,6 +1,6 @@
 """Reads and writes testnet.json, through which later commands find a test network's nodes and files.
 
-`testnet down` deletes only the paths that are named here, so a file that facechain did not write is rejected.
+`testnet down` deletes paths on the basis of this file, so its content is checked strictly when it is read.
 """
 
 from __future__ import annotations

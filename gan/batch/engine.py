@@ -25,7 +25,11 @@ OnDone = Callable[[int], object]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Candidates:
-    """The images of micro-batch number `block`, with the release filter's decision for each."""
+    """One micro-batch of generated images, and which of them are unlike enough to real faces to be released.
+
+    A micro-batch is a fixed-size group of images that the generator computes in one call. `block` is its
+    number.
+    """
 
     block: int
     images: Pixels
@@ -38,7 +42,11 @@ class Engine(Protocol):
     """The interface through which `produce` renders, filters and encodes images."""
 
     def candidates(self, blocks: range) -> Iterator[Candidates]:
-        """Render and filter the micro-batches with these numbers, in order."""
+        """Generate images and check that they resemble no training face, yielding one group at a time.
+
+        `blocks` has the numbers of the groups (micro-batches of a fixed size), which are yielded in that
+        order.
+        """
 
     def encode(self, indices: Sequence[int], images: Pixels, on_done: OnDone) -> EncodedImages:
         """Encode, hash and store images (N, H, W, 3). `on_done` is called with the number of newly finished images."""

@@ -1,6 +1,7 @@
-"""A release filter that compares people instead of photographs, in dlib's face embedding.
+"""Reject generated faces that a face recogniser (dlib) takes for a person in the training set.
 
-It is calibrated like the filter on pixels, and like that one it keeps the training faces in memory only.
+The pixel filter in `release_filter` finds only near copies of a photograph. This filter also finds other
+views of the same person. Both are calibrated in the same way, and keep the training faces in memory only.
 """
 
 from __future__ import annotations
@@ -46,7 +47,10 @@ class FaceFilter(ReferenceFilter):
         return {**super().facts(), **features}
 
     def _enrol(self, training: FaceSet) -> tuple[FaceEmbedder, Floats]:
-        """Embed the training faces without mirrored copies, because the network recognises a mirrored face anyway."""
+        """Return the face recogniser, and its feature vector for each training face.
+
+        Mirrored copies are not added, because the recogniser matches a mirrored face anyway.
+        """
         self.framing = choose_framing(training)
         embedder = FaceEmbedder(self.framing)
         return embedder, embedder.embed(training.images)

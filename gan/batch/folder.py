@@ -54,7 +54,10 @@ class EncodedImages:
     perceptual: tuple[bytes, ...]
 
     def records(self, labels: Sequence[int]) -> Records:
-        """Return the batch's records for the chain. `labels` has each image's cluster."""
+        """Return the entry that goes on the chain for each image: its hashes, generator index and cluster.
+
+        `labels` has each image's cluster number.
+        """
         rows = zip(self.pixel_hashes, self.objects, self.indices, labels, strict=True)
         return Records.of(
             Record(pixel_hash=pixel, file_hash=item.file_hash, generator_index=index, cluster=int(label))

@@ -1,4 +1,7 @@
-"""Build the release filter for a data set deterministically, so that every worker gets the same one."""
+"""Build the release filter, which rejects generated images that resemble a training face.
+
+The same data set always gives the same filter, so that all worker processes make the same decisions.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ FILTERS = {"pixels": ReferenceFilter, "face": FaceFilter}
 def open_reference_filter(
     path: Path, *, resolution: int, holdout_share: float, false_match_rate: float, kind: str = "pixels"
 ) -> ReferenceFilter:
-    """Decode a data set and calibrate a filter on it."""
+    """Read the real faces at `path`, and build a filter that rejects generated images resembling the training ones."""
     faces = open_dataset(path, resolution=resolution)
     return calibrate_filter(faces, holdout_share=holdout_share, false_match_rate=false_match_rate, kind=kind)
 

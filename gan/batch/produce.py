@@ -135,10 +135,10 @@ def _check(
 def _cluster(
     engine: Engine, selection: Selection, options: ProduceOptions, on_progress: Progress, *, is_final: bool
 ) -> tuple[Clustering, EncodedImages | None]:
-    """Cluster the selected images, and return the clustering with the images encoded as PNG.
+    """Cluster the batch's images and, to save time, encode them as PNG meanwhile.
 
-    Encoding runs in parallel with clustering. It is skipped, and the second result is None, if the pixels
-    will still change (`is_final` is false) or if small clusters may be dropped.
+    Returns the clustering and the encoded images. The latter are None if encoding has to wait: because the
+    pixels will still change (`is_final` is false), or because small clusters may be dropped.
     """
     on_progress("cluster", 0, 1)
     clusters = _in_thread(
@@ -155,7 +155,10 @@ def _cluster(
 def _embed_watermarks(
     selection: Selection, seed: bytes, watermarks: Watermarks, on_progress: Progress
 ) -> tuple[Selection, int]:
-    """Watermark each selected image. Return the updated selection and the number of images left unwatermarked."""
+    """Embed a watermark in each image of the batch.
+
+    Returns the selection with the new pixels, and the number of images in which embedding failed.
+    """
     images, failed = selection.images.copy(), 0
     for number, index in enumerate(selection.indices):
         try:

@@ -54,7 +54,11 @@ def describe_batch(
     device: Device,
     release_filter: ReleaseFilter | None,
 ) -> tuple[StageRecord, ...]:
-    """Return all stage records to submit for a batch, in order: the model's, then the batch's own."""
+    """Return the provenance records that say how a batch was made, in the order in which they must be submitted.
+
+    The records of the generator come first, unless they are already on the chain. Those of generating,
+    filtering and clustering the images follow.
+    """
     known = () if options.model_statement else model_stages
     model = options.model_statement or find_label(known, StageType.TRAINING)
     generation = _generation_record(
@@ -178,7 +182,10 @@ def clustering_record(clustering: Clustering, options: ClusteringOptions, source
 
 
 def histogram(sizes: NDArray[np.int64]) -> str:
-    """Format cluster sizes as ascending `size:count` pairs. Sizes are binned if the text exceeds `MAX_VALUE_BYTES`."""
+    """Summarise how many clusters have each size, as text such as `3:10 4:7` (ten clusters of 3 images, seven of 4).
+
+    If that text is too long for a provenance record, ranges of sizes are counted instead.
+    """
     values, counts = np.unique(sizes, return_counts=True)
     text = " ".join(f"{size}:{count}" for size, count in zip(values.tolist(), counts.tolist(), strict=True))
     if len(text) <= MAX_VALUE_BYTES:

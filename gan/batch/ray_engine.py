@@ -36,7 +36,10 @@ Rows = dict[str, NDArray[Any]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RayWork:
-    """The settings that are sent to every Ray worker. They name files instead of containing them."""
+    """The job description that is sent to every Ray worker.
+
+    It has the paths of the generator and the data set, which each worker loads for itself.
+    """
 
     generator: Path
     digest: bytes

@@ -49,7 +49,10 @@ class ReleaseFilter(Protocol):
         """Decide which of the uint8 images (N, H, W, 3) may be released."""
 
     def facts(self) -> dict[str, object]:
-        """Return the thresholds and measured rates for the `filter` stage record. They describe no single face."""
+        """Return the filter's thresholds and measured error rates, which are published in the batch's provenance.
+
+        They reveal nothing about any single face.
+        """
 
 
 class ImageEmbedder(Protocol):
@@ -61,7 +64,11 @@ class ImageEmbedder(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PixelEmbedder:
-    """Maps pixels to unit vectors by PCA, whitened by the variation between images of the same person."""
+    """Maps face images to unit vectors, for comparing them without a neural network.
+
+    It projects the pixels onto their principal components. Directions in which photographs of the same person
+    vary get less weight (whitening).
+    """
 
     mean: Floats
     matrix: Floats
@@ -151,7 +158,11 @@ class ReferenceFilter:
         }
 
     def _enrol(self, training: FaceSet) -> tuple[ImageEmbedder, Floats]:
-        """Return the embedder, and the embeddings of the training faces followed by those of their mirror images."""
+        """Prepare the training faces for comparison with generated images.
+
+        Returns the object that maps images to feature vectors, and the vectors of all training faces and
+        their mirror images.
+        """
         embedder = PixelEmbedder.fit(training)
         views = (training.images, training.images[:, :, ::-1])
         return embedder, np.concatenate([embedder.embed(images) for images in views])

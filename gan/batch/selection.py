@@ -34,7 +34,7 @@ class Selection:
     """Number of images that were dropped because their clusters were too small."""
 
     def without(self, gone: NDArray[np.bool_]) -> Selection:
-        """Return a selection without the images where `gone` (N,) is true, and count those as withheld."""
+        """Return a copy without the images that the mask `gone` (N,) marks, adding their number to `withheld`."""
         return replace(
             self,
             indices=tuple(np.asarray(self.indices, dtype=np.int64)[~gone].tolist()),
@@ -51,10 +51,12 @@ def select_images(
     duplicate_rms: float = DEFAULT_RMS_LEVELS,
     on_progress: Progress = lambda *_: None,
 ) -> Selection:
-    """Take candidates from index 0 on until `count` images pass the filter and are no duplicates.
+    """Generate images until `count` of them are fit for a batch.
+
+    Images that resemble a training face or repeat an earlier image are dropped. Generation starts at index 0.
 
     Raises:
-        FilterError: so few pass that something must be wrong.
+        FilterError: so few images pass that something must be wrong.
     """
     images: Pixels | None = None
     indices = np.empty(0, dtype=np.int64)

@@ -175,7 +175,10 @@ def merge_small(
 def withhold_small(
     labels: NDArray[np.int64], centroids: Floats, *, least: int
 ) -> tuple[NDArray[np.int64], Floats]:
-    """Label the images of clusters with fewer than `least` members `WITHHELD`, and renumber the other clusters from 0."""
+    """Drop the clusters with fewer than `least` images, and return the new labels and centroids.
+
+    The images of those clusters get the label -1 (`WITHHELD`). The remaining clusters are renumbered from 0.
+    """
     kept = np.bincount(labels, minlength=len(centroids)) >= max(1, least)
     numbers = np.where(kept, np.cumsum(kept) - 1, WITHHELD)
     return numbers[labels].astype(np.int64), centroids[kept]

@@ -20,7 +20,10 @@ POINTS_IN_MEMORY_BYTES = 256 * 2**20
 """Size limit for keeping the images' PCA coordinates in memory. Larger arrays go to a temporary file."""
 
 MIN_ROWS_PER_COMPONENT = 4
-"""The sparse eigensolver is used if the matrix has at least this many rows for each wanted component."""
+"""Decides how PCA is computed: SciPy's partial eigensolver is used only if few components are wanted.
+
+The matrix to decompose must have at least this many rows for each wanted component.
+"""
 
 Floats = NDArray[np.float32]
 

@@ -16,7 +16,7 @@ from .feature_space import Floats
 
 MINI_BATCH = 4_096
 LEAST_STEPS = 120
-"""Passes over the points are repeated until k-means has seen this many mini-batches."""
+"""The minimum number of mini-batch updates in k-means. A small set of points is passed over repeatedly to reach it."""
 MAX_PASSES = 100
 FAISS_PASSES = 20
 FAISS_POINTS_PER_CLUSTER = 256
@@ -26,7 +26,10 @@ CHOICES = (8, 16, 32, 64, 125, 250, 500)
 LEAST_POINTS_PER_CLUSTER = 8
 CHOICE_SAMPLE = 4_000
 KEPT_GAIN = 0.9
-"""An automatically chosen cluster count must explain this share of the variance that the largest choice explains."""
+"""The threshold for choosing the number of clusters automatically.
+
+The chosen number must explain at least this share of the variance that the largest candidate number explains.
+"""
 
 
 class KMeansBackend(StrEnum):
@@ -94,11 +97,11 @@ def nearest_centroids(points: Floats, centroids: Floats) -> NDArray[np.int64]:
 
 
 def choose_clusters(points: Floats, *, random_state: int) -> int:
-    """Return the smallest number of clusters in `CHOICES` that explains nearly as much variance as the largest.
+    """Choose how many clusters to sort `points` into.
 
-    Faces lie on a continuum, so the silhouette and similar scores fall steadily with the number of clusters
-    and would always pick the smallest. Instead, the explained variance (1 - inertia / total, on a sample)
-    must reach `KEPT_GAIN` of the largest choice's.
+    It runs k-means on a sample for each candidate number. The result is the smallest number that explains
+    nearly as much variance (`KEPT_GAIN`) as the largest one. The silhouette and similar scores are of no use
+    here: faces lie on a continuum, so those scores would always pick the smallest number.
     """
     draw = np.random.Generator(np.random.Philox(random_state))
     count = min(len(points), CHOICE_SAMPLE)

@@ -42,7 +42,11 @@ def describe_split_fault(known: Mapping[str, object], faces: FaceSet) -> str | N
 
 
 def differences(known: Mapping[str, object], found: Mapping[str, object]) -> tuple[str, str]:
-    """Format the differing fields of two data set descriptions: (recorded, current). Both are "" if none differ."""
+    """Describe how a data set differs from the one that a training run recorded, for an error message.
+
+    Returns two strings: the differing fields with their recorded values (`known`), and with their present
+    values (`found`). Both are empty if nothing differs.
+    """
     names = [
         name
         for name in sorted(known.keys() | found.keys())

@@ -52,7 +52,10 @@ COEFFICIENT_BYTES: Final = MappingProxyType({0: 6, 1: 4, 2: 3})
 MOST_COEFFICIENT_BYTES: Final = 8
 
 SHRUNK_COPIES: Final = 3
-"""Number of shrunk copies that are in memory next to the decoded image: converted, rotated and cropped."""
+"""For estimating memory use: how many downscaled copies of a large image exist at once while it is decoded.
+
+There is one each after converting, rotating and cropping.
+"""
 
 LONG_SAMPLES: Final = frozenset({"I", "F"})
 """Pillow's modes for 32-bit greyscale images: integer and floating point."""
@@ -61,7 +64,7 @@ SHRINKING: Final = (1, 2, 4, 8)
 """Factors by which a JPEG can be shrunk while it is decoded."""
 
 STRIP_ROWS: Final = 16
-"""Number of output rows that are computed at a time when a large image is shrunk."""
+"""A large image is downscaled in horizontal strips, to save memory. Each strip yields this many rows."""
 
 
 def decode_image(name: str, data: bytes, resolution: int | None) -> Pixels:
@@ -142,7 +145,10 @@ def _shrink_factor(size: tuple[int, int]) -> int:
 
 
 def _check_memory(name: str, image: ImageFile, drafted: int) -> None:
-    """Estimate the memory that decoding needs from the header, and raise `DatasetError` if it is too much."""
+    """Raise `DatasetError` if decoding `image` would need too much memory, as estimated from its header.
+
+    `drafted` is the factor by which a JPEG's width and height are reduced while it is decoded.
+    """
     pixels = image.width * image.height
     needed = pixels * DECODER_PIXEL_BYTES.get(image.format or "", PIXEL_BYTES) // drafted**2
     if "progressive" in image.info:
@@ -160,7 +166,10 @@ def _check_memory(name: str, image: ImageFile, drafted: int) -> None:
 
 
 def _tiff_bytes(image: TiffImageFile) -> int:
-    """Return the extra bytes that decoding a TIFF needs: Pillow rotates a full copy and unpacks whole strips or tiles."""
+    """Estimate the temporary memory, in bytes, that Pillow needs to decode a TIFF, besides the image itself.
+
+    Pillow makes a full copy to rotate an image, and decompresses a whole strip or tile at a time.
+    """
     pixels = image.width * image.height
     turned = pixels * PIXEL_BYTES if image.getexif().get(ORIENTATION) in TURNS else 0
     if image.info["compression"] == "raw":

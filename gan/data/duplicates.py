@@ -18,10 +18,11 @@ Floats = NDArray[np.float32]
 
 
 def unique_images(images: Pixels, *, rms_levels: float = DEFAULT_RMS_LEVELS) -> NDArray[np.bool_]:
-    """Return a mask (N,) of the images that differ from every earlier kept one by more than `rms_levels`.
+    """Return a mask (N,) that is true for the images to keep, and false for near duplicates of an earlier one.
 
-    Averaging over cells never increases the root mean square difference (Jensen), so comparing
-    pooled images first loses no pair; only the few pairs left are compared in full.
+    Two images are duplicates if their root mean square pixel difference is at most `rms_levels` (of 255). For
+    speed, small copies are compared first. That misses no pair, because averaging pixels never increases the
+    difference (Jensen's inequality).
     """
     keep = np.ones(len(images), dtype=np.bool_)
     pooled = _pool(images)
@@ -41,7 +42,11 @@ def unique_images(images: Pixels, *, rms_levels: float = DEFAULT_RMS_LEVELS) -> 
 def _near_pairs(
     pooled: Floats, rows: NDArray[np.int64], columns: NDArray[np.int64], rms_levels: float
 ) -> NDArray[np.int64]:
-    """Return the (row, column) pairs of image indices whose downsampled images are within `rms_levels`."""
+    """Find pairs of images that may be duplicates, by comparing their downsampled copies in `pooled`.
+
+    Each image index in `rows` is compared with each in `columns`. Returns the pairs of indices whose root
+    mean square pixel difference is at most `rms_levels`.
+    """
     left, right = pooled[rows], pooled[columns]
     squares, others = (left**2).sum(axis=1), (right**2).sum(axis=1)
     # one product gives |a|² - 2ab + |b|² for all pairs

@@ -34,7 +34,10 @@ class _FileError(FileRejected, DatasetError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class File:
-    """A file of a data set. It can be read only until the iterator that yielded it advances."""
+    """One file in a data set's folder or zip archive.
+
+    Read it before taking the next file from `list_files`, because it may be unreadable afterwards.
+    """
 
     name: str
     """The file's path in the data set, as the standard library decodes it. The digest and the order depend on it."""

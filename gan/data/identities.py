@@ -41,7 +41,10 @@ NAME_ENDS: Final = " _.-"
 """Characters that separate a person's name from the rest of a file or folder name."""
 
 MAX_IMAGES_PER_PERSON: Final = 500
-"""Maximum mean number of images per folder at which each folder may still be assumed to hold one person."""
+"""A limit for guessing that a data set has one folder per person.
+
+If the folders hold more images than this on average, they are not taken for people.
+"""
 
 
 class IdentityResolver:
@@ -91,10 +94,11 @@ class IdentityResolver:
         return {image: who for image, who in identities.items() if who}
 
     def name(self, paths: Sequence[str], copies: Sequence[tuple[str, int]] = ()) -> tuple[str, ...]:
-        """Return the person in each image, or "" if unknown, and add warnings to the ingest statistics.
+        """Return the name of the person in each image of `paths`, or "" where it is unknown.
 
-        `copies` has the path of each duplicate and the index of its original. An unnamed original gets the
-        identity of its duplicate.
+        `copies` lists the files that were skipped as duplicates, each with the position of its original in
+        `paths`. An original without a name takes that of its duplicate. Warnings go into the data set's
+        statistics.
         """
         has_tables = bool(self._tables or self._celeba)
         every = [*paths, *(path for path, _ in copies)]
@@ -139,23 +143,30 @@ def _is_header(columns: Columns) -> bool:
 
 
 def _normalise_name(name: str) -> str:
-    """Normalise a person's name, so that two spellings cannot end up on different sides of a split."""
+    """Normalise the case, spacing and Unicode form of a person's name.
+
+    Otherwise one person could count as two, and end up in both the training and the held-out set.
+    """
     plain = " ".join(unicodedata.normalize("NFKC", name).casefold().split())
     return re.sub(r"^(\d+)\.0+$", r"\1", plain)  # pandas writes 7.0 where a column has gaps
 
 
 def _by_names_of_files(paths: Sequence[str]) -> list[str]:
-    """Return each image's folder name if files there start with that name, as in the LFW data set, otherwise ""."""
+    """Guess the person in each image from paths such as `Ann/Ann_01.jpg`, as the LFW data set has them.
+
+    A folder counts as a person if a file in it starts with the folder's name. Images in other folders get "".
+    """
     places = [(place.parent.name, place.name) for place in map(PurePosixPath, paths)]
     people = {who for who, file in places if file.startswith(tuple(who + sign for sign in NAME_ENDS))}
     return [who if who in people and not NO_PERSON.fullmatch(who) else "" for who, _ in places]
 
 
 def _by_numbering(paths: Sequence[str]) -> list[str]:
-    """Guess each image's person from its folder name, if file numbering restarts in each folder.
+    """Guess the person in each image from paths such as `Ann/1.jpg` and `Bob/1.jpg`.
 
-    Without such numbering, every result is "". The same applies if the parent folders differ too, because
-    either level could then name the people (`Ann/summer`, `aligned/Ann`).
+    Folders count as people if the same file names recur in most of them. Otherwise every image gets "". No
+    guess is made either if the folders have different parents, because either level could then name the
+    people (`Ann/summer`, `aligned/Ann`).
     """
     places = [PurePosixPath(path) for path in paths]
     people = {place.parent.name for place in places}
@@ -174,5 +185,5 @@ def _by_numbering(paths: Sequence[str]) -> list[str]:
 
 
 def _may_be_person(folder: str) -> bool:
-    """Return False for a folder that is named like a part of a data set, such as `vggface2_train`."""
+    """Return whether a folder's name could be that of a person. `vggface2_train`, for example, could not."""
     return not any(map(NO_PERSON.fullmatch, re.split(f"[{NAME_ENDS}]", folder)))

@@ -61,7 +61,7 @@ class IngestStatistics:
         self.left_out[kind] += 1
 
     def leave_file(self, path: str) -> None:
-        """Count a file that is not an image as left out, grouped by its suffix."""
+        """Count a file that was skipped because it is not an image. Such files are tallied by suffix."""
         ending = PurePosixPath(path).suffix.lower()
         self.leave(f"{ending} files" if _ENDING.fullmatch(ending) else OTHER)
 

@@ -17,9 +17,10 @@ from ...media.files.file_names import comparable_path
 from .decoding import Pixels
 
 CONTRAST_SHARE: Final = 1 / 8
-"""Largest RMS difference of a duplicate, as a share of the original's standard deviation.
+"""How much two images may differ and still count as duplicates.
 
-That is about 7 grey levels for a face, and 0 for an image of one colour.
+The limit applies to their root mean square pixel difference, as a share of the standard deviation of the
+original's pixels. That is about 7 grey levels for a face, and 0 for an image of one colour.
 """
 
 NAMESAKES_MAX: Final = 4
@@ -35,7 +36,11 @@ class DuplicateIndex:
         self._by_name: dict[str, list[int]] = defaultdict(list)
 
     def place(self, path: str, frame: Pixels) -> int:
-        """Return the number of the image that `frame` duplicates. If it is new, add it and return its new number."""
+        """Look up the decoded image `frame` among the images seen so far, and add it if it is new.
+
+        Images are numbered in the order in which they were added. Returns the number of the earlier image
+        that `frame` duplicates, or else the number that `frame` gets.
+        """
         pixels = hashlib.sha256(frame.tobytes()).digest()
         if pixels in self._by_pixels:
             return self._by_pixels[pixels]

@@ -14,7 +14,10 @@ from torch.nn import functional
 from .config import ExpressionConfig
 
 MIN_DEVIATION = 8.0
-"""Smallest standard deviation, in grey levels, by which an image is divided, so that flat images stay flat."""
+"""The smallest divisor, in grey levels, when an image is normalised by its standard deviation.
+
+It keeps the noise in an almost uniform image from being amplified.
+"""
 
 
 def standardize(images: Tensor) -> Tensor:

@@ -41,10 +41,11 @@ class LoadedClassifier:
     path: Path
 
     def require_data(self, digest: str, *, of: str) -> None:
-        """Raise `ConfigError` unless the classifier was trained on the data set with this digest.
+        """Check that this classifier was trained on the data set with the hash `digest`, or raise `ConfigError`.
 
-        `of` names the run or classifier that `digest` comes from, for the error message. A classifier's file
-        records only one data set, which `evaluate` needs in order to recognise the validation images.
+        Classifiers that are combined or trained further must share one data set: a classifier's file records
+        only one, from which `evaluate` recognises the validation images. `of` names the other run or
+        classifier in the error message.
         """
         if self.training_digest != digest:
             raise ConfigError(f"{self.path} was trained on other data than {of}")

@@ -130,7 +130,10 @@ class ExpressionConfig:
     erase_pixels: int
     """Maximum side length, in pixels, of the rectangle that data augmentation erases."""
     small_crop: int
-    """Side length in pixels of the smaller, cheaper input that is used until the learning rate starts to fall."""
+    """Side length in pixels of the smaller images that the network gets early in training, to save time.
+
+    Training switches to the full size when the learning rate starts to fall.
+    """
     ema_half_life_images: int
     """Half-life of the weights' moving average, in training images. 0 disables averaging."""
     bf16: bool
@@ -158,7 +161,10 @@ class ExpressionConfig:
 
     @property
     def decay_start_images(self) -> int:
-        """Number of images after which the learning rate falls. Before that, the run's length has no effect."""
+        """The number of training images after which the learning rate starts to fall.
+
+        Up to that point, runs of different total length take the same steps.
+        """
         return round(self.total_images * (1.0 - self.decay_share))
 
     def side_at(self, images_seen: int) -> int:

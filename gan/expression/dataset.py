@@ -51,7 +51,10 @@ __all__ = [
 
 UNLABELLED: Final = -1
 SELECTION_BYTES: Final = 26
-"""A training image moves to the validation split if its hash's first byte is below this, which is about 10%."""
+"""Picks about 10% of the training images for validation, in a data set that has no validation split.
+
+An image is picked if the first byte of its hash is below this value.
+"""
 
 FER_TABLES: Final = ("fer2013.csv", "icml_face_data.csv")
 
@@ -182,8 +185,8 @@ def _side(usage: str) -> TrainingSplit:
 def _files(path: Path, census: IngestStatistics) -> Iterator[File]:
     """List the files of an expression data set, which is a folder, a zip archive or a single CSV table.
 
-    FERPlus's table has only labels, so it is followed by the FER2013 pixel table from the same folder, if
-    any.
+    The FERPlus table has only labels, for the images of the FER2013 table. If `path` is the former, the
+    latter is listed too, provided that it is in the same folder.
     """
     if not path.is_file() or path.suffix.lower() != TABLE_SUFFIX:
         return list_files(path, census)
@@ -202,9 +205,10 @@ def _take_table(
     *,
     need_labels: bool,
 ) -> bool:
-    """Read a CSV file that stores one image per row, adding the images to `intake` and their labels to `labels`.
+    """Load the images of a CSV file that stores one image's pixels in each row, as the FER2013 data set does.
 
-    Returns False if `file` is not such a table.
+    The images are added to `intake`, and their labels to `labels`. Returns False if `file` is not such a
+    table.
     """
     rows = read_faces(file)
     if rows is None:
@@ -223,10 +227,11 @@ def _take_table(
 def _labels_of(
     intake: ImageLoader, labels: LabelResolver, rows: Mapping[int, ExpressionLabel]
 ) -> list[ExpressionLabel]:
-    """Return the label of each image in `intake`.
+    """Return the expression label of each image that `intake` has loaded.
 
-    `rows` has the labels of images from CSV pixel tables, by image index. FERPlus's votes override these, if
-    present. All other images are looked up in `labels` by their path.
+    Images from rows of a CSV table have their labels in `rows`, by image number. If the data set includes
+    FERPlus, a relabelling of those rows, its labels are used instead. Image files are looked up in `labels`
+    by path.
     """
     if rows and labels.votes:
         if len(rows) != len(labels.votes):
@@ -241,12 +246,18 @@ def _labels_of(
 
 
 def _without_undecided(faces: LabelledFaces) -> LabelledFaces:
-    """Drop the faces that have no class, and count them as left out."""
+    """Drop the faces that have no expression label, for example because the annotators disagreed.
+
+    They are counted as skipped in the data set's statistics.
+    """
     return _without(faces, faces.labels == UNLABELLED, UNDECIDED)
 
 
 def _without_copies_of_rows(faces: LabelledFaces, rows: Mapping[int, ExpressionLabel]) -> LabelledFaces:
-    """Drop image files that duplicate a row of a pixel table, such as those that FERPlus's script exports."""
+    """Drop image files whose pixels were also loaded from a row of a CSV table.
+
+    This happens if a data set has both the FER2013 table and the PNG files that were exported from it.
+    """
     if len(rows) in {0, len(faces)}:
         return faces
     keys = [(image.tobytes(), _side(usage)) for image, usage in zip(faces.images, faces.usages, strict=True)]

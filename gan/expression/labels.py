@@ -99,23 +99,29 @@ def _usage_as_a_whole(name: str) -> str:
 
 
 def usage_by_name(name: str) -> str:
-    """Return the split in a name such as `Test Set` or `fer_train.csv`, or "" if it has none or several."""
+    """Guess from a file or folder name, such as `fer_train.csv`, which split of the data set it holds.
+
+    The splits are training, validation and test. Returns "" if the name mentions none or several.
+    """
     usages = set(map(_usage_as_a_whole, re.findall(r"[^\W\d_]+", name))) - {UNKNOWN_USAGE}
     return _usage_as_a_whole(name) or (usages.pop() if len(usages) == 1 else UNKNOWN_USAGE)
 
 
 def usage_by_folder(path: str) -> str:
-    """Return an image's split from the names of its folders, such as `train`, or else from its file name."""
+    """Guess from an image's path whether it is for training, validation or testing.
+
+    Folder names such as `train` decide first, and then the file name.
+    """
     *folders, name = PurePosixPath(path).parts
     known = map(usage_by_name, (*reversed(folders), name))
     return next(filter(None, known), UNKNOWN_USAGE)
 
 
 def row_label(file: File, row: CsvRow) -> ExpressionLabel:
-    """Return the class, and the split if there is one, of a table row.
+    """Read a face's expression, and its split (such as training or test), from a row of a label table.
 
     Raises:
-        DatasetError: the class is unknown, or named twice and differently.
+        DatasetError: the expression is unknown, or two columns name different ones.
     """
     words = [word for word in map(row.cells.get, CLASS_COLUMNS) if word]
     numbers = set(map(class_number, words))
@@ -129,7 +135,10 @@ def row_label(file: File, row: CsvRow) -> ExpressionLabel:
 
 
 def read_votes(file: File) -> Iterator[CsvRow] | None:
-    """Return the rows of FERPlus's table of votes, or None for any other file."""
+    """Return the rows of `file` if it is the FERPlus table, and otherwise None.
+
+    That table has the votes of several annotators on the expression of each face in the FER2013 data set.
+    """
     return read_table(file, _VOTE_COLUMNS.issubset) if file.path.lower().endswith(".csv") else None
 
 
@@ -206,7 +215,11 @@ def _resolve_label(path: str, row: ExpressionLabel | None) -> ExpressionLabel:
 
 
 def _majority_label(file: File, row: CsvRow) -> ExpressionLabel:
-    """Return the label with most FERPlus votes. Its class is None on a tie, or if it is not one of the seven."""
+    """Return the expression that most annotators voted for in a row of the FERPlus label table.
+
+    The label has no class number if the vote is tied, or if the winner is not one of the classifier's seven
+    classes.
+    """
     try:
         votes: Mapping[str, int] = {name: int(row.cells.get(name) or 0) for name in VOTES}
     except ValueError as error:

@@ -59,5 +59,8 @@ def _read(file: File, row: CsvRow) -> PixelRow:
 
 
 def _usage_of_table(file: File) -> str:
-    """Derive a table's split from its path, for tables such as Kaggle's `train.csv` that have no column for it."""
+    """Guess from a CSV table's path whether its faces are for training, validation or testing.
+
+    This is for tables such as Kaggle's `train.csv`, which have no column that says so.
+    """
     return usage_by_name(PurePosixPath(file.path).name) or usage_by_folder(file.path)

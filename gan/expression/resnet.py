@@ -44,7 +44,10 @@ class ResNetTrunk(nn.Module):
         return cast("Tensor", self.stages(functional.relu(self.pool(self.stem(images)))))
 
     def take(self, weights: Mapping[str, Tensor]) -> None:
-        """Load the weights of a whole ResNet-18 for colour images, by torchvision's names."""
+        """Initialise this network from the weights of a pretrained ResNet-18, keyed by torchvision's layer names.
+
+        The first layer's three colour channels are added up, because the input here is greyscale.
+        """
         mean, variance, scale, shift = (
             weights[f"bn1.{name}"] for name in ("running_mean", "running_var", "weight", "bias")
         )

@@ -31,7 +31,10 @@ from .resnet import ResNetTrunk
 
 BETA2 = 0.99
 EMA_RAMP = 0.1
-"""Early in training, the weight average's half-life is at most this share of the images seen."""
+"""Limits the half-life of the weights' moving average to this share of the images trained on so far.
+
+The average thus forgets the random initial weights quickly.
+"""
 
 
 class ExpressionTrainer:

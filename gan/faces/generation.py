@@ -113,7 +113,10 @@ class Renderer:
                 yield index, images[index % self.micro_batch]
 
     def render_micro_batches(self, blocks: Sequence[int]) -> Iterator[Pixels]:
-        """Yield the micro-batches with these numbers in order, rendering a few ahead in worker threads."""
+        """Yield the generated images one micro-batch (the images of one generator call) at a time.
+
+        `blocks` has the numbers of the wanted micro-batches. Worker threads render the next few in advance.
+        """
         waiting: deque[Future[Pixels]] = deque()
         with ThreadPoolExecutor(self._workers, thread_name_prefix="render") as pool:
             try:
@@ -127,7 +130,7 @@ class Renderer:
                 pool.shutdown(wait=True, cancel_futures=True)
 
     def render_micro_batch(self, block: int) -> Pixels:
-        """Render all images (m, H, W, 3) of micro-batch number `block`."""
+        """Call the generator once, and return its m images (m, H, W, 3), those from index `block` * m on."""
         start = block * self.micro_batch
         latents = latent_batch(self.seed, range(start, start + self.micro_batch), self._dimension)
         with torch.inference_mode(), _fixed_threads():
@@ -155,7 +158,7 @@ def image_name(index: int) -> str:
 
 
 def describe_object(data: bytes) -> ImageObject:
-    """Return the manifest entry of a PNG file's bytes."""
+    """Return a PNG file's SHA-256 and size, as the batch's list of files (its manifest) records them."""
     return ImageObject(file_hash=hashlib.sha256(data).digest(), size_bytes=len(data))
 
 

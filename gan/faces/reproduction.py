@@ -72,7 +72,10 @@ def _generator(model: bytes, checkpoint: Path | None) -> LoadedGenerator:
 
 
 def _watermarked(image: Any, code: bytes, reader: TrustMarkReader) -> Iterator[Any]:
-    """Yield a copy of `image` that carries the watermark `code`, for each installed method that can embed it."""
+    """Yield watermarked copies of `image`, one for each kind of watermark that it may have been registered with.
+
+    The kinds are facechain's own and, if its models are available, TrustMark. `code` is the payload to embed.
+    """
     with suppress(MarkError):
         yield embed_in(image, code)
     trustmarks = reader.open() if min(image.shape[:2]) >= LEAST_SIDE else None

@@ -1,7 +1,8 @@
-"""DINOv2-small (Oquab et al. 2023), loaded by transformers from published files that are known by their hashes.
+"""Load the pretrained network DINOv2-small (Oquab et al. 2023), whose features are used to evaluate generators.
 
-It is the network that no generator may learn from, so that its distances stay honest. Its module is private, it runs in
-inference mode on arrays of pixels, and the import contracts keep training code from importing this package.
+No generator may be trained against this network, so that it stays an independent judge. It is therefore
+exposed only as a function without gradients, and import rules keep training code from importing this package.
+Its files are checked against their published hashes.
 """
 
 from __future__ import annotations

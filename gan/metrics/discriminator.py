@@ -1,10 +1,11 @@
-"""Evaluate the discriminator as a classifier of held-out real faces and newly generated ones.
+"""Measure how well the discriminator tells held-out real faces from newly generated ones.
 
-A discriminator that is fooled half of the time says that the generator has caught up with *it*, not that the faces are
-realistic; the figures are reported because the paper reports them.
+The figures are reported because the PPSA-GAN paper reports them. A discriminator that is fooled half of the
+time shows only that the generator has caught up with it, not that the faces are realistic.
 
-A relativistic loss looks at differences of scores alone, so that no score means "real" by itself. The threshold of its matrix is
-then set where both kinds of errors are equally frequent on one half of the images, and the matrix counts the other half.
+A relativistic loss trains only on differences of scores, so no fixed score separates real from fake. Half of
+the images are then used to find the threshold at which both kinds of errors are equally frequent. The
+confusion matrix is counted on the other half.
 """
 
 from __future__ import annotations
@@ -132,7 +133,10 @@ def evaluate_discriminator(
 
 
 def equal_errors(on_real: Scores, on_fake: Scores) -> float:
-    """Return the threshold at which the error rates on real and on generated faces are equal."""
+    """Return the discriminator score at which real and generated faces are misclassified equally often.
+
+    `on_real` and `on_fake` are the discriminator's scores for the two kinds of faces.
+    """
     candidates = np.unique(np.concatenate([on_real, on_fake]))
     missed = np.searchsorted(np.sort(on_real), candidates, side="right") / len(on_real)
     passed = 1 - np.searchsorted(np.sort(on_fake), candidates, side="right") / len(on_fake)

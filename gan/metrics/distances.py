@@ -1,7 +1,8 @@
-"""Distances between two sets of features, and the scores of one set.
+"""Metrics that compare generated with real images through their features in a pretrained network.
 
-Kernel distance and Inception score are torch-fidelity's; precision, recall, density and coverage are prdc's. The Fréchet
-distance is `frechet.frechet_distance`, checked against torch-fidelity's in the tests.
+The kernel distance and the Inception score are computed by the package torch-fidelity. Precision, recall,
+density and coverage are computed by the package prdc. The Fréchet distance comes from
+`frechet.frechet_distance`, which the tests check against torch-fidelity.
 """
 
 from __future__ import annotations
@@ -19,11 +20,18 @@ from .frechet import frechet_distance
 from .measure import MetricResult, bootstrap_deviation, normal_interval, wilson
 
 FID_LEAST = 10_000
-"""With fewer images than this, a Fréchet distance has an upward bias that is larger than relevant differences."""
+"""A Fréchet distance that is measured on fewer images than this gets a warning.
+
+Small samples inflate the distance by more than the differences that one wants to measure.
+"""
 KID_SUBSETS = 100
 KID_SUBSET_MAX = 1_000
 KID_LEAST_APART = 2
-"""The smaller set is at least this many times the size of a KID subset. Otherwise all subsets would be the same."""
+"""The kernel Inception distance (KID) is averaged over random subsets of two sets of images.
+
+A subset has at most the size of the smaller set divided by this number. Otherwise all subsets would be the
+same.
+"""
 INCEPTION_SPLITS = 10
 NEIGHBOURS = 5
 """Number of nearest neighbours for precision, recall, density and coverage, as in Naeem et al. 2020."""

@@ -45,7 +45,10 @@ DLIB_FILE = face_embedding.FILE
 DLIB_SIDE = face_embedding.SIDE
 DLIB_RESIZER = "pillow-bicubic-150"
 DLIB_BATCH = 8
-"""Batch size for dlib's network, ResNet-18 and DINOv2. The `DLIB_` constants are released names."""
+"""Number of images per forward pass in dlib's network, ResNet-18 and DINOv2.
+
+The name mentions only dlib, and is kept for compatibility.
+"""
 
 Floats = NDArray[np.float64]
 OnImages = Callable[[int], object]

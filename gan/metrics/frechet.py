@@ -1,7 +1,7 @@
-"""Fréchet distance between two sets of images in the features of a public network.
+"""Compute the Fréchet distance between two sets of images, from their features in a pretrained network.
 
-Reported under the extractor's own name (`fd_efficientnet_lite0`), never as FID: the numbers of
-other extractors, sizes, resizers and splits do not compare.
+The metric is named after the network (`fd_efficientnet_lite0`) and is never called FID. Values are not
+comparable if the network, the number of images, the resizing or the data split differ.
 """
 
 from __future__ import annotations

@@ -84,9 +84,10 @@ def bootstrap_deviation(
     rounds: int,
     draw: np.random.Generator,
 ) -> float:
-    """Estimate the standard deviation of a two-sample statistic by bootstrapping both samples (Efron 1979).
+    """Estimate the standard error of a metric that compares two sets of images, by the bootstrap (Efron 1979).
 
-    Only the deviation is taken: a resample has fewer distinct images, which shifts distances upwards.
+    `statistic` is called `rounds` times, with the indices of a random resample of each set. Only the spread
+    of its results is used, not their mean: a resample has fewer distinct images, which inflates distances.
     """
     values = [
         statistic(draw.integers(sizes[0], size=sizes[0]), draw.integers(sizes[1], size=sizes[1]))

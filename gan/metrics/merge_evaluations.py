@@ -21,10 +21,10 @@ MATCHING_FIELDS: Final = ("generator_sha256", "data_sha256", "split", "resizer",
 
 
 def join_earlier(found: Evaluation, earlier: Mapping[str, Any]) -> Evaluation:
-    """Return the evaluation `found`, preceded by those metrics of `earlier` that it does not have itself.
+    """Return the new evaluation `found`, extended with the metrics that only the evaluation `earlier` has.
 
     Raises:
-        ReportError: the document is damaged, or of another generator, data set, split or seed.
+        ReportError: `earlier` is damaged, or is of another generator, data set, split or seed.
     """
     for name in MATCHING_FIELDS:
         if earlier.get(name) != found.facts[name]:

@@ -1,8 +1,8 @@
-"""Compare generated and real images by the pixel statistics that the paper reports, with effect sizes.
+"""Compare generated and real images by the pixel statistics that the PPSA-GAN paper reports.
 
-UACI (unified average changing intensity, Wu et al. 2011) is the mean absolute difference of two images, in percent
-of the range. The paper gives it for pairs of one kind as if it spoke for privacy; beside each other the three kinds of pairs
-show what it can say.
+One of them is UACI (unified average changing intensity, Wu et al. 2011): the mean absolute difference of two
+images, in percent of the pixel range. The paper reports it for one kind of pair, as evidence of privacy. Here
+it is measured for real-real, real-fake and fake-fake pairs, so that the values can be compared.
 """
 
 from __future__ import annotations
@@ -71,7 +71,11 @@ def compare_statistics(generated: Pixels, real: Pixels) -> list[MetricResult]:
 
 
 def compare_pairs(generated: Pixels, real: Pixels, *, seed: int) -> list[MetricResult]:
-    """Return the UACI of random real-real, real-fake and fake-fake pairs, and effect sizes against real-real."""
+    """Measure how much the pixels of two random images differ: two real ones, two generated ones, or one of each.
+
+    Returns the mean absolute difference (UACI) for each kind of pair, and its effect size relative to real
+    pairs.
+    """
     draw = np.random.Generator(np.random.Philox(seed))
     kinds = {
         "real-real": (real, real),

@@ -24,7 +24,10 @@ from .networks import make_generator
 
 FORMAT = "facechain-generator-1"
 METADATA_KEY = "facechain"
-"""The single metadata key of a weights file. safetensors would write several keys in a random order."""
+"""The key under which a weights file stores all its metadata, as one JSON text.
+
+safetensors would write several keys in a random order, which would change the file's hash.
+"""
 GENERATOR_FILE = "generator.safetensors"
 STATE_FILE = "train_state.pt"
 CHECKPOINTS = "checkpoints"
@@ -109,7 +112,10 @@ class LoadedGenerator:
 
     @property
     def missing_images(self) -> int:
-        """The number of scheduled training images not yet shown, for example because a privacy budget ran out."""
+        """How far training fell short of its planned length, in images. It is 0 for a fully trained generator.
+
+        Training can end early, for example because a privacy budget ran out.
+        """
         return max(0, self.config.steps * self.config.batch - self.images_seen)
 
 

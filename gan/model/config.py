@@ -192,11 +192,14 @@ class PrivacyConfig:
     """The privacy budget ε. Training stops before it is exceeded."""
     delta: float = 1e-5
     clip: float = 1.0
-    """Largest Euclidean norm of one record's gradient. Adaptation has a fixed bound instead."""
+    """The Euclidean norm to which DP-SGD clips the gradient of each image or person.
+
+    Runs with `adapt` do not use it, because their bound is fixed.
+    """
     noise_multiplier: float = 0.0
     """Standard deviation of the noise, in units of `clip`. With 0, the smallest that meets the budget is used."""
     fake_steps: int = 0
-    """Extra discriminator updates per step on generated images only. They cost no privacy."""
+    """Extra discriminator updates in each step that use only generated images, and so spend no privacy budget."""
 
     def __post_init__(self) -> None:
         if not self.active:
@@ -253,14 +256,18 @@ class TrainingConfig:
     shift: int = 0
     """Data augmentation: each discriminator input is shifted at random by up to this many pixels."""
     matching_side: int = 0
-    """Side length in pixels to which images are upscaled for feature-moment matching. 0 selects adversarial training."""
+    """Turns on training by matching the mean and covariance of real faces' features in pretrained networks.
+
+    The value is the side length in pixels to which images are upscaled for that. 0 selects adversarial
+    training.
+    """
     adapt: bool = False
     """Whether to train on feature statistics that are computed once from all faces, without a discriminator.
 
     Each face's contribution to the statistics is bounded, so such a run can be differentially private.
     """
     grey: bool = False
-    """With `adapt`: the generator draws grey images from the first step on, for data that has no colour."""
+    """Whether the generator is forced to draw greyscale images, for data without colour. It applies only with `adapt`."""
 
     def __post_init__(self) -> None:
         self._check_start()
@@ -323,7 +330,9 @@ class TrainingConfig:
 
 
 def hash_of_parts(parts: str) -> str:
-    """Combine several space-separated generator hashes into the one hash that `start_sha256` holds.
+    """Return one hash that identifies a set of generators whose averaged weights a training run starts from.
+
+    `parts` has the SHA-256 of each generator file in hex, separated by spaces.
 
     Raises:
         ConfigError: `parts` is not a list of SHA-256 hashes, or has too many.

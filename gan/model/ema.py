@@ -23,7 +23,7 @@ class AveragedModel:
         self._ramp = ramp
 
     def decay(self, images_seen: int, batch: int) -> float:
-        """Return the share of the old average that survives one step of `batch` images."""
+        """Return the weight that the old average keeps after one training step of `batch` images."""
         half_life = min(self._half_life_images, self._ramp * images_seen)
         if half_life <= 0:
             return 0.0

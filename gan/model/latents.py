@@ -1,7 +1,6 @@
-"""Derive the protocol's latent vectors from a seed, for many indices at once.
+"""Derive the generator's input vectors (latents) from a batch's seed, for many images at once.
 
-The definition is `consensus.latent_vectors`; this is the same function over numpy arrays, and a test
-holds the two equal.
+This is a NumPy version of `consensus.latent_vectors`, which defines them. A test checks that both agree.
 """
 
 from __future__ import annotations

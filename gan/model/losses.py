@@ -16,7 +16,10 @@ from .config import LossConfig, LossKind
 Scorer = Callable[[Tensor], Tensor]
 
 MAX_LEAD = 30.0
-"""Cap on a real score minus a fake score, which keeps `exp` finite. Both gradients saturate well before it."""
+"""The most by which a real image's score counts as exceeding a fake's, so that `exp` of the difference is finite.
+
+The gradients of both networks saturate well below it.
+"""
 
 
 def discriminator_loss(
@@ -40,9 +43,11 @@ def generator_loss(config: LossConfig, real: Tensor, fake: Tensor) -> Tensor:
 
 
 def generator_share(real: Tensor, fake: Tensor) -> Tensor:
-    """Return the factors (N,) that convert the discriminator's RpGAN gradient at each fake score to the generator's.
+    """Return the factors (N,) that turn the discriminator's gradients into the generator's, saving a backward pass.
 
-    The two gradients are σ(fake - real) and -σ(real - fake), so their ratio is -exp(real - fake).
+    `real` and `fake` are the discriminator's scores. With the relativistic loss (RpGAN), the discriminator's
+    gradient at a fake score is σ(fake - real) and the generator's is -σ(real - fake). Their ratio is
+    -exp(real - fake).
     """
     return -torch.exp((real - fake).clamp(max=MAX_LEAD))
 

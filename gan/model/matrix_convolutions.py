@@ -24,7 +24,10 @@ KERNEL = 4
 STRIDE = 2
 PADDING = 1
 INPUT_SIDE_MAX = 2 * BASE_RESOLUTION
-"""Largest input side at which the matrix product is faster, except for layers that read or write RGB."""
+"""A convolution is computed as a matrix product only if its input is at most this many pixels wide.
+
+For larger inputs PyTorch's own convolution is faster, except in layers that read or write RGB.
+"""
 
 
 class _Halve(torch.autograd.Function):
@@ -112,9 +115,10 @@ def _patches(fine: Tensor) -> Tensor:
 
 
 def _overlay(patches: Tensor, count: int, side: int) -> Tensor:
-    """Fold patches (N·S·S, 4·4·F) into feature maps (N, F, 2S, 2S), summing where they overlap.
+    """Assemble overlapping 4x4 patches into feature maps, adding up the overlaps. This is the transpose of `_patches`.
 
-    A kernel of 4 covers two pairs of rows and two of columns, and each pair belongs to one position of a grid of S + 1.
+    The shape changes from (N·S·S, 4·4·F) to (N, F, 2S, 2S), where N is `count` and S is `side`. Each patch is
+    added as four 2x2 quarters, since the stride is 2.
     """
     pairs = patches.view(count, side, side, 2, 2, 2, 2, -1)
     padded = patches.new_zeros(count, side + 1, 2, side + 1, 2, pairs.shape[-1])

@@ -1,8 +1,8 @@
-"""A discriminator that looks at images through a network trained on ImageNet, and at their pixels.
+"""A discriminator that judges images by their features in a frozen ImageNet network, as well as by their pixels.
 
-Seen through such features, generated faces differ from photographs in ways that a discriminator of pixels takes hundreds of
-thousands of images to find (Sauer et al. 2021, Kumari et al. 2022). Only small heads learn; spectral and batch normalisation
-hold them instead of R1 and R2.
+Such features reveal flaws that a discriminator on pixels alone needs hundreds of thousands of images to find
+(Sauer et al. 2021, Kumari et al. 2022). Only small scoring networks (heads) are trained. Spectral and batch
+normalisation keep them stable, in place of the R1 and R2 gradient penalties.
 """
 
 from __future__ import annotations

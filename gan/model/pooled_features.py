@@ -9,7 +9,10 @@ from torch.nn import functional
 from .efficientnet import PROJECT, fuse_block, fused, normalized, open_efficientnet
 
 TAPPED_BLOCKS = (3, 6, 8, 10, 12, 14, 16, 18)
-"""Indices of the blocks, out of 21, whose features are used. Each is read before its projection, where it is widest."""
+"""The EfficientNet blocks (out of 21) whose activations are used as features.
+
+Each block is read before its last convolution, where it has the most channels.
+"""
 
 
 class PooledFeatures(nn.Module):
@@ -40,7 +43,7 @@ class PooledFeatures(nn.Module):
         self._tapped.append(inputs[0].mean(dim=(2, 3)))
 
     def forward(self, images: Tensor) -> Tensor:
-        """Return the channel means of the `TAPPED_BLOCKS`, followed by those of the last layer."""
+        """Return one feature vector per image: the mean of each channel, in selected blocks and the last layer."""
         large = functional.interpolate(images.add(1).div(2), size=self._side, mode="bicubic", antialias=True)
         shown = normalized(large.clamp(0, 1))
         self._tapped.clear()

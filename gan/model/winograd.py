@@ -1,9 +1,13 @@
-"""Convolutions of kernel 4, stride 2 and padding 1 with 25 multiplications in the place of 64 (Lavin and Gray 2016).
+"""Speed up 4x4 convolutions of stride 2 and padding 1 with Winograd's algorithm (Lavin and Gray 2016).
 
-Take each 2x2 cell of the padded fine image as one position with four times the channels, and the convolution has kernel 2
-and stride 1: a tile of 4x4 coarse positions depends on 5x5 cells. Along each axis that is a product of polynomials with 4
-and 2 coefficients, which its values at 5 points decide. So both factors are evaluated there, multiplied point by point, and
-interpolated. Halving is the transpose of that. Results differ from the plain layers' by rounding only.
+It needs 25 multiplications instead of 64. The results differ from PyTorch's layers only by rounding.
+
+Each 2x2 cell of the larger (`fine`) feature map, once padded, is treated as one position with four times the
+channels. The convolution then has kernel 2 and stride 1, and a tile of 4x4 positions in the smaller
+(`coarse`) map corresponds to 5x5 cells. Along each axis, the transposed convolution is a product of
+polynomials with 4 and 2 coefficients, and such a product is determined by its values at 5 points. So both
+factors are evaluated at those points, multiplied, and interpolated. The forward convolution is the transpose
+of this.
 """
 
 from __future__ import annotations
@@ -26,7 +30,11 @@ CHANNELS_MIN = 64
 
 
 def _evaluation(terms: int) -> Tensor:
-    """Return the matrix (25, terms²) that evaluates a polynomial in two variables at all pairs of `POINTS`."""
+    """Build a transform matrix of Winograd's algorithm, with shape (25, terms²).
+
+    It treats a grid of `terms` x `terms` numbers as the coefficients of a polynomial in two variables, and
+    evaluates that polynomial at the 5 x 5 interpolation points.
+    """
     powers = [[above**n * below ** (terms - 1 - n) for n in range(terms)] for above, below in POINTS]
     axis = torch.tensor(powers, dtype=torch.float64)
     return torch.kron(axis, axis)
@@ -70,17 +78,24 @@ def _kernel_cells(weight: Tensor) -> Tensor:
 
 
 def _kernel_values(cells: Tensor) -> Tensor:
-    """Transform 2x2 kernels (2·2, A, B) to their values at the 25 interpolation points, (25, A, B)."""
+    """Apply Winograd's kernel transform, which turns each 2x2 kernel into 25 values.
+
+    The shape changes from (2·2, A, B) to (25, A, B), where A and B count channels.
+    """
     return _mapped(_OF_KERNEL, cells).view(-1, *cells.shape[1:])
 
 
 def _mapped(matrix: Tensor, stack: Tensor) -> Tensor:
-    """Multiply `matrix` with the leading axes of `stack`, and flatten the remaining axes into one."""
+    """Return the matrix product of `matrix` and `stack`, after reshaping `stack` to two dimensions that fit."""
     return matrix.to(stack) @ stack.reshape(matrix.shape[1], -1)
 
 
 class _Cut(torch.autograd.Function):
-    """Cuts feature maps (N, F, 8T, 8T) into overlapping tiles of 5x5 cells, with shape (5, 5, N, T, T, 2, 2, F)."""
+    """Cuts feature maps into the overlapping tiles on which Winograd's algorithm works.
+
+    A tile has 5x5 cells of 2x2 positions each. N maps of F channels, with T tiles along each side, change
+    shape from (N, F, 8T, 8T) to (5, 5, N, T, T, 2, 2, F).
+    """
 
     @staticmethod
     def forward(_ctx: Any, fine: Tensor) -> Tensor:
@@ -112,7 +127,11 @@ class _Overlay(torch.autograd.Function):
 
 
 def _cells(padded: Tensor) -> Tensor:
-    """View padded feature maps (N, 8T + 2, 8T + 2, F) as overlapping tiles (5, 5, N, T, T, 2, 2, F)."""
+    """Return a view of padded feature maps as overlapping tiles, each of 5x5 cells of 2x2 positions.
+
+    N maps of F channels, with T tiles along each side, change shape from (N, 8T + 2, 8T + 2, F) to (5, 5, N,
+    T, T, 2, 2, F).
+    """
     count, side, _, channels = padded.shape
     cells = padded.view(count, side // 2, 2, side // 2, 2, channels)
     return cells.unfold(1, CELLS, TILE).unfold(3, CELLS, TILE).permute(6, 7, 0, 1, 3, 2, 4, 5)

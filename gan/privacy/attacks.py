@@ -20,7 +20,10 @@ from .membership import MIN_PEOPLE, Attack, AttackScores, evaluate_attack
 
 BLOCK = 512
 CALIBRATION_SHARE = 1 / 3
-"""Share of the held-out people who serve as references in the calibrated attack. The others are its non-members."""
+"""The share of held-out people whose faces the calibrated membership attack uses as a baseline of strangers.
+
+The attack is tested on the others, as examples of people who were not trained on.
+"""
 NEAREST = "nearest generated image"
 CALIBRATED = "calibrated nearest image"
 DISCRIMINATOR = "discriminator score"
@@ -39,14 +42,15 @@ class Nearest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AttackCalibration:
-    """The held-out faces for the calibrated attack, split into references and non-members.
+    """Held-out faces for the calibrated membership attack, which guesses whether a face was in the training set.
 
-    The references show how close images come to a face by chance. GAN-Leaks trains a second generator for
-    this. Photographs of strangers stand in for a perfect one that never saw the members.
+    The attack needs to know how close an unrelated image comes to a face by chance. GAN-Leaks trains a second
+    generator for that. Here, photographs of strangers (`references`) are used instead. The other held-out
+    faces serve as examples that were not trained on (`non_members`).
     """
 
     references: FaceSet
-    """Faces of people who are used neither as members nor as non-members."""
+    """Faces of strangers, which show how close unrelated images come to a face. The attack is not run on them."""
     non_members: FaceSet
 
 
@@ -126,7 +130,11 @@ def run_attacks(
     discriminator: torch.nn.Module | None,
     device: Device,
 ) -> tuple[Attack, ...]:
-    """Run every attack whose inputs are available, once per image and once per person."""
+    """Run the attacks that guess whether a face was in the training set, and score them per image and per person.
+
+    `members` were trained on, and `non_members` were not. The attacks that need `calibration` or
+    `discriminator` are skipped if that argument is None.
+    """
 
     def by_distance(faces: FaceSet) -> AttackScores:
         return AttackScores(scores=-nearest_images(faces.images, generated).rms, people=people_of(faces))
@@ -156,8 +164,9 @@ def run_attacks(
 
 
 def _calibrated(scored: AttackScores, images: Pixels, strangers: Pixels) -> AttackScores:
-    """Calibrate membership scores by adding each image's RMS distance to its nearest image in `strangers`.
+    """Correct a membership attack's scores for ordinary-looking faces, which are close to many images anyway.
 
-    This corrects for faces that are close to many images anyway (GAN-Leaks, arXiv 1909.03935).
+    Each image's score is raised by its pixel distance (root mean square) to the nearest image in `strangers`.
+    The method is from GAN-Leaks, arXiv 1909.03935.
     """
     return AttackScores(scores=scored.scores + nearest_images(images, strangers).rms, people=scored.people)

@@ -1,7 +1,7 @@
-"""Measure how often a face verifier matches generated faces to training people, compared with real strangers.
+"""Test whether generated faces show people from the training set, with a face recogniser.
 
-Among thousands of training faces a verifier finds a match for many strangers too. Only a generated rate above theirs
-suggests that the generator draws the people it was trained on.
+Among thousands of training faces, a recogniser finds a false match even for many real strangers. So the test
+compares two rates: only if generated faces match more often than strangers do is there a sign of leakage.
 """
 
 from __future__ import annotations

@@ -18,7 +18,7 @@ FALSE_POSITIVE_RATES = (0.001, 0.01)
 RESAMPLINGS = 500
 CONFIDENCE = 0.95
 COARSE_FALSE_POSITIVES = 10
-"""A true positive rate is marked as coarse if it rests on fewer false positives than this."""
+"""An attack's detection rate is flagged as imprecise if its threshold rests on fewer false positives than this."""
 MIN_PEOPLE = 10
 
 Floats = NDArray[np.float64]
@@ -27,7 +27,10 @@ Ints = NDArray[np.int64]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AttackScores:
-    """An attack's scores for the members or for the non-members. A higher score means more likely a member."""
+    """An attack's scores for one group of faces: either training faces (members) or unseen ones (non-members).
+
+    A higher score means that the attack thinks the face more likely to have been trained on.
+    """
 
     scores: Floats
     people: Ints
@@ -179,7 +182,11 @@ class _Ranks:
         return cls(order=order, ends=ends, members=len(members))
 
     def measure(self, members: Floats, non_members: Floats) -> tuple[float, tuple[float, ...]]:
-        """Return the AUC and the true positive rates, given a weight for each member and non-member."""
+        """Return the attack's AUC, and its true positive rate at each reported false positive rate, for one resample.
+
+        The arguments say how often each training face (`members`) and each unseen face occurs in the
+        resample.
+        """
         weights = np.concatenate([members, non_members])[self.order]
         is_member = self.order < self.members
         true = np.append(0.0, np.cumsum(np.where(is_member, weights, 0.0))[self.ends])

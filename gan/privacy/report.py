@@ -49,7 +49,10 @@ PLANTED = 200
 """Number of training faces, each plain and mirrored, that are fed to the release filter to test that it rejects them."""
 
 STATED = ("dp_epsilon", "dp_delta", "dp_unit", DRAWS, NOT_COVERED)
-"""The fields that the `privacy` provenance record copies from the `training` one. A record has room for only a few."""
+"""The details of the privacy guarantee that are copied from a run's training record into its privacy report.
+
+Only these few are copied, because a provenance record on the chain has limited room.
+"""
 
 Step = Callable[[str], object]
 
@@ -91,7 +94,10 @@ class PrivacyReport:
 
     @property
     def bounds(self) -> Mapping[float, float]:
-        """The highest true positive rate that the guarantee, if any, allows at each false positive rate."""
+        """The best that any membership attack can do under the run's differential privacy guarantee, if it has one.
+
+        Maps each false positive rate to the highest possible true positive rate.
+        """
         return _bounds(self.guarantee)
 
     def to_json(self) -> dict[str, object]:
@@ -189,7 +195,10 @@ def report_on(
 
 
 def _check_split(folder: Path, about: Mapping[str, str], faces: FaceSet) -> None:
-    """Raise `PrivacyError` for a run of release 0.1.0 whose held-out faces may have been trained on."""
+    """Raise `PrivacyError` if the run may have trained on faces that it claims to have held out.
+
+    Release 0.1.0 could split a data set wrongly. Attacks on such a run would give misleading results.
+    """
     fault = describe_split_fault(about, faces)
     if fault is None:
         return
@@ -267,7 +276,10 @@ def _duplicate_facts(generated: Pixels) -> dict[str, object]:
 
 
 def _guarantee(stages: tuple[StageRecord, ...]) -> dict[str, str]:
-    """Return the `dp_` details of the training record. They are empty if the run was not differentially private."""
+    """Return a run's differential privacy parameters, such as `dp_epsilon`, from its provenance records.
+
+    The result is empty if the run was not differentially private.
+    """
     details: dict[str, str] = {}
     for record in stages:
         if record.stage_type is StageType.TRAINING:

@@ -40,7 +40,9 @@ class SubmittedPart:
 
 
 def placed_parts(receipt: Mapping[str, Any]) -> tuple[SubmittedPart, ...]:
-    """Return the batch statements of a receipt in order, leaving out those that were not submitted.
+    """Read from a batch's submission receipt which signed statements register its images, in order.
+
+    A large batch needs several. Those that have not been submitted yet are left out.
 
     Raises:
         ReportError: the document is not a receipt.

@@ -189,7 +189,10 @@ class ChecklistStatus:
 
 
 def answers(present: frozenset[str]) -> tuple[ChecklistStatus, ...]:
-    """Return the state of every checklist item, given the keys of `PARTS` that the report contains."""
+    """Return, for each figure and table of the PPSA-GAN paper, whether this report reproduces it.
+
+    `present` names the optional parts of the report, such as "speed", for which there is data.
+    """
     return tuple(_answer(item, present) for item in CHECKLIST)
 
 

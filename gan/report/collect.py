@@ -88,7 +88,10 @@ class ReportData:
     clustered: ClusteringTime | None
     stages: tuple[StageRecord, ...]
     anchored: Mapping[str, Mapping[str, Any]]
-    """The statement id, level and block height of each submitted provenance record, keyed by `identity(record)`."""
+    """Where each submitted provenance record is on the chain: its statement id, confirmation level and block height.
+
+    The keys come from `source_checks.identity`.
+    """
     parts: tuple[SubmittedPart, ...]
     """The statements that registered the batch's images, as listed in the submission receipt."""
     trail: tuple[tuple[str, str], ...]

@@ -92,7 +92,7 @@ def render(gathered: ReportData) -> str:
 
 
 def present_parts(gathered: ReportData) -> frozenset[str]:
-    """Return the keys of `checklist.PARTS` for which the report has data."""
+    """Return the names of the report's optional parts, such as "speed" or "privacy", for which there is data."""
     pictures, evaluation = gathered.pictures, gathered.evaluation
     there = {
         "claims": True,

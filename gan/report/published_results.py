@@ -72,8 +72,8 @@ PUBLISHED: Final = (
         source="toshas/torch-fidelity, README",
     ),
 )
-"""The report's comparison table.
+"""Published scores of other generators, for comparison with the PPSA-GAN paper.
 
-Three models beat the paper's FID on CelebA by a factor of six, and three differentially private ones beat it
-too.
+Three of them have an FID on CelebA that is six times lower than the paper's. Three differentially private
+ones also have a lower FID.
 """

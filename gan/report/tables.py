@@ -100,7 +100,7 @@ def show_value(measure: Mapping[str, Any]) -> str:
 
 
 def spaces_of(evaluation: Evaluation | None) -> tuple[tuple[str, str], ...]:
-    """Return the distinct (feature network, resizer) pairs that an evaluation used."""
+    """Return each combination of feature network and image resizing method that an evaluation's metrics used."""
     spaces = ((item["space"], item.get("resizer", "")) for item in measures_of(evaluation) if "space" in item)
     return tuple(dict.fromkeys(spaces))
 
@@ -122,7 +122,11 @@ def matrix_rows(judgement: Mapping[str, Any]) -> tuple[MatrixRow, ...]:
 
 
 def verdict_lines(judgement: Mapping[str, Any]) -> tuple[Line, ...]:
-    """Return a row for each discriminator metric: the paper's value, the one its matrix implies, and this run's."""
+    """Return table rows that compare the discriminator's metrics, such as accuracy, with the PPSA-GAN paper's.
+
+    Each row has the value that the paper states, the value that follows from the paper's confusion matrix,
+    and the value measured in this run.
+    """
     return tuple(
         Line(
             name={"f1": "F1", "auc": "area under the ROC curve"}.get(name, name),

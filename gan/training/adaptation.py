@@ -27,9 +27,9 @@ from .step import derive
 AXES: Final = 128
 TEACHER: Final = "patterns"
 SENSITIVITY: Final = math.sqrt(3)
-"""Largest L2 change that one image or person can cause in the feature sums.
+"""The most that one image or person can change the summed features of the real faces, as a Euclidean norm.
 
-Each adds two vectors and one outer product, all of norm at most 1.
+The privacy noise is scaled to it. Each contributes two vectors and one outer product, all of norm at most 1.
 """
 IMAGES_AT_ONCE: Final = 16
 LEAST_VARIANCE_SHARE: Final = 1e-3
@@ -37,11 +37,12 @@ LEAST_VARIANCE_SHARE: Final = 1e-3
 
 
 class _BoundedFeatures(nn.Module):
-    """Maps each image to two concatenated vectors of norm below 1: its features, and their principal components.
+    """Computes image features of limited length, so that no single face can change their sum by much.
 
-    A covariance is estimated only for the components. Bounding them separately keeps it well above the
-    privacy noise. Real and generated images pass through the same one-to-one map, so the bounds do not bias
-    the training target as clipping would.
+    The output joins two vectors of norm below 1: the features, and their leading principal components. A
+    covariance is estimated only for the components, and limiting them separately keeps it well above the
+    privacy noise. Real and generated images pass through the same one-to-one map, so the limits do not bias
+    training as clipping would.
     """
 
     space: RealMoments
@@ -53,7 +54,10 @@ class _BoundedFeatures(nn.Module):
         self.network = network
 
     def fit(self, generated: Tensor) -> None:
-        """Fit the features' standardisation, principal axes and typical lengths to images from the initial generator."""
+        """Calibrate how features are scaled, using images from the initial generator so that no real face is involved.
+
+        This sets the features' standardisation, principal axes and typical lengths.
+        """
         features = torch.cat([self.network(part) for part in torch.split(generated, IMAGES_AT_ONCE)])
         self.space = RealMoments.of(features, axes_max=AXES)
         lengths = [part.square().sum(dim=1).mean().sqrt() for part in self._vectors(features)]
@@ -99,14 +103,15 @@ class AdaptingTrainer(MatchingTrainer):
             _make_grey(self.generator)
 
     def _weights(self) -> tuple[Tensor, int]:
-        """Return each image's weight (N,) in the feature sums, and the number of privacy units (images or people).
+        """Return how much each real image counts when features are summed, and the number of contributors to the sum.
 
-        The weights of one unit add up to 1. Here every image is its own unit.
+        Here every image is a contributor with weight 1. In the private subclass a contributor may be a
+        person, whose images share a weight of 1.
         """
         return torch.ones(len(self._images), dtype=torch.float64), len(self._images)
 
     def _release(self, sums: Tensor) -> Tensor:
-        """Return the sums of real features as the generator may see them. The private subclass adds noise here."""
+        """Return the summed features of the real faces unchanged. The differentially private subclass adds noise here."""
         return sums
 
     @torch.no_grad()
@@ -125,9 +130,10 @@ class AdaptingTrainer(MatchingTrainer):
         self._moments[TEACHER] = goal, GeneratedMoments.of(points, goal, around=points.mean(dim=0))
 
     def _sum(self, weights: Tensor) -> Tensor:
-        """Sum the real images' bounded features, their leading components and those components' outer products.
+        """Reduce all real images to the sums from which their features' mean and covariance are estimated.
 
-        The three weighted sums are concatenated into one vector.
+        The result joins three sums in one vector: of the features, of their leading principal components, and
+        of those components' outer products. `weights` says how much each image counts.
         """
         dimension, count = self._features.space.axes.shape
         total = weights.new_zeros(dimension + count + count**2)
@@ -143,7 +149,10 @@ class AdaptingTrainer(MatchingTrainer):
         return total
 
     def state(self) -> dict[str, object]:
-        """Return the training state with the feature space, which cannot be recomputed once the generator has changed."""
+        """Return the state that is needed to resume training, including how features are scaled.
+
+        That scaling was calibrated on the initial generator, so it cannot be computed again later.
+        """
         state = super().state()
         if self._moments:
             state["space"] = {**asdict(self._features.space), "radii": self._features.radii}

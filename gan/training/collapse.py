@@ -34,10 +34,12 @@ class CollapseWatch:
         self._collapsed = 0
 
     def look(self, samples: NDArray[np.uint8], *, images_seen: int) -> float:
-        """Return the samples' variety as a share of the real faces'.
+        """Check generated `samples` for mode collapse, and return their variety relative to real faces.
+
+        A result of 1 means that they differ from each other as much as real faces do.
 
         Raises:
-            TrainingDivergedError: the share was too small at several checkpoints in a row.
+            TrainingDivergedError: the samples were too similar to each other at several checkpoints in a row.
         """
         share = variety(samples) / max(self._real_variety, 1e-9)
         low = share < COLLAPSED_SHARE and images_seen > self._grace_images

@@ -61,7 +61,7 @@ class ProcessGroup:
         self.average([weight.grad for weight in weights if weight.grad is not None])
 
     def agree(self, value: bool, device: torch.device) -> bool:  # noqa: FBT001 - a vote, not an option
-        """Return, in every process, whether `value` is true in any of them."""
+        """Return True in every training process if any of them passed a true `value`, so that all decide alike."""
         if self.size == 1:
             return value
         vote = torch.tensor([float(value)], device=device)

@@ -47,7 +47,10 @@ class Teacher:
     _: KW_ONLY
     axes_max: int
     share: float
-    """Weight of this network's gradient after normalisation, which is needed because the networks' scales differ."""
+    """How much this network counts in the generator's gradient, relative to the other feature networks.
+
+    Each network's gradient is normalised first, because their scales differ.
+    """
     cpu_images: int = IMAGES_AT_ONCE["cpu"]
     """Number of images per forward pass on a CPU."""
 
@@ -130,7 +133,10 @@ class MatchingTrainer(Trainer):
 
     @torch.no_grad()
     def _measure(self) -> None:
-        """Compute the target moments and the generator's initial moments, before the generator's first update."""
+        """Compute the mean and covariance of features for real faces (the training target) and for generated ones.
+
+        This runs once, before the generator's first update.
+        """
         draw = torch.Generator().manual_seed(derive(self.config.seed, "matching", 0))
         where = self.device.torch_device
         chosen = torch.randperm(len(self._images), generator=draw)[:REAL_IMAGES]

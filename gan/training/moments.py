@@ -16,9 +16,12 @@ from torch import Tensor
 IMAGES_PER_AXIS = 4
 """Minimum number of images per principal axis. With fewer, the covariance is nearly singular."""
 SCALE_FLOOR = 0.3
-"""Share of the median standard deviation that is added to each feature's, so that rare ones are not amplified."""
+"""Keeps features that hardly vary from being amplified when each is divided by its standard deviation.
+
+This share of the median of all features' standard deviations is added to each divisor.
+"""
 SCALE_MIN = 0.01
-"""Lower bound of a feature's scale, for when even the median standard deviation is near zero."""
+"""The smallest divisor when features are standardised, for the case that almost none of them vary."""
 MEAN_IMAGES = 128
 COVARIANCE_IMAGES = 512
 """Number of recent generated images over which the running feature covariance is averaged.
@@ -30,7 +33,11 @@ LEAST = 1e-8
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RealMoments:
-    """The target moments of real faces, and the normalised feature space in which their mean is 0."""
+    """The mean and covariance of real faces' features, which the generator is trained to match.
+
+    The fields also define how all features are normalised. After that normalisation, the real faces' mean is
+    0.
+    """
 
     centre: Tensor
     scale: Tensor
@@ -44,9 +51,9 @@ class RealMoments:
 
     @classmethod
     def of(cls, features: Tensor, *, axes_max: int) -> Self:
-        """Compute the standardisation and at most `axes_max` principal axes from real faces' features (N, D).
+        """Compute the mean and covariance that training should match, from the features (N, D) of real faces.
 
-        N must be at least `IMAGES_PER_AXIS`.
+        The covariance is kept along at most `axes_max` principal axes. N must be at least `IMAGES_PER_AXIS`.
         """
         deviation, centre = torch.std_mean(features, dim=0)
         scale = (deviation + SCALE_FLOOR * deviation.median()).clamp_min(SCALE_MIN)
@@ -58,26 +65,40 @@ class RealMoments:
         return cls(centre=centre, scale=scale, axes=axes, damping=damping, deviations=along * damping)
 
     def place(self, features: Tensor) -> Tensor:
-        """Standardise features (N, D) and damp them along the principal axes."""
+        """Normalise features (N, D) for comparison with those of real faces.
+
+        Each feature is standardised. The directions in which real faces vary most are then scaled down, so
+        that they do not dominate the loss.
+        """
         plain = (features - self.centre) / self.scale
         return plain + (plain @ self.axes * (self.damping - 1)) @ self.axes.T
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GeneratedMoments:
-    """Mean (D,) and covariance (A, A) of generated faces in the space of the real ones."""
+    """The mean (D,) and covariance (A, A) of generated faces' features, normalised like those of the real faces.
+
+    D is the number of features. The covariance covers only the A leading principal axes of the real faces.
+    """
 
     mean: Tensor
     covariance: Tensor
 
     @classmethod
     def of(cls, points: Tensor, real: RealMoments, *, around: Tensor) -> Self:
-        """Compute the moments of points (N, D) about a fixed centre, so that those of sub-batches can be averaged."""
+        """Compute the mean and covariance of normalised features, `points` (N, D), of generated faces.
+
+        The covariance is taken about the given centre `around`, so that the results of several batches can be
+        averaged.
+        """
         along = (points - around) @ real.axes
         return cls(mean=points.mean(dim=0), covariance=along.T @ along / len(points))
 
     def moved_to(self, newest: Self, *, images: int) -> Self:
-        """Return the running moments, updated with the moments `newest` of a batch of `images` images."""
+        """Return the running mean and covariance of generated faces' features, updated with one more batch.
+
+        `newest` has that batch's mean and covariance, and `images` is its size.
+        """
         return type(self)(
             mean=self.mean.lerp(newest.mean, min(1.0, images / MEAN_IMAGES)),
             covariance=self.covariance.lerp(newest.covariance, min(1.0, images / COVARIANCE_IMAGES)),
@@ -85,7 +106,11 @@ class GeneratedMoments:
 
 
 class GaussianTransport:
-    """The optimal transport map from the generated to the real Gaussian. Its cost is their Fréchet `distance`."""
+    """Computes how the features of generated faces must move to be distributed like those of real faces.
+
+    Both distributions are modelled as Gaussians. This is the optimal transport map between them, and its cost
+    is the Fréchet distance, `distance`.
+    """
 
     def __init__(self, generated: GeneratedMoments, real: RealMoments) -> None:
         self._mean, self._axes = generated.mean, real.axes
@@ -97,6 +122,9 @@ class GaussianTransport:
         self.distance: Tensor = generated.mean.square().sum() + spread.float()
 
     def excess(self, points: Tensor) -> Tensor:
-        """Return each point (N, D) minus its transported position, which is proportional to the distance's gradient."""
+        """Return how far each generated feature vector (N, D) is from where it should be to match the real faces.
+
+        The result is proportional to the gradient of the Fréchet distance with respect to that vector.
+        """
         along = (points - self._mean) @ self._axes
         return self._mean + (along - along @ self._map) @ self._axes.T

@@ -159,7 +159,10 @@ class TrainingRun:
         )
 
     def _real_variety(self) -> float:
-        """Return the pixel variation of training faces. A private run uses held-out faces, so that nothing leaks."""
+        """Measure how much real faces differ from each other, as the baseline for detecting mode collapse.
+
+        A differentially private run measures held-out faces, so that nothing about the training faces leaks.
+        """
         if not self.config.privacy.active:
             return variety(self.training.images[:VARIETY_IMAGES])
         if not self.heldout_images:

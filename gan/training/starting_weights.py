@@ -56,10 +56,12 @@ class StartingWeights:
         return replace(config, start_sha256=self.sha256, start_parts=self.parts)
 
     def check_public(self, private_digest: str) -> None:
-        """Reject weights that were trained on the private data set. Overlap with another data set cannot be detected.
+        """Check that these pretrained weights did not come from the data set that a private run is meant to protect.
+
+        `private_digest` is that data set's hash. A partial overlap with another data set cannot be detected.
 
         Raises:
-            PrivacyError: they were trained on it.
+            PrivacyError: the weights were trained on that data set.
         """
         for folder in self.folders:
             stages = read_stages(folder / STAGE_FILE)
@@ -71,10 +73,10 @@ class StartingWeights:
                 )
 
     def check(self, config: TrainingConfig) -> None:
-        """Check that `config` names these weights and has the same architecture.
+        """Check that a run with the configuration `config` can start from these pretrained weights.
 
         Raises:
-            ConfigError: it names other weights, or its networks have another shape.
+            ConfigError: `config` has the hash of other weights, or its networks have another shape.
         """
         if config.start_sha256 != self.sha256:
             raise ConfigError(
@@ -108,7 +110,11 @@ def open_start(*names: str) -> StartingWeights:
 
 
 def _folder(generator: Path) -> Path:
-    """Return the folder with the records of a generator file, which for a checkpoint is that of its run."""
+    """Return the folder whose files say how a generator was trained.
+
+    That is the generator file's own folder or, if the file is a checkpoint, the folder of the whole training
+    run.
+    """
     folder = generator.resolve().parent
     return folder.parent.parent if folder.parent.name == CHECKPOINTS else folder
 

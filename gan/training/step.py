@@ -139,7 +139,7 @@ class Trainer:
         return self.config.steps
 
     def privacy_facts(self) -> dict[str, object]:
-        """Return the privacy details for the training record."""
+        """Return what the run's provenance record says about differential privacy. This trainer provides none."""
         return {"privacy": "none"}
 
     def run_step(self) -> None:
@@ -328,6 +328,10 @@ def _apply(settings: StepHyperparameters, adam: torch.optim.Adam, *, share: floa
 
 
 def derive(seed: int, purpose: str, counter: int) -> int:
-    """Derive the seed for one purpose and one step or epoch (`counter`) from the run's public seed."""
+    """Derive a seed for one random choice in training, such as a shuffle, from the run's public `seed`.
+
+    `purpose` names the choice, and `counter` is the step or epoch. The same arguments always give the same
+    seed.
+    """
     digest = hashlib.sha256(f"facechain/train/{purpose}/{seed}/{counter}".encode()).digest()
     return int.from_bytes(digest[:8], "big") >> 1

@@ -1,7 +1,8 @@
-"""Compute the privacy cost ε of training, with Opacus's accountants for the Poisson-sampled Gaussian mechanism.
+"""Compute the privacy cost ε of differentially private training, and the noise that a budget requires.
 
-The PRV accountant's upper bound counts; the RDP accountant, which is never tighter, cross-checks it. A single
-release without sampling has an exact formula, which Opacus has too. This module has no privacy analysis of its own.
+All formulas come from the Opacus library, which has two methods (accountants) for DP-SGD. The reported ε is
+the upper bound of the PRV (privacy random variable) accountant. The RDP (Rényi) accountant, which is never
+tighter, serves as a cross-check. Adding noise only once, to a sum over all data, has an exact formula.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from ...model.config import MAX_NOISE, PrivacyConfig
 ACCOUNTANT = f"opacus {opacus.__version__} PRV, upper bound"
 ANALYTIC_ACCOUNTANT = "analytic Gaussian mechanism (Balle and Wang 2018)"
 ANALYTIC_DIGITS = 4
-"""Number of decimals to which the noise multiplier and ε of a single release are rounded up."""
+"""The number of decimals to which ε and the noise level are rounded up, for runs that add noise only once."""
 LEAST_NOISE = 0.01
 """Lower end of the search for a noise multiplier. It is too small for any permitted budget."""
 MAX_SAMPLE_RATE = 0.5
@@ -34,11 +35,15 @@ MAX_SAMPLE_RATE = 0.5
 EPSILON_ERROR = 0.01
 """Permitted error in the PRV privacy accountant's ε. The upper bound that it reports includes this error."""
 RDP_LOOSENESS = 0.7
-"""The PRV accountant's noise multiplier is searched between this share of the RDP accountant's and all of it."""
+"""Sets the lower end of the search for the least noise that meets a privacy budget.
+
+The search starts from a cautious estimate by Rényi differential privacy (RDP), and goes down to this share of
+it.
+"""
 NOISE_HALVINGS = 6
 """Number of bisection steps in the search for the noise multiplier. The result is at most 0.5% above the minimum."""
 DISAGREEMENT = 0.02
-"""Relative tolerance when the ε values of the PRV and RDP privacy accountants are cross-checked."""
+"""The relative tolerance when the privacy cost ε is computed by two methods (PRV and RDP) as a cross-check."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,7 +57,10 @@ class Mechanism:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Spending:
-    """The ε spent after a number of steps, according to the PRV and the RDP accountant."""
+    """The privacy cost ε of some training steps, computed by two methods.
+
+    `prv` (privacy random variables) is the tighter bound. `rdp` (Rényi differential privacy) cross-checks it.
+    """
 
     prv: float
     rdp: float
@@ -74,17 +82,21 @@ def sample_rate(*, batch: int, records: int) -> float:
 
 
 def check_delta(delta: float, *, records: int) -> None:
-    """Raise `PrivacyError` if δ ≥ 1 / `records`, because publishing a whole record would then count as private."""
+    """Check that the privacy parameter δ is below 1 / `records`, the number of protected images or people.
+
+    Otherwise raise `PrivacyError`: with a larger δ, publishing one person's data outright would count as
+    private.
+    """
     if delta * records >= 1:
         raise PrivacyError(f"privacy.delta must be below 1/{records} for {records} records, not {delta:g}")
 
 
 @cache
 def spending(mechanism: Mechanism, steps: int) -> Spending:
-    """Return the ε that `steps` steps spend at the mechanism's δ.
+    """Return the privacy cost ε of `steps` training steps with DP-SGD, computed by two methods.
 
     Raises:
-        PrivacyError: the tight accountant gives more than the loose one, so one of them is wrong.
+        PrivacyError: the method that should be tighter gives the higher ε, so one of them is wrong.
     """
     if steps == 0:
         return Spending(prv=0.0, rdp=0.0)
@@ -102,7 +114,9 @@ def spending(mechanism: Mechanism, steps: int) -> Spending:
 
 
 def least_noise(config: PrivacyConfig, *, rate: float, steps: int) -> float:
-    """Return the smallest noise multiplier with which `steps` steps stay within the budget.
+    """Return the least noise (DP-SGD's noise multiplier) with which `steps` steps stay within the privacy budget.
+
+    `rate` is the probability with which a step samples each image or person.
 
     Raises:
         PrivacyError: no noise is enough.
@@ -132,7 +146,9 @@ def least_noise(config: PrivacyConfig, *, rate: float, steps: int) -> float:
 
 
 def single_release_noise(*, epsilon: float, delta: float) -> float:
-    """Return the smallest noise multiplier with which one release of a sum is (ε, δ)-private.
+    """Return the least Gaussian noise that makes a sum (ε, δ)-differentially private if it is published only once.
+
+    The result is a standard deviation, in units of the most that one image or person can change the sum.
 
     Raises:
         PrivacyError: no permitted noise is enough.
@@ -169,7 +185,7 @@ def _quiet_accountants() -> Iterator[None]:
 
 
 def steps_within(mechanism: Mechanism, *, epsilon: float, at_most: int) -> int:
-    """Return the largest number of steps up to `at_most` whose ε does not exceed the budget."""
+    """Return how many training steps, up to `at_most`, fit into the privacy budget `epsilon`."""
     if spending(mechanism, at_most).prv <= epsilon:
         return at_most
     within, beyond = 0, at_most

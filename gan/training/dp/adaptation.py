@@ -1,7 +1,8 @@
-"""Private adaptation of a public generator: Gaussian noise is added once to the sums of `training.adaptation`.
+"""Adapt a public generator to private faces, with differential privacy.
 
-One record changes those sums by at most `SENSITIVITY`. Everything after the noise is post-processing, so the length of
-the run costs no privacy, and its checkpoints contain nothing that the guarantee does not cover.
+`training.adaptation` reduces the faces to sums of their features, and this module adds Gaussian noise to
+those sums once. One image or person changes them by at most `SENSITIVITY`. Training then sees only the noisy
+sums, so a longer run costs no more privacy, and the guarantee covers all checkpoints.
 """
 
 from __future__ import annotations
@@ -56,7 +57,10 @@ class PrivateAdaptingTrainer(AdaptingTrainer):
         )
 
     def _weights(self) -> tuple[Tensor, int]:
-        """Weight the images so that each protected record, such as a person, contributes the mean of its images once."""
+        """Return each real image's weight in the sum of features, and the number of protected images or people.
+
+        If privacy is per person, a person's images share a weight of 1, so that everyone counts equally.
+        """
         weights = torch.zeros(len(self._images), dtype=torch.float64)
         for images in self._records:
             weights[torch.from_numpy(images)] = 1 / len(images)

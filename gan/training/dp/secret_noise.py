@@ -30,7 +30,11 @@ KEY_FILE = "noise.key"
 SALT_FILE = "dataset.salt"
 KEY_BYTES = 32
 SUMMED = 4
-"""Number of Gaussian samples summed per noise value, against floating-point attacks on one (arXiv 2107.10138)."""
+"""Each privacy noise value is the scaled sum of this many Gaussian samples.
+
+A single floating-point sample would leave gaps in the possible values that an attacker can exploit (arXiv
+2107.10138).
+"""
 UNIT_BITS = 53
 _NONCE = bytes(16)
 _COMMITMENT = b"facechain/dataset-commitment/v1"
@@ -72,7 +76,7 @@ class Secret:
 
 
 def require_secret(secret: Secret | None) -> Secret:
-    """Return `secret`, which the next step of a private run needs.
+    """Return `secret`, the key from which a differentially private run derives its noise, if it is not None.
 
     Raises:
         PrivacyError: it is None, because the key file is missing.
@@ -98,7 +102,10 @@ class SecretFolder:
         return cls(path=run / FOLDER)
 
     def create(self) -> Secret:
-        """Draw a new key and a new salt, readable by their owner alone."""
+        """Create and save a run's secrets: the key for its privacy noise, and the salt that hides its data set's hash.
+
+        Only their owner can read the files. Returns the key.
+        """
         self.path.mkdir(parents=True, exist_ok=True, mode=0o700)
         self._write(SALT_FILE, secrets.token_bytes(KEY_BYTES))
         self._write(KEY_FILE, secrets.token_bytes(KEY_BYTES))
@@ -110,9 +117,9 @@ class SecretFolder:
         return Secret(key=path.read_bytes()) if path.exists() else None
 
     def commit(self, digest: str) -> bytes:
-        """Return a salted commitment to a data set's hex digest.
+        """Hash a private data set's digest with a secret salt, giving an identifier that is safe to publish.
 
-        With the plain digest, an attacker who has all records but one could confirm a guess of the last.
+        With the plain digest, an attacker who has all images but one could confirm a guess of the last.
         """
         salt = (self.path / SALT_FILE).read_bytes()
         return hashlib.sha256(_COMMITMENT + salt + bytes.fromhex(digest)).digest()

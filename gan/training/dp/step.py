@@ -170,7 +170,11 @@ class PrivateTrainer(Trainer):
         return self._draws().sample(self.step, records=len(self._records), rate=self.mechanism.sample_rate)
 
     def _words(self, purpose: str) -> NDArray[np.uint64]:
-        """Return a secret random integer for each sampled image or person, independent of which others were sampled."""
+        """Return a secret random integer for each image or person in this step's batch.
+
+        The value that one of them gets does not depend on who else is in the batch, as the privacy guarantee
+        requires.
+        """
         return self._draws().words(purpose, self.step, len(self._records))[self._members()]
 
     def _uniform(self, purpose: str) -> Tensor:
@@ -178,9 +182,10 @@ class PrivateTrainer(Trainer):
         return torch.from_numpy((self._words(purpose) >> np.uint64(64 - UNIT_BITS)) * 2.0**-UNIT_BITS)
 
     def _real_batch(self, draw: torch.Generator) -> Tensor:
-        """Sample this step's real images using the secret key.
+        """Draw this step's batch of real images at random, using the run's secret key.
 
-        The public random generator `draw` is not used, so that the latents do not depend on the sample.
+        Differential privacy requires that nobody knows which images were drawn. The public random generator
+        `draw` is left untouched, so that the latent vectors it gives later do not depend on the batch.
         """
         members, which = self._members(), self._words("image")
         chosen = [
