@@ -130,7 +130,7 @@ check-net: $(VENV)/.dev ## NODES=8 real nodes on hosts of their own through PERT
 	@PYTHONPATH=tests $(BIN)/python tests/netns/check_net.py --nodes $(or $(NODES),8) --perturbations $(or $(PERTURBATIONS),30) --seed $(SEED)
 
 coverage: $(VENV)/.dev ## branch coverage of consensus/ by its unit tests: 100%, or it fails
-	@$(BIN)/pytest -q -n logical --maxprocesses 8 tests/unit/consensus tests/unit/node/chain/test_past_headers.py --cov=facechain.consensus --cov-branch --cov-report=term-missing:skip-covered --cov-fail-under=100 --timeout=600 $(ARGS)
+	@$(BIN)/pytest -q -n logical --maxprocesses 8 tests/unit/consensus tests/unit/node/chain/test_evicted_headers.py --cov=facechain.consensus --cov-branch --cov-report=term-missing:skip-covered --cov-fail-under=100 --timeout=600 $(ARGS)
 
 mutate: $(VENV)/.dev ## change MODULES in every way mutmut knows, in a copy of the last commit; their tests must notice
 	@nice $(BIN)/python tests/mutation/mutate.py $(MODULES)

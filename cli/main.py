@@ -132,7 +132,7 @@ COMMANDS: Final = {
     ),
     "network": CommandEntry(
         section=_NETWORK,
-        target="cli.operate.network:network",
+        target="cli.operate.genesis_commands:network",
         summary="Create a network, or upgrade its protocol.",
     ),
     "db": CommandEntry(
@@ -146,7 +146,9 @@ COMMANDS: Final = {
         summary="Find problems with a node, and say how to fix them.",
     ),
     "mine": CommandEntry(
-        section=_NETWORK, target="cli.operate.mine:mine", summary="Measure how fast this machine mines."
+        section=_NETWORK,
+        target="cli.operate.mining_benchmark:mine",
+        summary="Measure how fast this machine mines.",
     ),
     "key": CommandEntry(
         section=_RIGHTS, target="cli.access.key:key", summary="Create and manage signing keys."

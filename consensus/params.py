@@ -21,7 +21,7 @@ from .base.encoding import U8, U32, U64, as_array, as_bytes, as_list, as_text, a
 from .base.errors import DecodeError
 from .base.hashing import sha256
 from .base.signing import LedgerKey, Purpose, verify_signature
-from .kinds import Role
+from .enums_and_permissions import Role
 from .proof_of_work import bits_to_target
 from .upgrade import FIRST_VERSION, SECOND_VERSION, has_v2_rules
 

@@ -30,7 +30,7 @@ from .base.encoding import (
     unpack,
 )
 from .base.errors import DecodeError
-from .kinds import Kind, Role, RoleAction, StageType
+from .enums_and_permissions import Kind, Role, RoleAction, StageType
 from .records import RECORD_BYTES, Records
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Self
 
 from .base.errors import RuleViolation
-from .kinds import Kind
+from .enums_and_permissions import Kind
 from .upgrade import blocks_of_days
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from .base.ed25519 import has_prime_order
 from .base.errors import RuleViolation
-from .kinds import SEALING_ROLE, Role, RoleAction
+from .enums_and_permissions import SEALING_ROLE, Role, RoleAction
 from .payloads import KeyRotate, RoleApproval, RoleProposal
 from .state import MAX_INTERVALS, FixedView, ProposalEntry, State, StateView
 from .upgrade import blocks_of_days, has_v2_rules

@@ -15,13 +15,13 @@ from functools import lru_cache
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
-from . import record_runs
+from . import pixel_hash_index
 from .base import history_tree, merkle, sparse_merkle
 from .base.encoding import U8, U64, as_array, as_bytes, as_list, as_uint, pack, unpack
 from .base.errors import DecodeError
 from .base.hashing import sha256
 from .base.kv import Bucket, Overlay
-from .kinds import Kind, Role
+from .enums_and_permissions import Kind, Role
 from .quota import AuthorDay
 from .upgrade import Schedule
 
@@ -50,7 +50,7 @@ TREES: Mapping[Bucket, Bucket] = MappingProxyType(
 SUB_ROOTS = ("parameters", "roles", "sequences", "stages", "history", "index")
 """Names of the six parts of the chain state, in the order in which their Merkle roots form the state root."""
 
-EMPTY_INDEX_ROOT = record_runs.EMPTY_ROOT
+EMPTY_INDEX_ROOT = pixel_hash_index.EMPTY_ROOT
 """Root of the index of registered pixel hashes when it is empty, as it always is under protocol version 1."""
 
 _ROLE, _ADMINS, _PROPOSAL, _REVOCATION = b"r", b"a", b"p", b"s"
@@ -458,9 +458,9 @@ class _BucketReader:
         raise TypeError(f"{self._bucket}: a reader takes no writes (key {key.hex()})")
 
 
-def record_index(reader: StateReader) -> record_runs.RunStack:
+def record_index(reader: StateReader) -> pixel_hash_index.RunStack:
     """Return a chain state's index of registered pixel hashes. It is empty under protocol version 1."""
-    return record_runs.RunStack(_BucketReader(reader, Bucket.RECORD_INDEX))
+    return pixel_hash_index.RunStack(_BucketReader(reader, Bucket.RECORD_INDEX))
 
 
 def sub_roots(reader: StateReader) -> tuple[bytes, ...]:

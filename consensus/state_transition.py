@@ -22,7 +22,7 @@ from .base.errors import RuleViolation
 from .base.history_tree import node_key
 from .base.kv import Bucket, Delta, Overlay
 from .block import EMPTY_BODY, NO_SEAL, Block, Header, SealedHeader
-from .kinds import PERMISSIONS, Kind, Role, StageType
+from .enums_and_permissions import PERMISSIONS, Kind, Role, StageType
 from .params import Genesis, Params, Retarget
 from .payloads import (
     AnyPayload,
@@ -35,8 +35,8 @@ from .payloads import (
     ViewGrant,
     first_version,
 )
+from .pixel_hash_index import NoRuns, RunSource, RunStack, sorted_hashes
 from .quota import count_statement
-from .record_runs import NoRuns, RunSource, RunStack, sorted_hashes
 from .retarget import fixed_bits
 from .role_changes import RoleChanges
 from .state import OPEN_END, RoleEntry, StageEntry, State, attested_key, withdrawn_key

@@ -30,7 +30,7 @@ from .base.encoding import (
 from .base.errors import DecodeError
 from .base.hashing import sha256, tagged_hash
 from .base.signing import LedgerKey, Purpose, verify_signature
-from .kinds import Kind
+from .enums_and_permissions import Kind
 from .payloads import MAX_PAYLOAD_BYTES, AnyPayload, decode_payload
 
 if TYPE_CHECKING:

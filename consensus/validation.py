@@ -19,7 +19,7 @@ from .base.errors import DecodeError, RuleViolation, Temporary
 from .base.hashing import sha256
 from .base.signing import Purpose, verify_signature
 from .block import Body, Header, SealedHeader
-from .kinds import SEALING_ROLE, RoleAction
+from .enums_and_permissions import SEALING_ROLE, RoleAction
 from .params import MEDIAN_TIME_SPAN, Params, Retarget
 from .payloads import AnyPayload, ImageBatch, KeyRotate, RoleProposal
 from .proof_of_work import meets_target
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from collections.abc import Container, Sequence
 
     from .base.kv import Delta, StateReader
-    from .record_runs import RunSource
+    from .pixel_hash_index import RunSource
     from .state import RoleEntry
 
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Protocol
 
 from ..consensus.base.hashing import ZERO_HASH
-from ..consensus.kinds import StageType
+from ..consensus.enums_and_permissions import StageType
 from ..consensus.payloads import (
     MAX_KEY_BYTES,
     MAX_NAME_BYTES,

@@ -17,8 +17,8 @@ from pathlib import Path
 
 from ..consensus.params import Genesis
 from ..media.files.atomic_write import Durability, write_file
-from .api.base.interface import Registrar
 from .api.base.marking_interface import MarkingPort
+from .api.base.node_interface import Registrar
 from .interpreter_tuning import tune_interpreter
 from .malloc_tuning import tune_malloc
 from .node_logs import reopen_log_files

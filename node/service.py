@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from ..consensus.base.ed25519 import check_library
 from ..consensus.base.signing import LedgerKey, NodeKey
 from ..consensus.block import Block, SealedHeader
-from ..consensus.kinds import SEALING_ROLE
+from ..consensus.enums_and_permissions import SEALING_ROLE
 from ..consensus.params import Genesis
 from ..consensus.statement import Statement
 from ..consensus.upgrade import SUPPORTED_VERSIONS
@@ -28,14 +28,14 @@ from ..version import find_version
 from .api.auth.admin_access import AdminAccess
 from .api.auth.named_tokens import Tokens
 from .api.base.events import EventHub, ReceiptChanged, StoreChanged, TipChanged
-from .api.base.interface import PeerInfo, Registrar, RuntimeStatus, StoreTrouble
 from .api.base.marking_interface import MarkingPort
+from .api.base.node_interface import PeerInfo, Registrar, RuntimeStatus, StoreTrouble
 from .api.handlers.context import ApiConfig
 from .chain.reorg_watch import ReorgWatch
 from .chain.runner import ChainRunner
 from .chain.state import ChainPolicy, ChainState
 from .chain.template import Template
-from .chain.update import ChainUpdate
+from .chain.update_results import ChainUpdate
 from .chain.version_watch import VersionWatch
 from .clock_health import ClockHealth, ClockTrouble
 from .http_server import ApiServer
@@ -47,7 +47,7 @@ from .mining.controller import MinerController, MiningSituation, mining_situatio
 from .mining.worker_pool import MiningWorkerPool
 from .open_file_limit import api_connections_max
 from .peers.admin import PeerAdmin
-from .peers.peering import Peering
+from .peers.networking_service import Peering
 from .settings.config import NodeConfig
 from .settings.value_types import Endpoint
 from .store.errors import StoreError

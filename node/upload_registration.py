@@ -112,7 +112,7 @@ class MarkingClients:
     def check_certificate(self) -> None:
         """Raise CertificateError, UnsafePermissions or OSError unless the certificate and its key can sign images."""
         from ..media.marks.certificates import read_certificates, read_key  # noqa: PLC0415
-        from ..media.marks.load_marker import FILE_BYTES_MAX, read_pem  # noqa: PLC0415
+        from ..media.marks.marker_from_certificate import FILE_BYTES_MAX, read_pem  # noqa: PLC0415
 
         certificate, key = self._config.certificate_files
         certificates = read_certificates(read_pem(certificate), str(certificate))

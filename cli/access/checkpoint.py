@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from ...node.client.base.checkpoints import BLOCKS_BETWEEN, MARGIN_BLOCKS
+from ...node.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
 from ..common.keyring import Passphrases, open_key
 from ..common.options import (
     api_option,
@@ -23,11 +23,11 @@ from ..common.options import (
     signing_options,
 )
 from ..common.output import columns, emit, facts, say
-from ..common.statements import receipt_json, receipt_lines
+from ..common.submit_statement import receipt_json, receipt_lines
 from ..errors import NotFoundError, UsageError
 
 if TYPE_CHECKING:
-    from ...node.client.base.checkpoints import Checkpoints, EndorsedBlock
+    from ...node.client.base.checkpoint_status import Checkpoints, EndorsedBlock
     from ...node.client.submitting.statement_signing import Author
     from ...node.client.witnessing.witness import WitnessReport
     from ...node.settings.data_dir import DataDir

@@ -18,7 +18,7 @@ from ..common.options import (
     signing_options,
 )
 from ..common.output import columns, emit, facts, say
-from ..common.statements import submit_statement_and_report
+from ..common.submit_statement import submit_statement_and_report
 from ..errors import RefusedError
 
 if TYPE_CHECKING:
@@ -197,7 +197,7 @@ def rotate(
     mining key.
     """
     from ...consensus.base.signing import Purpose
-    from ...consensus.kinds import Kind
+    from ...consensus.enums_and_permissions import Kind
     from ...consensus.payloads import KeyRotate
     from ...node.client.base.api_tokens import ask_node
     from ...node.client.submitting.statement_signing import Author, known_network

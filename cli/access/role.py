@@ -21,7 +21,7 @@ from ..common.options import (
     signing_options,
 )
 from ..common.output import columns, emit
-from ..common.statements import submit_statement_and_report
+from ..common.submit_statement import submit_statement_and_report
 from ..common.trusted_network import trusted_network
 from ..errors import UsageError
 
@@ -90,7 +90,7 @@ def propose(
     **sending: Any,
 ) -> None:
     """Propose to grant or revoke ROLE of SUBJECT, a public key or the name of a key of this machine."""
-    from ...consensus.kinds import Kind
+    from ...consensus.enums_and_permissions import Kind
 
     if grant == revoke:
         raise UsageError(f"give either --grant or --revoke{', not both' if grant else ''}")
@@ -134,7 +134,7 @@ def quorum(*, number: int, note: str, passphrase_file: Path | None, **sending: A
     NUMBER must be more than half of them. The present quorum has to approve the change. Needs protocol
     version 2.
     """
-    from ...consensus.kinds import Kind, Role, RoleAction
+    from ...consensus.enums_and_permissions import Kind, Role, RoleAction
     from ...consensus.payloads import RoleProposal
     from ...consensus.statement import ABSENT
 
@@ -163,7 +163,7 @@ def approve(
     *, proposal_id: str, key: str, passphrase_file: Path | None, data_dir: DataDir, api: str, **sending: Any
 ) -> None:
     """Approve a proposal; `facechain role list` shows the ids."""
-    from ...consensus.kinds import Kind
+    from ...consensus.enums_and_permissions import Kind
     from ...consensus.payloads import RoleApproval
 
     proposal = read_hash("PROPOSAL_ID", proposal_id)
@@ -274,7 +274,7 @@ def _proposal(
     encryption_key: bytes | None,
     note: str,
 ) -> RoleProposal:
-    from ...consensus.kinds import Role, RoleAction
+    from ...consensus.enums_and_permissions import Role, RoleAction
     from ...consensus.payloads import RoleProposal
 
     return _checked(

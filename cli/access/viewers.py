@@ -22,13 +22,13 @@ from ..common.options import (
     signing_options,
 )
 from ..common.output import emit, facts, say
-from ..common.statements import submit_statement_and_report
+from ..common.submit_statement import submit_statement_and_report
 from ..errors import UsageError
 
 if TYPE_CHECKING:
     from ...consensus.payloads import ViewGrant
     from ...node.client.base.api import NodeApi
-    from ...node.client.viewing import DecryptionKey
+    from ...node.client.decrypting import DecryptionKey
     from ...node.settings.data_dir import DataDir
 
 OUT = file_option(
@@ -130,9 +130,9 @@ def grant(
     A grant cannot be taken back, because the viewer may keep the content key. After --until, `view open` and
     `view show` refuse the grant.
     """
-    from ...consensus.kinds import Kind
+    from ...consensus.enums_and_permissions import Kind
     from ...node.client.base.api_tokens import ask_node
-    from ...node.client.viewing import draft_grant
+    from ...node.client.decrypting import draft_grant
 
     batch_id, viewer_key = read_hash("BATCH", batch), public_key(data_dir, viewer)
     passphrases = Passphrases(file=passphrase_file)
@@ -190,7 +190,7 @@ def open_grant(
 ) -> None:
     """Decrypt the content key in the view grant with the id GRANT, and save it to a file."""
     from ...node.client.base.api_tokens import ask_node
-    from ...node.client.viewing import find_grant
+    from ...node.client.decrypting import find_grant
     from ...node.keys import view_keys
     from ...node.keys.private_files import create_private_file
 

@@ -95,7 +95,7 @@ def anonymize(
     """
     from ...media.anonymization import ALIGNED, anonymize_files, open_detector
     from ...media.anonymization.painter import FacePainter
-    from ...media.marks.manifest import Origin
+    from ...media.marks.manifest_builder import Origin
 
     if k is not None and (not aligned or no_steering or len(photos) > 1):
         raise UsageError(

@@ -25,7 +25,7 @@ def run_audit(subject: str, *, trust_network: str | None, api: str, data_dir: Da
     Raises:
         CommandError: the subject cannot be read, or the node cannot be reached.
     """
-    from ...node.client.auditing.audited_image import open_image
+    from ...node.client.auditing.image_reading import open_image
     from ...node.client.base.api_tokens import ask_node
 
     trusted, keeper = network_and_trust_store(trust_network, data_dir)

@@ -20,7 +20,7 @@ from ..errors import UsageError
 from .options import bundle_options, file_option
 
 if TYPE_CHECKING:
-    from ...media.marks.manifest import Origin
+    from ...media.marks.manifest_builder import Origin
     from ...media.marks.marker import Marker, MarkOptions
     from ...media.marks.trial_certificates import TrialChain
     from ...media.watermark.interface import Watermarks
@@ -79,7 +79,7 @@ def open_marker(
     Raises:
         CertificateError: the certificate or its key cannot be used for signing.
     """
-    from ...media.marks import load_marker
+    from ...media.marks import marker_from_certificate
     from ...node.keys.private_files import read_private_file
 
     chain, key_file = _files(options, data_dir)
@@ -89,7 +89,7 @@ def open_marker(
         raise UsageError(
             f"--sign-command cannot be split into arguments ({error})", advice="check its quotes"
         ) from error
-    with load_marker.open_marker(
+    with marker_from_certificate.open_marker(
         chain,
         key_file,
         sign_command=command,
@@ -97,7 +97,7 @@ def open_marker(
         origin=origin,
         watermarks=watermarks,
         options=marking,
-        read_key_file=lambda path: read_private_file(path, max_bytes=load_marker.FILE_BYTES_MAX),
+        read_key_file=lambda path: read_private_file(path, max_bytes=marker_from_certificate.FILE_BYTES_MAX),
     ) as marker:
         yield marker
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ...node.client.viewing import DecryptionKey, SavedImages, save_images
+from ...node.client.decrypting import DecryptionKey, SavedImages, save_images
 from ..errors import UsageError
 from .hexadecimal import hash_unless_file
 from .output import facts

@@ -1,13 +1,13 @@
 """Asks a node whether a key's proposed display name could be confused with the name of another key.
 
-The `role` commands use these synchronous wrappers around `node.client.submitting.key_names`.
+The `role` commands use these synchronous wrappers around `node.client.submitting.key_name_checks`.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ...node.client.submitting.key_names import check_proposed_name, named_note
+from ...node.client.submitting.key_name_checks import check_proposed_name, named_note
 
 if TYPE_CHECKING:
     from ...node.settings.data_dir import DataDir

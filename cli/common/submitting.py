@@ -17,7 +17,7 @@ from .progress import bars as bars  # noqa: PLC0414 - exported
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
     from ...media.marks.generator_model import Model
-    from ...node.client.batch.folder import BatchFolder
+    from ...node.client.batch.batch_reader import BatchFolder
     from ...node.client.submitting.outbox import Outbox, OutboxBatch
     from ...node.client.submitting.parts_and_receipts import SubmissionReceipt
     from ...node.client.submitting.submitter import DeliveryOptions

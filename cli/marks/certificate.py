@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...media.marks.load_marker import read_pem
+from ...media.marks.marker_from_certificate import read_pem
 from ...node.settings.data_dir import CHAIN_FILE, ROOT_FILE
 from ..common.certificate_options import write_trial_certificate
 from ..common.options import data_dir_option, examples, json_option

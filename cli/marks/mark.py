@@ -95,7 +95,7 @@ def mark(
     The command writes a copy of each image with a signed C2PA manifest. The pixels stay the same unless you
     ask for a watermark, and existing manifests are kept. If you run it again, it continues where it stopped.
     """
-    from ...media.marks.manifest import Origin
+    from ...media.marks.manifest_builder import Origin
     from ...media.marks.mark_folder import mark_files
     from ...media.marks.marker import MarkOptions
     from ...media.marks.source_type_writer import SourceType

@@ -49,7 +49,7 @@ def _examine(settings: NodeConfig) -> list[DoctorFinding]:
     import time
 
     from ...node.maintenance.doctor_checks import examine_files, examine_start
-    from ...node.maintenance.running_node import user_of
+    from ...node.maintenance.find_and_stop_node import user_of
 
     findings = list(examine_files(settings))
     user = user_of(settings.layout.store)
@@ -62,7 +62,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     """Yield findings from the API of the running node. `user` describes the process that has the store open."""
     from ...node.client.base.api_tokens import ask_node
     from ...node.maintenance.doctor_checks import examine_checkpoint, examine_uploads, good, problem, warning
-    from ...node.maintenance.running_node import api_address
+    from ...node.maintenance.find_and_stop_node import api_address
     from .node_control import status_problems
 
     async def both(client: NodeApi) -> tuple[dict[str, Any], dict[str, Any]]:

@@ -10,7 +10,7 @@ import click
 from ..common.keyring import Passphrases
 from ..common.options import api_option, data_dir_option, examples, json_option, signing_options
 from ..common.output import columns, emit, facts
-from ..common.statements import submit_statement_and_report
+from ..common.submit_statement import submit_statement_and_report
 from ..errors import RefusedError
 
 if TYPE_CHECKING:
@@ -101,7 +101,7 @@ def _submit_request(
     what: str, payload: tuple[int, int], *, passphrase_file: Path | None, **sending: Any
 ) -> None:
     """Sign and submit an upgrade statement for `payload`, a (version, activation height) pair, and print its receipt."""
-    from ...consensus.kinds import Kind
+    from ...consensus.enums_and_permissions import Kind
     from ...consensus.payloads import ProtocolUpgrade
 
     version, height = payload

@@ -100,7 +100,7 @@ def _status_rows(content: dict[str, Any]) -> list[tuple[str, object]]:
 @data_dir_option
 def stop(*, timeout: float, data_dir: DataDir) -> None:
     """Stop the node that uses this data directory, and wait until it has ended."""
-    from ...node.maintenance.running_node import stop_node
+    from ...node.maintenance.find_and_stop_node import stop_node
 
     ended = stop_node(data_dir.store, seconds=timeout)
     if ended is None:

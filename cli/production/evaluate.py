@@ -104,7 +104,7 @@ def evaluate(
     real training faces are printed for comparison.
     """
     from ...gan.device import open_device
-    from ...gan.faces.embedded import open_generator
+    from ...gan.faces.load_generator import open_generator
     from ...gan.metrics import evaluate as evaluation
     from ...gan.metrics.extractors import open_network
     from ...gan.metrics.merge_evaluations import join_earlier, read_earlier

@@ -49,8 +49,8 @@ def generate(
     """
     from ...gan.batch.provenance import generation_only
     from ...gan.device import open_device
-    from ...gan.faces.embedded import open_generator
     from ...gan.faces.generation import Renderer, write_images
+    from ...gan.faces.load_generator import open_generator
     from ...gan.stages import write_stages
 
     value = batch_seed(seed)

@@ -64,7 +64,7 @@ def with_privacy(
 
 def made_private(config: "TrainingConfig") -> "TrainingConfig":
     """If `config` has a privacy budget, turn off the features that private training cannot use, and report them."""
-    from ...gan.training.dp.recipe import changes, private_recipe
+    from ...gan.training.dp.adjust_config import changes, private_recipe
 
     if not config.privacy.active:
         return config

@@ -256,7 +256,7 @@ def produce(
     from ...gan.batch.imagestore import ImageStore
     from ...gan.batch.produce import produce as make_batch
     from ...gan.device import open_device
-    from ...gan.faces.embedded import open_generator
+    from ...gan.faces.load_generator import open_generator
 
     _check_options(model_statement=asked.model_statement, submit=submit, key=key, data_dir=target.data_dir)
     options = asked.options()
@@ -303,7 +303,7 @@ def _marker(
 
     The manifests name the network, the author's key and the generator.
     """
-    from ...media.marks.manifest import Origin
+    from ...media.marks.manifest_builder import Origin
     from ...node.client.submitting.statement_signing import known_network
 
     author = None if key is None else ledger_key_info(data_dir, key).public
@@ -375,7 +375,7 @@ def _release_filter(reference: _FilterOptions, loaded: "LoadedGenerator") -> "Re
             "release filter"
         )
         return None
-    from ...gan.batch.open_filter import calibrate_filter
+    from ...gan.batch.build_release_filter import calibrate_filter
 
     faces = load_faces(reference.faces, loaded.config.generator.resolution)
     return calibrate_filter(
@@ -393,7 +393,7 @@ def _ray_work(
 
     The description has only paths and settings. Each worker loads the generator and the real faces itself.
     """
-    from ...gan.batch.open_filter import open_reference_filter
+    from ...gan.batch.build_release_filter import open_reference_filter
     from ...gan.batch.ray_engine import RayWork
 
     make_filter = None

@@ -11,7 +11,7 @@ from ..common.producer_options import load_faces, show
 
 if TYPE_CHECKING:
     from ...gan.data.datasets import Pixels
-    from ...gan.report.mining import MinedBlocks
+    from ...gan.report.mining_benchmark import MinedBlocks
 
 DEFAULT_WATTS = 100.0
 MINING_BLOCKS_MAX = 10_000
@@ -117,7 +117,7 @@ def mine_blocks(count: int) -> "MinedBlocks":
     from ...consensus.block import HEADER_VERSION, Header
     from ...consensus.params import Params
     from ...consensus.proof_of_work import target_to_bits
-    from ...gan.report.mining import HEX, PAPER_ZERO_DIGITS, MinedBlocks
+    from ...gan.report.mining_benchmark import HEX, PAPER_ZERO_DIGITS, MinedBlocks
     from ...node.client.submitting.parts_and_receipts import records_per_part
 
     target = HEX ** (64 - PAPER_ZERO_DIGITS)

@@ -11,7 +11,7 @@ from ..common.auditing import run_audit
 from ..common.keyring import Passphrases
 from ..common.options import LongNameOption, examples, signing_options
 from ..common.regeneration import regenerates_identically, regeneration_options
-from ..common.statements import submit_statement_and_report
+from ..common.submit_statement import submit_statement_and_report
 from ..errors import CheckFailedError
 
 if TYPE_CHECKING:
@@ -55,7 +55,7 @@ def attest(
     model for that. An attestation with the key that registered the batch proves nothing new, and audits say
     so.
     """
-    from ...consensus.kinds import Kind
+    from ...consensus.enums_and_permissions import Kind
     from ...node.client.auditing.attestation import draft_attestation
 
     audit = run_audit(str(image), trust_network=None, api=api, data_dir=data_dir)

@@ -10,7 +10,7 @@ import click
 from ..common.keyring import Passphrases, open_key
 from ..common.options import examples, signing_options
 from ..common.output import emit, say
-from ..common.statements import read_target, receipt_json, receipt_lines
+from ..common.submit_statement import read_target, receipt_json, receipt_lines
 
 if TYPE_CHECKING:
     from ...node.settings.data_dir import DataDir

@@ -9,7 +9,7 @@ import click
 
 from ..common.keyring import Passphrases, ledger_key_info
 from ..common.options import LongNameOption, examples, signing_options
-from ..common.statements import read_target, submit_statement_and_report
+from ..common.submit_statement import read_target, submit_statement_and_report
 
 if TYPE_CHECKING:
     from ...consensus.payloads import Retract
@@ -50,7 +50,7 @@ def retract(
     withdraw it. The registration stays on the chain, and audits report that it was withdrawn, and why. Nodes
     stop serving the file. To delete a file and keep its registration valid, use `facechain erase`.
     """
-    from ...consensus.kinds import Kind
+    from ...consensus.enums_and_permissions import Kind
     from ...node.client.base.api_tokens import ask_node
     from ...node.client.submitting.outbox import Outbox
     from ...node.client.submitting.retraction import draft_retraction, find_retracted

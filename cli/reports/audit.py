@@ -333,7 +333,7 @@ def _trust_anchor_row(claim: AuditedRegistration) -> Iterator[tuple[str, object]
 
 def _provenance_rows(story: Provenance, *, trust: str) -> Iterator[tuple[str, object]]:
     from ...consensus.audit.search_coverage import format_iso_time
-    from ...consensus.kinds import StageType
+    from ...consensus.enums_and_permissions import StageType
     from ...consensus.records import NO_CLUSTER
 
     record, header = story.record, story.header
@@ -385,7 +385,7 @@ def _stage_line(fact: StageFact | None, author: bytes) -> str:
 
 
 def _stage_summary(stage: Stage) -> str:
-    from ...consensus.kinds import StageType
+    from ...consensus.enums_and_permissions import StageType
     from ...media.marks.generator_model import VERSION_DETAIL, model_label, version_in
 
     if stage.stage_type is StageType.PRIVACY:

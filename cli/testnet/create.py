@@ -118,7 +118,7 @@ def _new_key() -> LedgerKey:
 
 
 def _genesis(keys: Mapping[str, LedgerKey], mining_keys: Mapping[str, LedgerKey]) -> Genesis:
-    from ...consensus.kinds import Role
+    from ...consensus.enums_and_permissions import Role
     from ...consensus.params import Genesis, Grant
     from ...node.settings.network_presets import DEFAULT_VERSION, PRESETS
 

@@ -21,8 +21,8 @@ from typing import Any, Final
 from ..errors import CheckFailedError, CommandError, NotFoundError, RefusedError
 from .branches import Agreement
 from .create import ADMINISTRATOR, PRODUCER, create_testnet
-from .node_placement import LOOPBACK, site_of
 from .node_snapshot import NodeSnapshot
+from .placement_and_partitions import LOOPBACK, site_of
 from .process import ProcessId, facechain_command, send, spawn, uninterrupted, wait_for_end
 from .state_file import FolderLock, NetworkRecord, NodeRecord
 

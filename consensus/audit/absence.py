@@ -1,7 +1,7 @@
 """Proofs that an image is not registered, because its pixel hash appears nowhere on the chain.
 
 The chain keeps all registered pixel hashes in several sorted lists, called *runs* (see
-:mod:`facechain.consensus.record_runs`). For each list, the proof shows the neighbouring hashes between which
+:mod:`facechain.consensus.pixel_hash_index`). For each list, the proof shows the neighbouring hashes between which
 the missing one would sort. One root hash commits to all the lists, so none can be left out. The caller must
 establish that this root belongs to the right chain.
 """
@@ -16,7 +16,7 @@ from ..base import merkle
 from ..base.encoding import U32, Value, as_array, as_bytes, as_list, as_uint, split_fixed
 from ..base.errors import ProofError
 from ..base.hashing import HASH_BYTES
-from ..record_runs import (
+from ..pixel_hash_index import (
     ENTRY_BYTES,
     LEAF_BYTES_MAX,
     LEAF_HASHES,

@@ -23,7 +23,7 @@ from ..base.errors import DecodeError, ProofError
 from ..base.hashing import HASH_BYTES, sha256
 from ..base.kv import Bucket
 from ..block import SEALED_HEADER_BYTES, SealedHeader
-from ..kinds import Kind
+from ..enums_and_permissions import Kind
 from ..params import Genesis
 from ..payloads import Checkpoint
 from ..state import ADMINISTRATORS_KEY, read_administrators

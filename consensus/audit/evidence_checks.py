@@ -14,15 +14,15 @@ from ..base import merkle
 from ..base.errors import DecodeError, ProofError
 from ..base.hashing import HASH_BYTES, sha256, tagged_hash
 from ..block import BODY_TAG, Header, SealedHeader
-from ..kinds import SEALING_ROLE
+from ..enums_and_permissions import SEALING_ROLE
 from ..params import Genesis, Params, Retarget
 from ..proof_of_work import bits_to_target, meets_target
 from ..retarget import fixed_bits
 from ..statement import Statement
 from ..upgrade import SUPPORTED_VERSIONS
 from .checkpoint_chain import CheckpointLink, MissingLinks, SeenLink, check_links
-from .evidence import StatementProof
 from .light_client import LightClient
+from .proof_file_format import StatementProof
 from .state_proof import EntryProof, check_role_entry
 
 

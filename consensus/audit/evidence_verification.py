@@ -22,7 +22,7 @@ from ..base.encoding import as_bytes
 from ..base.errors import ConsensusError, ProofError
 from ..base.kv import Bucket
 from ..block import Header
-from ..kinds import PERMISSIONS, Kind, Role
+from ..enums_and_permissions import PERMISSIONS, Kind, Role
 from ..params import MEDIAN_TIME_SPAN, Genesis, read_known_genesis
 from ..payloads import Retract
 from ..proof_of_work import block_work
@@ -32,7 +32,6 @@ from ..state_transition import genesis_block
 from ..statement import ABSENT, BatchHeader
 from ..upgrade import has_v2_rules
 from .checkpoint_chain import SeenLink
-from .evidence import BlockProof, Evidence
 from .evidence_checks import (
     check_after_genesis,
     check_bits,
@@ -46,6 +45,7 @@ from .evidence_checks import (
     read_checkpoint,
 )
 from .light_client import LightClient
+from .proof_file_format import BlockProof, Evidence
 from .state_proof import (
     EntryProof,
     check_ancestor,

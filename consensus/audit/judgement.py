@@ -18,10 +18,7 @@ from typing import Final, Protocol
 from ..block import SealedHeader
 from ..params import read_known_genesis
 from .checkpoint_chain import CheckpointLink, MissingLinks, SeenLink
-from .evidence import Evidence
-from .evidence_verification import Status, Subject, Verdict, verify_evidence
-from .light_client import LightClient
-from .outcome import (
+from .combine_registrations import (
     Result,
     author_label,
     combined_reasons,
@@ -31,6 +28,9 @@ from .outcome import (
     registration_headline,
     result_of,
 )
+from .evidence_verification import Status, Subject, Verdict, verify_evidence
+from .light_client import LightClient
+from .proof_file_format import Evidence
 from .provenance import Provenance, read_provenance
 from .revocation import Cause, Reason, Severity, reasons_of
 from .search_coverage import Search
@@ -177,7 +177,7 @@ def judge(
     registrations, the result is *cannot tell* instead of *not found* or *altered*.
 
     Invalid proofs, and proofs from a chain that the auditor cannot confirm, are ignored if there are better
-    ones. Of the rest, the oldest registration decides (`outcome.deciding_registration`).
+    ones. Of the rest, the oldest registration decides (`combine_registrations.deciding_registration`).
     """
     judged = tuple(judge_claim(evidence, subject, own) for evidence in claims)
     gaps = () if search is None else search.gaps(own.network_id)

@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from ..base.errors import DecodeError
-from ..kinds import PERMISSIONS, Kind, RoleAction
+from ..enums_and_permissions import PERMISSIONS, Kind, RoleAction
 from ..payloads import RoleProposal
 
 NAME_CHARACTERS_MAX: Final = 64

@@ -23,7 +23,7 @@ from ..base.encoding import as_array, as_bytes, pack, unpack
 from ..base.errors import ProofError, RuleViolation, Temporary
 from ..block import SEALED_HEADER_BYTES, Header, SealedHeader, unpack_header
 from ..chain import UNLIMITED_REORG, HeaderNode, context_headers, header_context
-from ..kinds import SEALING_ROLE
+from ..enums_and_permissions import SEALING_ROLE
 from ..params import Genesis
 from ..proof_of_work import block_work
 from ..state import RoleEntry

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from ..kinds import Kind, StageType
+from ..enums_and_permissions import Kind, StageType
 from ..params import Genesis, read_known_genesis
 from ..payloads import Attestation, Retract, RoleApproval, RoleProposal, Stage
 from ..publication import Erasure, Publication
@@ -19,9 +19,9 @@ from ..state import RoleEntry, StageEntry
 from ..statement import ABSENT, BatchHeader, Statement
 from ..validation import median_time_past
 from .content_claims import claimed_as, has_replaced_faces
-from .evidence import Evidence
 from .evidence_checks import read_checkpoint
 from .key_names import name_in
+from .proof_file_format import Evidence
 
 MEASUREMENTS: Final = frozenset({StageType.PRIVACY, StageType.EVALUATION})
 """The types of provenance statement that report measurements of a trained model: privacy and evaluation.

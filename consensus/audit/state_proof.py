@@ -18,7 +18,7 @@ from ..base.hashing import HASH_BYTES
 from ..base.kv import Bucket, StateReader
 from ..base.sparse_merkle import MAX_PROOF_BYTES, SparseProof
 from ..block import HEADER_BYTES, SEALED_HEADER_BYTES, Header, SealedHeader
-from ..kinds import Role
+from ..enums_and_permissions import Role
 from ..state import (
     MAX_ENTRY_BYTES,
     SUB_ROOTS,

@@ -27,7 +27,7 @@ from ...media.anonymization.face_crop import (
 )
 from ...media.anonymization.skin_tone import measure_tone, skin_likelihood
 from .augment import degrade, vary
-from .examples import Examples
+from .training_data import Examples
 
 Chances = NDArray[np.float64]
 

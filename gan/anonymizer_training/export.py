@@ -18,8 +18,8 @@ from ...media.anonymization.model_v2 import CODE, FORMAT, FORMAT_FILE
 from ...media.anonymization.onnx_network import PAINTER_FILE, PROBE_FILE
 from ...media.files.atomic_write import write_file
 from ..errors import MissingPackageError
+from .exported_generator import FaceSampler
 from .networks import Probe
-from .sampler import FaceSampler
 
 OPSET: Final = 13
 """The newest ONNX operator set that OpenCV 4.10 reads."""

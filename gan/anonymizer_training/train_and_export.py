@@ -17,11 +17,11 @@ from ..allocator import keep_large_blocks
 from ..faces.sheets import sample_grid
 from ..model.checkpoints import state_to_resume
 from ..training.run_lock import lock_run_folder
-from .examples import Examples, open_training_data
 from .export import export_networks, require_onnx
+from .exported_generator import FaceSampler
 from .fairface import Network
-from .sampler import FaceSampler
 from .training import Plan, Progress, Training
+from .training_data import Examples, open_training_data
 
 RECORD_FILE: Final = "training.json"
 SAMPLES_FILE: Final = "samples.png"

@@ -37,8 +37,8 @@ from ..model.checkpoints import (
     state_tensors,
 )
 from .batches import Chances, as_tensor, painter_chances, probe_chances
-from .examples import Examples
 from .networks import Probe
+from .training_data import Examples
 from .training_steps import EnlargerTrainer, PainterTrainer, ProbeTrainer
 
 CHECKPOINT_STEPS: Final = 500

@@ -27,9 +27,9 @@ from ...media.anonymization.face_crop import (
 from ...media.anonymization.model_v2 import CODE
 from ..model.ema import AveragedModel
 from .batches import Chances, FaceBatch, draw_faces, draw_for_probe
-from .examples import Examples
 from .muon_optimizer import Muon, is_hidden_kernel
 from .networks import Critic, Encoder, Enlarger, Painter, Probe
+from .training_data import Examples
 
 Parts = dict[str, nn.Module | torch.optim.Optimizer]
 """What a checkpoint keeps of a stage, by name."""

@@ -2,7 +2,7 @@
 
 `produce` is the entry point. It renders candidates from index 0 on, and `selection` keeps those that pass the
 release filter and are not duplicates. A GAN can memorise its training images, so the release filter
-(`release_filter`, `face_filter`) rejects every candidate that is too similar to a training face. Its threshold is
+(`release_filter`, `face_recognition_filter`) rejects every candidate that is too similar to a training face. Its threshold is
 calibrated on held-out people.
 
 The remaining images are clustered, optionally watermarked, encoded as PNG and hashed. `folder` writes them

@@ -13,7 +13,7 @@ from pathlib import Path
 from threading import Thread
 from typing import TypeVar
 
-from ...consensus.kinds import StageType
+from ...consensus.enums_and_permissions import StageType
 from ...media.errors import MarkError
 from ...media.watermark.interface import Watermarks, embed_in
 from ...media.watermark.registration_code import watermark_code

@@ -9,12 +9,12 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from ...consensus.kinds import StageType
+from ...consensus.enums_and_permissions import StageType
 from ...consensus.payloads import MAX_VALUE_BYTES
 from ...consensus.statement import seed_commitment
 from ..clusters.clustering import FEATURE_SPACE, Clustering, ClusteringOptions
 from ..clusters.quality import measure_quality
-from ..data.duplicates import DEFAULT_RMS_LEVELS
+from ..data.generated_duplicates import DEFAULT_RMS_LEVELS
 from ..device import Device
 from ..faces.generation import DEFAULT_MICRO_BATCH, Renderer, WrittenImages
 from ..model.checkpoints import LoadedGenerator

@@ -3,7 +3,7 @@
 This module has the interface, the calibration and the pixel-based filter, which is built in memory from the
 training faces and never written to disk. It recognises copies and near copies of a photograph. It is a safety
 net, not a proof: at 32x32 it seldom recognises *another* photograph of the same person (its stage record has
-the measured rate, and `face_filter` does better). Only aggregates are published, never the decision for a
+the measured rate, and `face_recognition_filter` does better). Only aggregates are published, never the decision for a
 single image.
 """
 

@@ -9,7 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..data.datasets import Pixels
-from ..data.duplicates import DEFAULT_RMS_LEVELS, unique_images
+from ..data.generated_duplicates import DEFAULT_RMS_LEVELS, unique_images
 from ..errors import FilterError
 from .engine import Engine
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from ...media.files.atomic_write import write_atomically
-from ..data.dataset_identity import FILES, differences
+from ..data.dataset_comparison import FILES, differences
 from ..device import Device
 from ..errors import ConfigError, DatasetError
 from ..json_files import canonical_json, read_document

@@ -17,8 +17,8 @@ from ...media.watermark.trustmark_reader import TrustMarkReader
 from ..device import open_device
 from ..errors import ConfigError
 from ..model.checkpoints import LoadedGenerator
-from .embedded import earlier_generator, open_generator
 from .generation import Renderer, encode_png
+from .load_generator import earlier_generator, open_generator
 
 
 class OtherModelError(ConfigError):

@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 
 from ..data.datasets import HALF_RANGE, Pixels
 from ..device import Device
-from .measure import normal_interval, wilson
+from .results_and_intervals import normal_interval, wilson
 
 BATCH = 256
 ROC_POINTS = 101

@@ -17,7 +17,7 @@ import torch
 
 from .extractors import FeatureNetwork, Features, Floats
 from .frechet import frechet_distance
-from .measure import MetricResult, bootstrap_deviation, normal_interval, wilson
+from .results_and_intervals import MetricResult, bootstrap_deviation, normal_interval, wilson
 
 FID_LEAST = 10_000
 """A Fréchet distance that is measured on fewer images than this gets a warning.

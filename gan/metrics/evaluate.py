@@ -9,7 +9,7 @@ from pathlib import Path
 
 import numpy as np
 
-from ...consensus.kinds import StageType
+from ...consensus.enums_and_permissions import StageType
 from ...media.files.atomic_write import write_atomically
 from ..data.datasets import RESIZER, FaceSet, Pixels, split_by_identity
 from ..device import Device
@@ -24,9 +24,9 @@ from ..stages import StageRecord, find_label, make_details
 from .discriminator import DiscriminatorMetrics, discriminator_scores, evaluate_discriminator
 from .distances import Sample, compare, inception_score
 from .extractors import FeatureNetwork
-from .measure import MetricResult
 from .pixel_statistics import compare_pairs, compare_statistics
 from .png_timing import CodecTimes, measure_codec
+from .results_and_intervals import MetricResult
 from .run_frechet_distance import evenly_spaced
 from .speed import Speed, measure_speed
 

@@ -14,7 +14,7 @@ from ..errors import ReportError
 from ..json_files import read_document
 from .discriminator import DiscriminatorMetrics
 from .evaluate import REPORT_FILE, Evaluation
-from .measure import MetricResult
+from .results_and_intervals import MetricResult
 
 MATCHING_FIELDS: Final = ("generator_sha256", "data_sha256", "split", "resizer", "seed")
 """The fields that must be equal for two evaluations to be merged."""

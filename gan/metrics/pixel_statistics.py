@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..data.datasets import Pixels
-from .measure import NORMAL_QUANTILE, MetricResult, normal_interval
+from .results_and_intervals import NORMAL_QUANTILE, MetricResult, normal_interval
 
 LEVELS = 256
 LEVEL_MAX = 255

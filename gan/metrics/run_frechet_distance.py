@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import numpy as np
 
-from ...consensus.kinds import StageType
+from ...consensus.enums_and_permissions import StageType
 from ..data.datasets import RESIZER, Pixels
 from ..errors import DatasetError
 from ..faces.generation import Renderer

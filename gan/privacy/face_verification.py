@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ..batch.face_filter import FaceFilter
+from ..batch.face_recognition_filter import FaceFilter
 from ..data.datasets import FaceSet, Pixels
 
 

@@ -15,11 +15,11 @@ import numpy as np
 import torch
 
 from ...consensus.audit.privacy_claims import DRAWS, NOT_COVERED, epsilon_warning
-from ...consensus.kinds import StageType
+from ...consensus.enums_and_permissions import StageType
 from ..batch.release_filter import DEFAULT_FALSE_MATCH_RATE, ReferenceFilter
-from ..data.dataset_identity import describe_split_fault
+from ..data.dataset_comparison import describe_split_fault
 from ..data.datasets import FaceSet, Pixels, split_by_identity
-from ..data.duplicates import DEFAULT_RMS_LEVELS, unique_images
+from ..data.generated_duplicates import DEFAULT_RMS_LEVELS, unique_images
 from ..device import Device
 from ..errors import FilterError, MissingPackageError, PrivacyError
 from ..faces.generation import Renderer

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from ...consensus.kinds import StageType
+from ...consensus.enums_and_permissions import StageType
 from ..batch.folder import BATCH_FILE
 from ..batch.produce import CLUSTERING_FOLDER
 from ..clusters.files import HISTOGRAM_FILE, MEDOIDS_FILE, SCATTER_FILE
@@ -24,7 +24,7 @@ from ..stages import STAGE_FILE, StageRecord, read_stages
 from ..training.runs import CONFIG_FILE, DATASET_FILE, LOSSES_FILE, SAMPLES, read_stats
 from .batch import SubmittedPart, expressions, placed_parts, provenance_rows, read_records, registered_sheet
 from .clustering_time import ClusteringTime, time_clustering
-from .mining import MinedBlocks
+from .mining_benchmark import MinedBlocks
 from .source_checks import check_batch, check_evaluation, check_receipt, generator_hash, identity
 
 ABLATION_FILE = "ablation.json"

@@ -13,7 +13,7 @@ from itertools import accumulate, pairwise
 from pathlib import Path
 from typing import Any, Final
 
-from ...consensus.kinds import StageType
+from ...consensus.enums_and_permissions import StageType
 from ...consensus.records import RECORD_BYTES, Records
 from ...consensus.statement import group_id
 from ..errors import ReportError

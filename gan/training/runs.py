@@ -26,9 +26,9 @@ import numpy as np
 import torch
 from PIL import Image
 
-from ...consensus.kinds import StageType
+from ...consensus.enums_and_permissions import StageType
 from ...media.files.atomic_write import write_atomically
-from ..data.dataset_identity import FILES, describe_split_fault, differences
+from ..data.dataset_comparison import FILES, describe_split_fault, differences
 from ..data.datasets import RESIZER, FaceSet, Pixels, split_by_identity
 from ..device import Device
 from ..errors import ConfigError, PrivacyError

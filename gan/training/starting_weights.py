@@ -14,9 +14,9 @@ from pathlib import Path
 
 import torch
 
-from ...consensus.kinds import StageType
+from ...consensus.enums_and_permissions import StageType
 from ..errors import ConfigError, PrivacyError
-from ..faces.embedded import ASSETS
+from ..faces.load_generator import ASSETS
 from ..json_files import read_document
 from ..model.checkpoints import (
     CHECKPOINTS,

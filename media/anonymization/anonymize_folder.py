@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from ...consensus.base.hashing import sha256
 from ..errors import ExplainedError
 from ..files.image_finder import FoundImage, LeftOut, open_images
-from ..marks.manifest_store import find_store
+from ..marks.manifest_parser import find_store
 from ..pixels.limits import ImageRejected
 from .photograph import AnonymizedImage, anonymize_image, shipped_painter
 from .record import SHEET_FILE, AnonymizationMethod, ResultEntry

@@ -7,7 +7,7 @@ from functools import cache
 
 import numpy as np
 
-from ..pixels.samples import OPAQUE, flatten
+from ..pixels.full_depth_frame import OPAQUE, flatten
 from .detection import Detector, Face, FaceSearch
 from .painter import FacePainter
 from .replacement import CoveredFace, replace_faces

@@ -14,8 +14,8 @@ from PIL import Image
 
 from ...consensus.base.hashing import sha256
 from ..formats.identification import GIF
+from ..pixels.full_depth_frame import flatten
 from ..pixels.limits import ImageRejected
-from ..pixels.samples import flatten
 from .alignment import Array
 from .record import ResultEntry
 from .strip_metadata import BareImage, read_bare

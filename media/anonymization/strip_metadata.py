@@ -15,10 +15,10 @@ from PIL import Image, ImageCms
 
 from ..formats.identification import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format
 from ..pixels.frames import decoding, open_checked, read_frames, stored_orientation
+from ..pixels.full_depth_frame import OPAQUE, RGBA, turned
 from ..pixels.limits import ImageRejected, check_container
 from ..pixels.open_image import GREY_16, turn_upright
 from ..pixels.pixel_hashing import is_lossy
-from ..pixels.samples import OPAQUE, RGBA, turned
 from .alignment import Array
 
 QUALITY: Final = 92

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from .generator_model import Model
-    from .load_marker import open_marker
-    from .manifest import Origin
+    from .manifest_builder import Origin
     from .mark_folder import mark_files
     from .marker import MarkOptions
+    from .marker_from_certificate import open_marker
     from .source_type_writer import SourceType
 
 __all__ = ("MarkOptions", "Model", "Origin", "SourceType", "mark_files", "open_marker")
@@ -19,10 +19,10 @@ __all__ = ("MarkOptions", "Model", "Origin", "SourceType", "mark_files", "open_m
 _MODULES: Final = {
     "MarkOptions": "marker",
     "Model": "generator_model",
-    "Origin": "manifest",
+    "Origin": "manifest_builder",
     "SourceType": "source_type_writer",
     "mark_files": "mark_folder",
-    "open_marker": "load_marker",
+    "open_marker": "marker_from_certificate",
 }
 
 

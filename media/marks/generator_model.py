@@ -15,7 +15,7 @@ from typing import Final, Self
 from ...consensus.base.encoding import as_text
 from ...consensus.base.errors import DecodeError
 from ...consensus.base.hashing import HASH_BYTES
-from ...consensus.kinds import StageType
+from ...consensus.enums_and_permissions import StageType
 from ...consensus.payloads import MAX_NAME_BYTES, Stage
 from ..errors import MarkError
 

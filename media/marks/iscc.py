@@ -19,7 +19,7 @@ from PIL import Image, ImageOps
 
 from ..pixels.open_image import open_with_pillow
 from ..pixels.pixel_hashing import Pixels
-from .iscc_units import is_featureless
+from .iscc_parser import is_featureless
 
 FINGERPRINT_BITS: Final = 256
 FINGERPRINT_SIDE: Final = 32

@@ -18,7 +18,7 @@ from .c2pa_reader import C2paStore, open_context, read_store
 from .facts import Certificate, ManifestFacts, Presence
 from .facts.reader import read_facts
 from .facts.trust_lists import NO_TRUST, TrustLists
-from .manifest_store import ACTIONS, REGISTRATION, SOFT_BINDING, maps_in
+from .manifest_parser import ACTIONS, REGISTRATION, SOFT_BINDING, maps_in
 
 
 def read_marks(data: bytes, *, roots: bytes = b"", trust: TrustLists = NO_TRUST) -> dict[str, Any] | None:

@@ -21,14 +21,14 @@ from ..metadata.jpeg_mpf_index import repair_mpf_index, with_index_of
 from ..pixels.perceptual_hashing import perceptual_hash
 from ..pixels.pixel_hashing import Pixels, decode_image
 from ..reencoding.edited_file import EditedFile
+from ..watermark.add_to_file import add_watermark
 from ..watermark.interface import BUILT_IN_WATERMARKS, Watermarks
 from ..watermark.reading import read_in_file
-from ..watermark.watermark_file import add_watermark
 from .anonymized_guard import anonymized_image_error
 from .c2pa_reader import C2paStore, open_context, read_store
 from .encode_image import Encoding, write_new_file
 from .generator_model import Model
-from .manifest import (
+from .manifest_builder import (
     CONTENT,
     EARLIER,
     PERCEPTUAL_HASH_KEY,
@@ -38,7 +38,7 @@ from .manifest import (
     define_manifest,
     describe_registration,
 )
-from .manifest_store import ACTIONS, REGISTRATION, maps_in
+from .manifest_parser import ACTIONS, REGISTRATION, maps_in
 from .prompt_removal import PromptRemoval
 from .signing import Signer
 from .source_type_writer import SourceType, choose_source, with_source

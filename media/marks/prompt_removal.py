@@ -25,14 +25,14 @@ from ..metadata.blocks import MetadataBlock, MetadataKind, edit_blocks, find_blo
 from ..metadata.exif import without_texts
 from ..metadata.jpeg_mpf_index import first_image_end
 from ..pixels.frames import read_frames
+from ..pixels.full_depth_frame import OPAQUE, RGBA, Frame, Samples
 from ..pixels.open_image import open_with_pillow
-from ..pixels.samples import OPAQUE, RGBA, Frame, Samples
 from ..reencoding.edited_file import EditedFile
 from ..reencoding.pixel_edits import Survival
 from ..reencoding.reencode import reencode
 from .c2pa_reader import C2paStore
 from .facts.generator_labels import NOVELAI, is_prompt_field, read_labels
-from .manifest_store import find_store
+from .manifest_parser import find_store
 
 EMBEDDED_IMAGES_MAX: Final = 16
 """Prompts are removed from at most this many images embedded in one JPEG, such as thumbnails.

@@ -13,8 +13,8 @@ from typing import Final
 import cv2
 import numpy as np
 
-from ..pixels.inner_image import find_inner_images
-from .working_copy import (
+from ..pixels.find_inner_image import find_inner_images
+from .common_grid import (
     AlignedImages,
     Array,
     Placement,

@@ -16,8 +16,8 @@ from ..pixels.backgrounds import on_background_of
 
 if TYPE_CHECKING:
     from ..pixels.pixel_hashing import Pixels
+    from .common_grid import Placement, WorkingCopy
     from .differences import Differences
-    from .working_copy import Placement, WorkingCopy
 
 SCREENED_SIDE_PIXELS: Final = 96
 """Two images are first compared cheaply at this size (longer side, in pixels), to reject most wrong alignments."""
@@ -116,7 +116,7 @@ def compare(image: Pixels, reference: Pixels) -> Comparison:
 
 def _compare(image: Pixels, reference: Pixels) -> Comparison:
     from .alignment import placements
-    from .working_copy import WorkingCopy
+    from .common_grid import WorkingCopy
 
     sizes = (image.width, image.height), (reference.width, reference.height)
     if sizes[0] == sizes[1] and image.rgb == reference.rgb:
@@ -165,8 +165,8 @@ def _differences(image: WorkingCopy, reference: WorkingCopy, placement: Placemen
 
     Return None if the images overlap too little or differ too much for one to be a copy of the other.
     """
+    from .common_grid import SharedGrid
     from .differences import find_differences
-    from .working_copy import SharedGrid
 
     for side in (SCREENED_SIDE_PIXELS, COMPARED_SIDE_PIXELS):
         overlay = SharedGrid(image.rgb, reference.rgb, placement, side).overlay(placement)

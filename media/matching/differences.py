@@ -11,7 +11,7 @@ from typing import Final
 import cv2
 import numpy as np
 
-from .working_copy import AlignedImages, Array, blurred
+from .common_grid import AlignedImages, Array, blurred
 
 SMOOTHING: Final = 0.9
 """Sigma, in pixels, of the Gaussian blur applied to both images before they are compared."""

@@ -11,7 +11,7 @@ from typing import Final
 import cv2
 import numpy as np
 
-from .working_copy import Array, Placement, WorkingCopy, to_pixels
+from .common_grid import Array, Placement, WorkingCopy, to_pixels
 
 ADDED_SHARE_MIN: Final = 0.08
 """Content added around a copy of an image is ignored if it covers less than this fraction of the total area."""

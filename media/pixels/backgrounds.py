@@ -9,8 +9,8 @@ from __future__ import annotations
 import math
 from typing import Final
 
+from .full_depth_frame import OPAQUE, Samples
 from .pixel_hashing import Pixels
-from .samples import OPAQUE, Samples
 
 BLACK_MAX: Final = 6
 """Pixels with no channel above this value count as black background, allowing for JPEG noise."""

@@ -15,10 +15,10 @@ from ...consensus.base.errors import DecodeError
 from ..formats.chunks import png_chunks, webp_chunks
 from ..formats.identification import GIF, JPEG, PNG, TIFF, WEBP, Format, format_of
 from ..metadata.tiff import Tiff
+from .full_depth_frame import Frame, flatten, frame_of, shallow_frame, turned
 from .limits import ImageRejected, check_animation, check_container, check_size
 from .open_image import ImageUnreadable, exif_orientation, find_orientation, open_with_pillow
 from .png_frames import png_frames
-from .samples import Frame, flatten, frame_of, shallow_frame, turned
 
 if TYPE_CHECKING:
     from PIL.Image import Transpose

@@ -27,6 +27,7 @@ from .frames import (
     read_frames,
     stored_orientation,
 )
+from .full_depth_frame import OPAQUE, RGBA, Frame, Samples, flatten, with_alpha
 from .limits import (
     MAX_CHUNKS,
     MAX_PIXELS,
@@ -36,7 +37,6 @@ from .limits import (
     ImageRejected,
 )
 from .open_image import PNG_DEPTH_AT
-from .samples import OPAQUE, RGBA, Frame, Samples, flatten, with_alpha
 
 __all__ = [
     "AS_STORED",

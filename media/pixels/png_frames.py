@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING, Final
 
 from ..formats.chunks import png_chunk, png_chunks
 from ..formats.identification import PNG_SIGNATURE
+from .full_depth_frame import Box, Frame, Samples, frame_of, with_alpha
 from .limits import PNG_HEADER_BYTES, ImageRejected, check_animation
 from .open_image import PNG_DEPTH_AT, open_with_pillow
-from .samples import Box, Frame, Samples, frame_of, with_alpha
 
 if TYPE_CHECKING:
     from PIL.ImageFile import ImageFile

@@ -15,7 +15,7 @@ from itertools import product
 from typing import TYPE_CHECKING, Any, Final
 
 from .backgrounds import black_as_white
-from .inner_image import find_inner_images
+from .find_inner_image import find_inner_images
 from .perceptual_hashing import (
     BLOCK,
     GRID,

@@ -6,8 +6,8 @@ import math
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from .full_depth_frame import STRIP_PIXELS
 from .pixel_hashing import Pixels
-from .samples import STRIP_PIXELS
 
 if TYPE_CHECKING:
     from PIL.Image import Image

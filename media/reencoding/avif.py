@@ -14,8 +14,8 @@ from typing import Any, Final
 from ..formats.chunks import Chunk
 from ..metadata.heif_items import find_items, inner_boxes
 from ..pixels.frames import open_checked, read_frames
+from ..pixels.full_depth_frame import RGBA
 from ..pixels.open_image import find_orientation
-from ..pixels.samples import RGBA
 from .edited_file import EditedFile
 from .pixel_edits import Edit, channels_of, choose_quality, edited_frames, encoded, image_of
 

@@ -12,8 +12,8 @@ from PIL import Image, JpegImagePlugin
 from ..formats.chunks import APP0, APP11, APP14, COMMENT, Chunk, jpeg_segments
 from ..metadata.jpeg_mpf_index import first_image_end, repair_mpf_index
 from ..pixels.frames import open_checked
+from ..pixels.full_depth_frame import Samples
 from ..pixels.open_image import find_orientation
-from ..pixels.samples import Samples
 from .edited_file import EditedFile
 from .pixel_edits import (
     QUALITY_RAISED,

@@ -20,7 +20,7 @@ from PIL.Image import Transpose
 
 from ..formats.identification import format_of
 from ..pixels.frames import AS_STORED, read_frames
-from ..pixels.samples import RGBA, Box, Frame, Samples, turned
+from ..pixels.full_depth_frame import RGBA, Box, Frame, Samples, turned
 
 Setting = TypeVar("Setting")
 

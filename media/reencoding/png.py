@@ -16,8 +16,8 @@ import numpy as np
 from PIL import Image
 
 from ..formats.chunks import PNG_START, Chunk, png_chunk, png_chunks
+from ..pixels.full_depth_frame import Box, Samples
 from ..pixels.open_image import exif_orientation
-from ..pixels.samples import Box, Samples
 from .edited_file import EditedFile
 from .pixel_edits import Edit, channels_of, edited_frames, encoded, image_of, with_changed_boxes
 

@@ -18,8 +18,8 @@ from PIL.Image import Transpose
 from ..metadata.exif import MAKER_NOTE
 from ..metadata.tiff import C2PA_TAG, LONG, SHORT, SUBDIRECTORIES, Directory, Tiff
 from ..pixels.frames import TIFF_REDUCED, TIFF_SUBFILE, open_checked, read_frames
+from ..pixels.full_depth_frame import RGBA, Samples
 from ..pixels.open_image import ORIENTATION, TURNS
-from ..pixels.samples import RGBA, Samples
 from .edited_file import EditedFile
 from .pixel_edits import Edit, as_stored, channels_of, inks_for
 

@@ -11,8 +11,8 @@ from itertools import chain
 from typing import Final
 
 from ..formats.chunks import Chunk, webp_chunk, webp_chunks, webp_file
+from ..pixels.full_depth_frame import Box, Samples
 from ..pixels.open_image import exif_orientation
-from ..pixels.samples import Box, Samples
 from .edited_file import EditedFile
 from .pixel_edits import Edit, choose_quality, edited_frames, encoded, image_of, with_changed_boxes
 

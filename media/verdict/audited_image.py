@@ -143,7 +143,7 @@ def hash_image(data: bytes, name: str, pixels: Pixels, *, look: bytes, note: str
 def _manifests(data: bytes) -> list[str]:
     """Return the labels of a file's manifests, the newest last."""
     from ...consensus.base.errors import DecodeError
-    from ..marks.manifest_store import find_store, split_store
+    from ..marks.manifest_parser import find_store, split_store
 
     store = find_store(data)
     try:

@@ -8,7 +8,7 @@ from typing import Final
 
 from ...consensus.audit.content_claims import claimed_as
 from ..marks.facts import Certificate, FileFacts, ManifestFacts, Origin, Presence, Step
-from ..marks.manifest_store import FACES_REPLACED
+from ..marks.manifest_parser import FACES_REPLACED
 from .results import Confidence, Finding, Signal, SignalResult
 from .wording import listed, on_date
 

@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
+from ...consensus.audit.combine_registrations import Result
 from ...consensus.audit.judgement import Judgement, judge_copy, not_found
-from ...consensus.audit.outcome import Result
 from ...consensus.audit.revocation import Cause, Reason, Severity
 from ..matching.comparison import Comparison, ComparisonOutcome
 from ..matching.false_match_rate import false_match_chance

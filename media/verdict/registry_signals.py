@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from ...consensus.audit.outcome import Result, author_label, objections, result_of
+from ...consensus.audit.combine_registrations import Result, author_label, objections, result_of
 from ...consensus.audit.revocation import Cause
 from ..marks.generator_model import model_label, version_in
 from ..matching.comparison import ComparisonOutcome

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, Self
 from ...consensus.base.exit_codes import ExitCode
 
 if TYPE_CHECKING:
-    from ...consensus.audit.outcome import Result
+    from ...consensus.audit.combine_registrations import Result
     from ...consensus.audit.provenance import Provenance
     from ..marks.facts import FileFacts
     from .lookup import Candidate, Lookup

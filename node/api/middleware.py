@@ -21,12 +21,12 @@ from ..wire.limits import MAX_HTTP_BODY_BYTES
 from .auth.admin_access import token_required
 from .auth.named_tokens import Scope
 from .auth.token_file import carries_token
-from .base.caching import not_modified_or
+from .base.http_caching import not_modified_or
 from .base.image_files import storage_unavailable
 from .base.limits import RETRY_AFTER_SECONDS
 from .base.parameters import check_query_names
 from .base.problems import ApiProblem, problem_of
-from .base.route import Access
+from .base.route_types import Access
 from .handlers.context import SECURITY_HEADERS, ApiContext, context_of
 from .handlers.cors import set_sharing_headers
 from .routes import ROUTES

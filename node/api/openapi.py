@@ -6,10 +6,10 @@ import re
 from http import HTTPStatus
 from typing import Any, Final
 
-from ...consensus.kinds import Role
+from ...consensus.enums_and_permissions import Role
+from .base.json_schema_helpers import TEXT
 from .base.problems import PROBLEM_MEDIA_TYPE
-from .base.route import Access, Query, Route
-from .base.schemas import TEXT
+from .base.route_types import Access, Query, Route
 from .response_schemas import ANSWERS, COMPONENTS
 from .routes import JSON, ROUTES
 

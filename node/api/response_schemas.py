@@ -9,7 +9,7 @@ from __future__ import annotations
 from types import MappingProxyType
 from typing import Final
 
-from .base.schemas import FLAG, HEX, NUMBER, REAL, TEXT, Schema, maybe, named, record, some
+from .base.json_schema_helpers import FLAG, HEX, NUMBER, REAL, TEXT, Schema, maybe, named, record, some
 
 _REASONS: Final = some(record(cause=TEXT, severity=TEXT, text=TEXT))
 _STAGE_FIELDS: Final = {

@@ -18,21 +18,21 @@ from .base.limits import (
     LOOKS_FOUND_MAX,
     STAGES_PER_PAGE_MAX,
 )
-from .base.route import Access, Handler, Query, Route
+from .base.route_types import Access, Handler, Query, Route
+from .handlers import batch_listing_handlers as registry
 from .handlers import bulk_uploads as many
 from .handlers import marked_images as marked
 from .handlers import peer_handlers as peers
 from .handlers import proof_handlers as proofs
 from .handlers import read_handlers as read
 from .handlers import register_images as images
-from .handlers import registry_handlers as registry
 from .handlers import soft_bindings as bindings
 from .handlers import write_handlers as write
 from .handlers.detection import post_detect
 from .handlers.event_stream import get_events
 from .handlers.soft_binding_values import ALGORITHMS
 from .handlers.upload_policy import post_references
-from .views.registry import STEPS
+from .views.batch_listings import STEPS
 
 MATCHES: Final = Query(name="maxResults", about="most results to return", minimum=1, maximum=2**31)
 ONE_HASH: Final = "^[0-9a-fA-F]{64}$"

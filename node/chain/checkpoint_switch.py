@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from ...consensus.base.errors import RuleViolation
 from ...consensus.chain import BlockTree, HeaderNode
-from ..sync.sync_state import PendingCheckpoint
+from ..sync.limits_and_peer_state import PendingCheckpoint
 from .checkpoint_votes import BlockPlace
 
 

@@ -13,7 +13,7 @@ from itertools import islice
 from typing import Final
 
 from ...consensus.base.errors import ConsensusError
-from ...consensus.kinds import Kind
+from ...consensus.enums_and_permissions import Kind
 from ...consensus.payloads import Checkpoint
 from ...consensus.state import StateView
 from ...consensus.statement import Statement

@@ -18,7 +18,7 @@ from ...consensus.header_node import StoredHeaders
 from ..index.chain_index import HEADER_FLAG_BODY, HEADER_FLAG_INVALID
 from ..store.interface import Reader
 from ..store.schema import Table, height_key
-from .past_headers import HEADERS_KEPT, ChainworkMark, due_marks, newest_mark
+from .evicted_headers import HEADERS_KEPT, ChainworkMark, due_marks, newest_mark
 from .startup_check import StoreUnsound, unsound_on_error
 
 LOADED_AT_ONCE: Final = 16_384
@@ -41,7 +41,7 @@ def load_headers(
     To save memory, pass `past`, which reads old headers from the store on demand. Then only about the newest
     `keep` blocks of the active chain stay in memory, with the branches that fork from them.
 
-    The store records the chain's cumulative work at regular heights (see `past_headers`). Returns the rows of
+    The store records the chain's cumulative work at regular heights (see `evicted_headers`). Returns the rows of
     that kind that are missing, for the caller to write.
 
     Raises:

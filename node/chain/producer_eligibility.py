@@ -16,7 +16,7 @@ from collections.abc import Iterable
 
 from ...consensus.base.errors import RuleViolation
 from ...consensus.chain import BlockTree, HeaderNode
-from ...consensus.kinds import SEALING_ROLE
+from ...consensus.enums_and_permissions import SEALING_ROLE
 from ...consensus.state import StateView
 from ...consensus.validation import check_producer
 from ..index.chain_index import ChainReader

@@ -12,7 +12,7 @@ from ...consensus.params import Params
 from ...consensus.state import StateView
 from ..index.block_store import stored_block
 from ..index.chain_index import ChainReader
-from ..index.erasures import ErasureIndex
+from ..index.erasure_requests import ErasureIndex
 from ..store.interface import Reader, Store
 from ..store.record_runs.bloom_filters import RunFilters
 from ..store.record_runs.merkle_trees import RunTrees, StoredRuns

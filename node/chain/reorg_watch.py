@@ -18,7 +18,7 @@ from typing import Final
 from ...consensus.chain import HeaderNode
 from ..mempool import Drop
 from .state import ChainState
-from .update import ChainUpdate
+from .update_results import ChainUpdate
 
 DEEP: Final = "deep-reorganisation"
 REFUSED: Final = "refused-fork"

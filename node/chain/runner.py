@@ -25,8 +25,8 @@ from ...consensus.block import Block, SealedHeader
 from ...consensus.state import FixedView
 from ...consensus.statement import Statement
 from ..mempool import Drop, DurableMempool, MempoolLimits, Submission, TipState
-from ..mempool.dry_run import lone_sealer
 from ..mempool.limits import DEFAULT_LIMITS
+from ..mempool.pending_state import lone_sealer
 from ..store.errors import StoreError
 from ..store.interface import Writer
 from ..store.schema import PROBE_KEY, Table
@@ -36,8 +36,8 @@ from .relayed_statements import Relayed, StatementIntake
 from .speculative_template import SpeculativeTemplates
 from .state import ChainState
 from .template import Template
-from .update import ChainUpdate, ExecutedPlan
 from .update_accumulator import UpdateAccumulator
+from .update_results import ChainUpdate, ExecutedPlan
 from .write_priority import PriorityLock
 
 T = TypeVar("T")

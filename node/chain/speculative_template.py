@@ -21,7 +21,7 @@ from .template import Template, TemplateBase, build_template
 if TYPE_CHECKING:
     from ...consensus.block import SealedHeader
     from ...consensus.statement import Statement
-    from ..mempool.durable import DurableMempool
+    from ..mempool.persistence import DurableMempool
     from .state import ChainState
 
 BLOCKS_MAX: Final = 32

@@ -30,28 +30,28 @@ from ...consensus.upgrade import SUPPORTED_VERSIONS, Schedule, UpgradeNeeded
 from ...consensus.validation import NOTHING_VERIFIED, VerifiedCache, check_body, check_seal, check_time
 from ..index.block_store import write_connected, write_header_and_body, write_refused
 from ..index.chain_index import ChainReader
-from ..index.erasures import ErasureIndex
+from ..index.erasure_requests import ErasureIndex
 from ..store.errors import StoreError
 from ..store.interface import Store, Writer
 from ..store.meta_keys import BASE_KEY, CHECKPOINT_KEY, GENESIS_KEY, NETWORK_KEY, PRUNED_KEY
 from ..store.record_runs.bloom_filters import RunFilters
 from ..store.record_runs.merkle_trees import RunTrees
 from ..store.schema import Table
-from ..sync.sync_state import PendingCheckpoint
+from ..sync.limits_and_peer_state import PendingCheckpoint
 from .checkpoint_switch import CheckpointSwitch, best_tip_through
 from .checkpoint_votes import CheckpointVotes
 from .clock_watch import ClockWatch
+from .evicted_headers import ChainworkMark, HeaderEviction, StoredPast
 from .header_load import load_headers
-from .past_headers import ChainworkMark, HeaderEviction, StoredPast
 from .pending_blocks import PendingBlocks
-from .plan_execution import PlanExecution
 from .producer_eligibility import check_producer_eligible, find_unauthorized_headers
 from .read_methods import ChainReading
+from .reorg_execution import PlanExecution
 from .startup_check import StoredHeights, StoreUnsound, check_genesis, check_tip, read_stored_height
 from .synchronous import RunWork, run_here, run_synchronously
 from .template import Template, build_template
-from .update import ChainUpdate, ExecutedPlan, InvalidBlock
 from .update_accumulator import UpdateAccumulator
+from .update_results import ChainUpdate, ExecutedPlan, InvalidBlock
 
 PENDING_BYTES_MAX = 64 * 2**20
 """Maximum number of bytes of unconnected block bodies kept in memory. Beyond this they are flushed to the store."""
@@ -375,7 +375,7 @@ class ChainState(ChainReading):
 
         The goal is the administrators' checkpoint, or else the branch with the most work. A plan that only
         adds blocks is limited in size. A reorganisation is planned whole, so that readers never see a tip
-        with less work, unless it is too large for one transaction (see `plan_execution`).
+        with less work, unless it is too large for one transaction (see `reorg_execution`).
         """
         limits = {"checkpoint_height": self.lowest_fork, "max_reorg": self.policy.max_reorg}
         called = None if self.call is None else best_tip_through(self.call.node)

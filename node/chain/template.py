@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from ...consensus.base.errors import RuleViolation
 from ...consensus.base.kv import Overlay, StateReader
 from ...consensus.block import Body, Header
-from ...consensus.kinds import SEALING_ROLE
+from ...consensus.enums_and_permissions import SEALING_ROLE
 from ...consensus.params import Params
-from ...consensus.record_runs import RunSource
+from ...consensus.pixel_hash_index import RunSource
 from ...consensus.state_transition import Transition
 from ...consensus.statement import Statement
 from ...consensus.upgrade import SUPPORTED_VERSIONS

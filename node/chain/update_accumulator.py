@@ -12,7 +12,7 @@ from dataclasses import InitVar, dataclass, field
 from ...consensus.base.errors import ConsensusError
 from ...consensus.block import Block
 from ..index.lazy_block import HeldBodies, ReadBlock
-from .update import ChainUpdate
+from .update_results import ChainUpdate
 
 
 @dataclass(slots=True)

@@ -19,7 +19,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from ...consensus.audit.outcome import Result
+    from ...consensus.audit.combine_registrations import Result
     from ...consensus.audit.verify_absence import JudgedAbsence
     from ...consensus.base.signing import LedgerKey
     from ...consensus.params import Genesis, Params
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from .auditing.bulk import Audited
     from .auditing.proofs import Proof, verify_proof
     from .base.api import NodeApi
-    from .base.checkpoints import Checkpoints
+    from .base.checkpoint_status import Checkpoints
     from .base.errors import (
         CheckFailedError,
         ClientError,
@@ -56,6 +56,7 @@ if TYPE_CHECKING:
         Upgrades,
     )
     from .compliance.report import Compliance
+    from .decrypting import SavedImages
     from .detecting import Detected
     from .keys import read_key, read_view_key
     from .marking.asynchronous import AsyncMarkingClient
@@ -67,7 +68,6 @@ if TYPE_CHECKING:
     from .submitting.planning import BatchPlan
     from .submitting.submitter import ResumedBatch
     from .synchronous import NodeClient
-    from .viewing import SavedImages
 
 __all__ = [
     "Account",
@@ -130,27 +130,28 @@ __all__ = [
 ]
 
 _MODULES = {
-    "...consensus.audit.judged_absence": "JudgedAbsence",
-    "...consensus.audit.outcome": "Result",
+    "...consensus.audit.combine_registrations": "Result",
+    "...consensus.audit.verify_absence": "JudgedAbsence",
     "...consensus.base.signing": "LedgerKey",
     "...consensus.params": "Genesis Params",
     "...consensus.statement": "Statement",
-    "...media.files.finder": "LeftOut",
-    "...media.marks.trustmark_reader": "TrustMarkReader",
+    "...media.files.image_finder": "LeftOut",
     "...media.verdict.results": "Detection Finding",
+    "...media.watermark.trustmark_reader": "TrustMarkReader",
     ".asynchronous": "AsyncNodeClient",
     ".auditing.audit": "Audit",
-    ".auditing.many": "Audited",
+    ".auditing.bulk": "Audited",
     ".auditing.proofs": "Proof verify_proof",
-    ".base.answers": "Account BlockName NodeStatus Proposals Receipt Roles StatementStatus Upgrades",
     ".base.api": "NodeApi",
-    ".base.checkpoints": "Checkpoints",
+    ".base.checkpoint_status": "Checkpoints",
     ".base.errors": "CheckFailedError ClientError NotFoundError RefusedError UnreachableError UsageError",
     ".base.events": "Event ReceiptEvent TipEvent",
     ".base.http": "NodeBusy NodeRefused",
-    ".base.images": "PerceptualMatch PerceptualSearch Registration",
-    ".base.registry": "BatchImage ImageStatus RegisteredStep",
+    ".base.image_responses": "PerceptualMatch PerceptualSearch Registration",
+    ".base.listing_responses": "BatchImage ImageStatus RegisteredStep",
+    ".base.responses": "Account BlockName NodeStatus Proposals Receipt Roles StatementStatus Upgrades",
     ".compliance.report": "Compliance",
+    ".decrypting": "SavedImages",
     ".detecting": "Detected",
     ".keys": "read_key read_view_key",
     ".marking.asynchronous": "AsyncMarkingClient",
@@ -158,11 +159,10 @@ _MODULES = {
     ".marking.results": "ImageReceipt MarkedImage",
     ".marking.synchronous": "MarkingClient",
     ".submitting.erasure": "ErasureReceipt",
+    ".submitting.parts_and_receipts": "SubmissionReceipt",
     ".submitting.planning": "BatchPlan",
-    ".submitting.sequence": "ResumedBatch",
-    ".submitting.submission": "SubmissionReceipt",
+    ".submitting.submitter": "ResumedBatch",
     ".synchronous": "NodeClient",
-    ".viewing": "SavedImages",
 }
 """The exported names, by the module that defines them. Imports are lazy, since every command loads this package."""
 

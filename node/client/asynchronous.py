@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Final, Self, TypeAlias
 from ...media.files.temporary import temporary_folder
 from ..settings.data_dir import DataDir
 from .auditing.audit import Audit, audit_hash, audit_image
-from .auditing.audited_image import AuditedImage, open_image, read_image, read_image_file
 from .auditing.bulk import audit_each
+from .auditing.image_reading import AuditedImage, open_image, read_image, read_image_file
 from .auditing.inputs import each_input, read_digest, read_target
 from .auditing.trust_store import TrustStore, read_network
 from .base.address import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
@@ -45,11 +45,11 @@ if TYPE_CHECKING:
     from .base.image_responses import Registration
     from .base.responses import NodeStatus, StatementStatus
     from .compliance.report import Compliance
+    from .decrypting import DecryptionKey, SavedImages
     from .submitting.delivery import Progress
     from .submitting.erasure import ErasureReceipt
     from .submitting.parts_and_receipts import SubmissionReceipt
     from .submitting.submitter import DeliveryOptions, ResumedBatch
-    from .viewing import DecryptionKey, SavedImages
 
 PATIENCE_SECONDS: Final = 60.0
 WAIT_SECONDS: Final = 300.0
@@ -403,7 +403,7 @@ class AsyncNodeClient:
         `record`, only the image at that position in the batch is withdrawn. `key` must be the author's or an
         administrator's.
         """
-        from ...consensus.kinds import Kind
+        from ...consensus.enums_and_permissions import Kind
         from .submitting.retraction import draft_retraction, find_retracted
 
         wanted = await in_thread(read_target, target)
@@ -441,8 +441,8 @@ class AsyncNodeClient:
 
         `viewer` is the public key with which that person signs on the chain.
         """
-        from ...consensus.kinds import Kind
-        from .viewing import draft_grant
+        from ...consensus.enums_and_permissions import Kind
+        from .decrypting import draft_grant
 
         payload = await draft_grant(
             self.api,
@@ -463,7 +463,7 @@ class AsyncNodeClient:
             folder: the output folder. Existing files are never overwritten.
             key: a viewer's key (`read_view_key`), the author's ledger key, or the content key.
         """
-        from .viewing import save_images
+        from .decrypting import save_images
 
         wanted = subject if isinstance(subject, Path) else _read_id(subject)
         return await save_images(self.api, wanted, key, folder, trusted=self._trusted)

@@ -107,7 +107,7 @@ def _each_file(
 ) -> Iterator[tuple[str, bytes | ClientError]]:
     """Yield name and bytes of each file, and of all images in a folder or archive."""
     from ...media.files.image_finder import each_image
-    from .batch.source import BatchRejected
+    from .batch.errors_and_readers import BatchRejected
 
     for item in given:
         if isinstance(item, bytes):

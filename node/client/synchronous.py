@@ -27,13 +27,13 @@ if TYPE_CHECKING:
     from .base.image_responses import Registration
     from .base.responses import NodeStatus, StatementStatus
     from .compliance.report import Compliance
+    from .decrypting import DecryptionKey, SavedImages
     from .detecting import Detected
     from .submitting.delivery import Progress
     from .submitting.erasure import ErasureReceipt
     from .submitting.parts_and_receipts import SubmissionReceipt
     from .submitting.planning import BatchPlan
     from .submitting.submitter import ResumedBatch
-    from .viewing import DecryptionKey, SavedImages
 
 ResultT = TypeVar("ResultT")
 

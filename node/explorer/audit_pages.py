@@ -14,7 +14,7 @@ from ..api.handlers.context import ApiContext, context_of
 from ..api.handlers.detection import Upload, check_upload
 from .audit_result import audit_view, data_url
 from .image_grid import is_held
-from .page_layout import show_page, uploaded_files
+from .page_helpers import show_page, uploaded_files
 from .proof_check import check_proof, is_proof
 
 

@@ -10,9 +10,9 @@ from dataclasses import replace
 from enum import StrEnum
 from typing import Any, Final
 
+from ...consensus.audit.combine_registrations import Result
 from ...consensus.audit.evidence_verification import Subject
 from ...consensus.audit.judgement import Judgement
-from ...consensus.audit.outcome import Result
 from ...consensus.audit.search_coverage import Search
 from ...media.pixels.pixel_hashing import ImageRejected, Pixels
 from ...media.verdict.audited_image import examine_image
@@ -23,7 +23,7 @@ from ..api.base.not_registered import search_in
 from ..api.handlers.detection import DROPPED, Upload, judge_hashes
 from ..api.views.images import claim_view, load_claim, search_perceptual_hash, search_perceptual_hashes
 from ..api.views.revocation_status import reasons_view
-from ..index.linear_search import HashQuery
+from ..index.hamming_scan import HashQuery
 from ..proofs.local_audit import judge_places
 from .thumbnails import small_copy
 

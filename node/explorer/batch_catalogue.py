@@ -13,7 +13,7 @@ from itertools import islice
 from threading import Lock
 from typing import Final
 
-from ...consensus.kinds import Kind, StageType
+from ...consensus.enums_and_permissions import Kind, StageType
 from ...consensus.payloads import Stage
 from ...consensus.state import StageEntry
 from ..api.base.chain_snapshot import ChainSnapshot

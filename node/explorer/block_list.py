@@ -9,7 +9,7 @@ from collections import Counter
 from typing import Any, Final
 
 from ...consensus.block import EMPTY_BODY, SealedHeader
-from ...consensus.kinds import Kind
+from ...consensus.enums_and_permissions import Kind
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.views.blocks import block_summary
 

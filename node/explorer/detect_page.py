@@ -12,7 +12,7 @@ from typing import Final
 from aiohttp import web
 
 from .audit_pages import audit_form, audit_image
-from .page_layout import Page
+from .page_helpers import Page
 
 
 async def detect_form(request: web.Request) -> web.Response:

@@ -9,7 +9,7 @@ from typing import Any, Final
 import numpy as np
 from aiohttp import web
 
-from ...consensus.kinds import Kind, StageType
+from ...consensus.enums_and_permissions import Kind, StageType
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.base.limits import FACES_PER_PAGE
 from ..api.base.parameters import path_hash, query_uint, read_hash, read_uint
@@ -17,10 +17,10 @@ from ..api.base.problems import STATEMENT_NOT_FOUND, not_found
 from ..api.handlers.context import ApiContext, context_of
 from ..proofs.key_names import names_of
 from .batch_catalogue import Catalogue
-from .gallery import Gallery, clusters_of, producers_view
+from .gallery_data import Gallery, clusters_of, producers_view
 from .image_grid import Page as FacePage
 from .image_grid import add_revocation_status, face_view
-from .page_layout import Page, show_page
+from .page_helpers import Page, show_page
 from .revocation_status import ImageStatuses
 
 BATCHES_PER_PAGE: Final = 6

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final
 
-from ...consensus.audit.outcome import Result
+from ...consensus.audit.combine_registrations import Result
 from ...consensus.payloads import ImageBatch
 from ...consensus.records import NO_CLUSTER, Record
 from ...consensus.statement import BatchHeader, Statement

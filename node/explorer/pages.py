@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from ...consensus.audit.outcome import result_of
+from ...consensus.audit.combine_registrations import result_of
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.base.limits import FACES_PER_PAGE, SEARCH_CHARACTERS_MAX
 from ..api.base.not_registered import judge_missing, search_of
@@ -33,10 +33,10 @@ from . import detect_page, gallery_pages
 from .audit_pages import audit_form, audit_image
 from .batch_catalogue import Catalogue
 from .block_list import BlockList
-from .gallery import Gallery
+from .gallery_data import Gallery
 from .gallery_pages import CATALOGUE, recently_mined
 from .image_grid import face_page, is_held, newest_faces
-from .page_layout import Page, as_page, root_of, show_page
+from .page_helpers import Page, as_page, root_of, show_page
 from .rendering import static_files
 from .search import find
 from .thumbnails import add_thumbnails

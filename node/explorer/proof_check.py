@@ -8,9 +8,9 @@ from __future__ import annotations
 from typing import Any, Final
 
 from ...consensus.audit.absence_file import MAGIC as ABSENCE_MAGIC
-from ...consensus.audit.evidence import MAGIC, Evidence
 from ...consensus.audit.evidence_verification import Subject
 from ...consensus.audit.judgement import TrustAnchors, judge
+from ...consensus.audit.proof_file_format import MAGIC, Evidence
 from ...consensus.base.errors import DecodeError
 from ...consensus.records import Record
 from ..api.base.chain_snapshot import ChainSnapshot

@@ -6,7 +6,7 @@ the same status as its batch, so the batch is checked only once.
 
 from __future__ import annotations
 
-from ...consensus.audit.outcome import Result, result_of
+from ...consensus.audit.combine_registrations import Result, result_of
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..index.chain_index import RecordPlace
 from ..proofs.batch_cache import CachedBatch

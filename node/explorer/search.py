@@ -12,7 +12,7 @@ from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.handlers.context import ApiContext
 from ..api.views.accounts import role_entries
 from ..proofs.key_names import names_of
-from ..store.record_runs.table import checked_live_runs, pixel_hashes_from
+from ..store.record_runs.update_and_lookup import checked_live_runs, pixel_hashes_from
 from ..store.schema import Table
 
 FOUND_MAX: Final = 20

@@ -16,7 +16,7 @@ from typing import Final
 from ...consensus.publication import Erasure, FileState
 from ..chain.runner import ChainRunner
 from ..index.chain_index import ChainReader
-from ..proofs.file_states import FileStates
+from ..proofs.publication_status import FileStates
 from .block_images import batch_files
 from .folders import ImageFolders
 

@@ -16,12 +16,12 @@ from typing import Final
 
 from ...consensus.base.errors import ConsensusError
 from ...consensus.block import Block
-from ...consensus.kinds import Kind
+from ...consensus.enums_and_permissions import Kind
 from ...consensus.payloads import Retract
 from ...media.pixels.frames import check_image
 from ...media.pixels.png_batch_decoder import is_plain
 from ..chain.runner import ChainRunner
-from ..chain.update import ChainUpdate
+from ..chain.update_results import ChainUpdate
 from ..index.lazy_block import blocks_in_memory
 from ..keys.encrypted_files import is_encrypted_image
 from ..mempool import Drop

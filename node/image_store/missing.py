@@ -16,7 +16,7 @@ from ...consensus.state import StateView
 from ...consensus.statement import Statement
 from ..chain.state import ChainState
 from ..index.chain_index import ChainReader, Place
-from ..proofs.file_states import FileStates
+from ..proofs.publication_status import FileStates
 from ..store.schema import Table, height_key
 from ..sync.image_fetch import WantedFiles
 from ..wire.limits import MAX_FILES_LISTED

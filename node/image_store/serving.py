@@ -21,7 +21,6 @@ from ..store.errors import StoreError
 from ..sync.actions import PeerId
 from ..sync.byte_rate_limit import ByteAllowance
 from ..sync.image_fetch import set_bits
-from ..wire.chunks import cut_files
 from ..wire.limits import (
     FILE_BURST_BYTES,
     FILE_BYTES_PER_SECOND,
@@ -30,6 +29,7 @@ from ..wire.limits import (
     MAX_FILES_LISTED,
 )
 from ..wire.messages import Files, GetFiles, GetHeldFiles, HeldFiles
+from ..wire.reply_packing import cut_files
 from .block_images import block_files, private_files
 from .folders import ImageFolders
 

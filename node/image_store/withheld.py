@@ -8,7 +8,7 @@ from pathlib import Path
 from ...consensus.publication import FileState
 from ..chain.state import ChainState
 from ..keys.encrypted_files import MAGIC, is_encrypted_image
-from ..proofs.file_states import FileStates
+from ..proofs.publication_status import FileStates
 from .folders import ImageFolders
 from .hidden import HiddenImages
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from ...consensus.base.errors import DecodeError
 from ...consensus.block import Body, SealedHeader
-from ...consensus.kinds import Kind
+from ...consensus.enums_and_permissions import Kind
 from ...consensus.payloads import Attestation, ImageBatch, Retract, RoleApproval, Stage, ViewGrant
 from ...consensus.records import Records
 from ...consensus.state_transition import CheckedStatement
@@ -21,9 +21,9 @@ from ...consensus.statement import ABSENT, BatchHeader, Statement, StatementHead
 from ..store.interface import Reader, Writer
 from ..store.record_runs.bloom_filters import RunFilters
 from ..store.record_runs.row_layout import PlacedRecords, plain_rows
-from ..store.record_runs.table import LOGICAL_NAMES, RUN_TABLES, add_block, find, remove_block
+from ..store.record_runs.update_and_lookup import LOGICAL_NAMES, RUN_TABLES, add_block, find, remove_block
 from ..store.schema import Table, height_key, prefix_stop
-from .erasures import ErasureIndex, SignedErasure
+from .erasure_requests import ErasureIndex, SignedErasure
 from .errors import RowDamaged, StoreDamaged
 from .pruned_body import IndexRow, PrunedBody
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from itertools import count
 
 from ...consensus.base.hashing import HASH_BYTES
-from ...consensus.kinds import Kind
+from ...consensus.enums_and_permissions import Kind
 from ...consensus.payloads import Checkpoint, RoleProposal
 from ...consensus.state import ENDORSEMENTS_PREFIX, ProposalEntry, endorsement_key, proposal_key
 from ...consensus.statement import Statement

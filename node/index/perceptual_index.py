@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from ...media.pixels.perceptual_hashing import HASH_BYTES
 from .chain_index import ChainReader, RecordPlace
-from .linear_search import HashMatch, HashQuery, find_near
+from .hamming_scan import HashMatch, HashQuery, find_near
 
 if TYPE_CHECKING:
     from .perceptual_segment import Segment

@@ -12,8 +12,8 @@ from numpy.typing import NDArray
 
 from ...media.pixels.perceptual_hashing import HASH_BYTES
 from .chain_index import ChainReader, RecordPlace
-from .linear_search import HashMatch, HashQuery, scan
-from .multi_index import Hashes, MultiIndex
+from .hamming_scan import HashMatch, HashQuery, scan
+from .multi_index_hashing import Hashes, MultiIndex
 
 TABLES_FROM_HASHES: Final = 131_072
 """Number of perceptual hashes from which look-up tables are built. For fewer, comparing them all is as fast."""

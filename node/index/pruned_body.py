@@ -16,7 +16,7 @@ from ...consensus.base.encoding import as_array, as_bytes, as_list, as_uint, pac
 from ...consensus.base.errors import DecodeError
 from ...consensus.base.hashing import sha256
 from ...consensus.block import Body, body_root
-from ...consensus.kinds import Kind
+from ...consensus.enums_and_permissions import Kind
 from ...consensus.statement import Statement, StatementHeader
 
 PRUNED_ROWS_KEY: Final = b"pruned-rows"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ...consensus.kinds import SEALING_ROLE, Role
+from ...consensus.enums_and_permissions import SEALING_ROLE, Role
 from ...consensus.state import RoleEntry, role_key
 from ..store.schema import Table, prefix_stop
 

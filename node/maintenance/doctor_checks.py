@@ -24,7 +24,7 @@ from ..settings.config import NodeConfig
 from ..settings.genesis_file import read_genesis
 from ..settings.value_types import Endpoint
 from ..store.errors import StoreError
-from ..store.lmdb_file import DATA_NAME
+from ..store.lmdb_file_check import DATA_NAME
 from .errors import MaintenanceRefused
 from .read_only_store import ReadOnlyStore
 

@@ -18,7 +18,7 @@ from ..index.chain_index import BODY_DECODE_BYTES_MAX, payload_rows
 from ..index.errors import StoreDamaged
 from ..index.pruned_body import PRUNED_ROWS_KEY, PrunedBody, RowSum
 from ..store.interface import Reader, Store, Writer
-from ..store.lmdb_file import DATA_NAME
+from ..store.lmdb_file_check import DATA_NAME
 from ..store.lmdb_store import LmdbStore
 from ..store.meta_keys import PRUNED_KEY
 from ..store.schema import Table, height_key

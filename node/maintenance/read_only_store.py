@@ -13,7 +13,7 @@ from ...consensus.base.kv import Bucket
 from ..store.errors import StoreCorrupt, StoreError, StoreSchema
 from ..store.instance_lock import InstanceLock
 from ..store.lmdb_errors import store_error
-from ..store.lmdb_file import DATA_NAME, check_file
+from ..store.lmdb_file_check import DATA_NAME, check_file
 from ..store.lmdb_store import DATABASES_MAX, READERS_MAX
 from ..store.lmdb_transaction import LmdbReader
 from ..store.schema import BUCKETS, OLDEST_SCHEMA, SCHEMA_KEY, SCHEMA_VERSION, Table

@@ -19,7 +19,7 @@ from ..chain.state import ChainState
 from ..index.chain_index import BODY_DECODE_BYTES_MAX, HEADER_FLAG_BODY, HEADER_FLAG_INVALID, TIP_KEY
 from ..store.errors import INTACT, StoreCorrupt
 from ..store.interface import Reader, Writer
-from ..store.lmdb_file import DATA_NAME, check_file, find_damage
+from ..store.lmdb_file_check import DATA_NAME, check_file, find_damage
 from ..store.lmdb_store import LmdbStore
 from ..store.meta_keys import CHECKPOINT_KEY, GENESIS_KEY, PRUNED_KEY
 from ..store.schema import OLDEST_SCHEMA, Table

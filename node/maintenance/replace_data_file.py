@@ -14,7 +14,7 @@ from typing import Final
 
 from ...media.files.atomic_write import sync_folder
 from ..store.errors import INTACT
-from ..store.lmdb_file import DATA_NAME, find_damage
+from ..store.lmdb_file_check import DATA_NAME, find_damage
 from .errors import MaintenanceRefused, StoreDamage
 from .read_only_store import ReadOnlyStore
 

@@ -18,7 +18,7 @@ from typing import Final
 
 from ...consensus.base.errors import DecodeError
 from ...consensus.block import SealedHeader
-from ...consensus.kinds import Kind
+from ...consensus.enums_and_permissions import Kind
 from ...consensus.state import StateView
 from ...consensus.statement import Statement
 from ..chain.state import GROUP_BLOCKS_MAX

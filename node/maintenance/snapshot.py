@@ -24,7 +24,7 @@ from ...consensus.base.errors import DecodeError
 from ...consensus.base.kv import Bucket
 from ...consensus.block import Block, Body, SealedHeader
 from ...consensus.chain import BlockTree
-from ...consensus.kinds import SEALING_ROLE
+from ...consensus.enums_and_permissions import SEALING_ROLE
 from ...consensus.params import Genesis
 from ...consensus.state import TREES, StateView, state_root, sub_roots
 from ...consensus.state_transition import genesis_block
@@ -34,7 +34,7 @@ from ..index.block_store import write_header_and_body
 from ..index.chain_index import BODY_DECODE_BYTES_MAX, TIP_KEY, block_rows, write_index, write_rows
 from ..store.instance_lock import InstanceLock
 from ..store.interface import Writer
-from ..store.lmdb_file import DATA_NAME
+from ..store.lmdb_file_check import DATA_NAME
 from ..store.lmdb_store import LmdbStore
 from ..store.meta_keys import BASE_KEY, CHECKPOINT_KEY, GENESIS_KEY, NETWORK_KEY
 from ..store.schema import Table, height_key
@@ -45,7 +45,7 @@ from .replace_data_file import new_file, sync_file
 from .snapshot_file import SnapshotFrame, SnapshotWriter, read_frames
 from .snapshot_pruned import check_dropped, read_dropped, write_dropped
 from .verify_index import decoded
-from .verify_runs import check_committed
+from .verify_record_index import check_committed
 from .verify_state import rebuild_trees
 
 _TARGET: Final = struct.Struct(">Q32s32s")

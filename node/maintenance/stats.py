@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ..index.chain_index import TIP_KEY
-from ..store.lmdb_file import DATA_NAME
+from ..store.lmdb_file_check import DATA_NAME
 from ..store.meta_keys import BASE_KEY, PRUNED_KEY
-from ..store.record_runs.directory import live_runs
+from ..store.record_runs.run_list import live_runs
 from ..store.schema import SCHEMA_VERSION, Table
 from .read_only_store import ReadOnlyStore
 

@@ -16,7 +16,7 @@ from ..index.chain_index import TIP_KEY
 from ..index.pruned_body import PRUNED_ROWS_KEY
 from ..store.errors import INTACT, StoreCorrupt
 from ..store.interface import Reader
-from ..store.lmdb_file import DATA_NAME, check_file, find_damage
+from ..store.lmdb_file_check import DATA_NAME, check_file, find_damage
 from ..store.meta_keys import BASE_KEY, CHECKPOINT_KEY, GENESIS_KEY, NETWORK_KEY, PRUNED_KEY, WORK_PREFIX
 from ..store.schema import LEFT_TIP_KEY, PROBE_KEY, SCHEMA_KEY, Table, height_key
 from .errors import MaintenanceRefused, StoreDamage, check_same, damage_at

@@ -7,15 +7,15 @@ from ...consensus.base.hashing import HASH_BYTES
 from ...consensus.base.signing import Purpose, verify_signature
 from ...consensus.block import Body, Header, SealedHeader
 from ...consensus.chain import BlockTree
-from ...consensus.kinds import Kind
+from ...consensus.enums_and_permissions import Kind
 from ...consensus.payloads import Checkpoint
 from ...consensus.proof_of_work import meets_target
 from ...consensus.state import StateView
 from ...consensus.state_transition import genesis_block
 from ...consensus.statement import Statement
 from ...consensus.validation import check_body, check_header, check_payload_hash, check_seal, check_statement
+from ..chain.evicted_headers import WORK_BYTES
 from ..chain.header_load import FLAGS, ROW_BYTES
-from ..chain.past_headers import WORK_BYTES
 from ..index.chain_index import BODY_DECODE_BYTES_MAX, HEADER_FLAG_BODY
 from ..index.pruned_body import PrunedBody
 from ..store.meta_keys import CHECKPOINT_KEY, WORK_PREFIX

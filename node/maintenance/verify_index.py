@@ -20,8 +20,8 @@ from ..store.interface import Reader
 from ..store.schema import Table, height_key
 from .errors import StoreDamage, check_same, damage_at
 from .progress import STEP_ROWS
+from .verify_record_index import RunsCheck, note_runs
 from .verify_report import Level, VerifyContext
-from .verify_runs import RunsCheck, note_runs
 
 INDEX_TABLES = (
     Table.ACTIVE,

@@ -19,7 +19,7 @@ from ...consensus.validation import connect_block
 from ..store.schema import Table
 from .errors import StoreDamage, check_same, compare_rows, damage_at
 from .progress import STEP_ROWS
-from .replayed_runs import ReplayedRuns
+from .replayed_record_index import ReplayedRuns
 from .scratch_state import ScratchState, scratch_state
 from .verify_index import read_body
 from .verify_report import Level, VerifyContext

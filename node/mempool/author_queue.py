@@ -9,7 +9,7 @@ from itertools import islice
 
 from ...consensus.state_transition import CheckedStatement
 from ...consensus.statement import Statement
-from .dry_run import Key
+from .pending_state import Key
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)

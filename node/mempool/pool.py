@@ -18,14 +18,13 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 
 from ...consensus.base.errors import RuleViolation
 from ...consensus.block import Block
-from ...consensus.kinds import PERMISSIONS
+from ...consensus.enums_and_permissions import PERMISSIONS
 from ...consensus.params import Params
 from ...consensus.state_transition import CheckedStatement
 from ...consensus.statement import Statement
 from ...consensus.validation import check_statement
 from ..index.chain_index import references
 from .author_queue import AuthorQueue, PoolEntry
-from .dry_run import PendingChanges, TipState, add_to, check_version
 from .limits import (
     DEFAULT_LIMITS,
     Admitted,
@@ -36,6 +35,7 @@ from .limits import (
     SequenceGap,
     SequenceTaken,
 )
+from .pending_state import PendingChanges, TipState, add_to, check_version
 from .selection import BlockCapacity, select_statements
 from .throttle import Allowance, SubmissionLimits
 

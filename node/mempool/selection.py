@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from ...consensus.base.errors import RuleViolation
 from ...consensus.statement import Statement
 from .author_queue import AuthorQueue, PoolEntry
-from .dry_run import PendingChanges, TipState
+from .pending_state import PendingChanges, TipState
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

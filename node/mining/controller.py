@@ -20,7 +20,7 @@ from ...consensus.base.errors import ConsensusError
 from ...consensus.base.signing import LedgerKey
 from ...consensus.block import Block, Body, Header, SealedHeader, seal_header
 from ...consensus.chain import BlockTree
-from ...consensus.kinds import SEALING_ROLE
+from ...consensus.enums_and_permissions import SEALING_ROLE
 from ...consensus.params import Params
 from ...consensus.proof_of_work import bits_to_target, block_work
 from ...consensus.state import StateView

@@ -17,7 +17,7 @@ from ...consensus.block import Block
 from ...consensus.statement import Statement
 from ..chain.relayed_statements import Relayed
 from ..chain.runner import ChainRunner
-from ..chain.update import ChainUpdate
+from ..chain.update_results import ChainUpdate
 from ..index.lazy_block import blocks_in_memory
 from ..mempool import Drop, MempoolRefusal
 from ..store.errors import StoreError

@@ -19,11 +19,11 @@ from ...consensus.block import Block
 from ...consensus.statement import Statement
 from ..chain.runner import ChainRunner
 from ..chain.state import ChainState
-from ..chain.update import ChainUpdate
+from ..chain.update_results import ChainUpdate
 from ..image_store.folders import ImageFolders
 from ..image_store.peer_exchange import ImageExchange
 from ..sync.actions import Action, BlockReady, DropPeer, PeerId, Punish, Send, StatementReceived
-from ..sync.presync import SALT_BYTES, HeaderRules
+from ..sync.low_work_header_check import SALT_BYTES, HeaderRules
 from ..sync.statement_relay import Relay
 from ..sync.synchronizer import DEFAULT_LIMITS, Synchronizer
 from ..wire.connection import PeerConnection

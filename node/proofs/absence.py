@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from ...consensus.audit.absence import AbsenceProof, Gap
 from ...consensus.audit.absence_file import AbsenceFile
 from ...consensus.audit.state_proof import prove_role_entry
-from ...consensus.kinds import SEALING_ROLE
+from ...consensus.enums_and_permissions import SEALING_ROLE
 from ...consensus.state import prove_history, record_index, sub_roots
 from ...consensus.upgrade import has_v2_rules
 from ..index.chain_index import ChainReader
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from ...consensus.audit.checkpoint_chain import CheckpointLink
     from ...consensus.base.kv import StateReader
     from ...consensus.block import SealedHeader
-    from ...consensus.record_runs import RootedRun
+    from ...consensus.pixel_hash_index import RootedRun
     from ..store.record_runs.merkle_trees import RunTrees
 
 

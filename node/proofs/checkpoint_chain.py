@@ -27,7 +27,7 @@ from ...consensus.audit.checkpoint_chain import (
 from ...consensus.audit.state_proof import EntryProof
 from ...consensus.base.kv import Bucket, StateReader
 from ...consensus.block import SealedHeader
-from ...consensus.kinds import Role
+from ...consensus.enums_and_permissions import Role
 from ...consensus.params import Genesis
 from ...consensus.state import (
     ADMINISTRATORS_KEY,
@@ -43,7 +43,7 @@ from ..store.meta_keys import GENESIS_KEY
 from ..store.schema import Table
 from .checkpoint_cache import LinkCache, read_links, write_links
 from .errors import EvidenceUnavailable
-from .evidence import collect_evidence, collect_linked_evidence
+from .evidence_collector import collect_evidence, collect_linked_evidence
 from .past_state import REVOCATION_BUCKETS, ROOT_KEY, OverlaidState, PastState, SavedPastState
 
 BLOCKS_BACK_MAX: Final = 250_000

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from ...consensus.audit.key_names import confusable_name, name_in
-from ...consensus.kinds import Kind
+from ...consensus.enums_and_permissions import Kind
 from ...consensus.payloads import RoleProposal
 from ...consensus.state import ProposalEntry, StateView, proposal_key
 from ..index.chain_index import ChainReader

@@ -9,13 +9,13 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import Final
 
-from ...consensus.audit.evidence import Evidence
 from ...consensus.audit.evidence_verification import Subject
 from ...consensus.audit.judgement import Judgement, TrustAnchors, judge
+from ...consensus.audit.proof_file_format import Evidence
 from ...consensus.audit.search_coverage import Search
 from ..index.chain_index import ChainReader, RecordPlace
 from .errors import EvidenceUnavailable
-from .evidence import build_evidence
+from .evidence_collector import build_evidence
 
 JUDGED_MAX: Final = 16
 """Maximum number of registrations of one image that are evaluated, oldest first, as in an audit."""

@@ -14,7 +14,7 @@ from typing import Final
 
 from ...consensus.audit.evidence_verification import WITHDRAWALS_SHOWN_MAX
 from ...consensus.audit.provenance import MEASUREMENTS
-from ...consensus.kinds import Kind
+from ...consensus.enums_and_permissions import Kind
 from ...consensus.payloads import Attestation, Retract, Stage
 from ...consensus.statement import ABSENT, Statement
 from ..index.chain_index import ChainReader, Place, pick_statement

@@ -1,7 +1,7 @@
 """Determines whether registrations, batches and stages on this node's chain are withdrawn or disputed.
 
 The node has validated its blocks, so it reads the facts directly instead of verifying evidence.
-`consensus.audit.outcome` then draws the same conclusion as in an audit.
+`consensus.audit.combine_registrations` then draws the same conclusion as in an audit.
 """
 
 from __future__ import annotations
@@ -11,11 +11,18 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
-from ...consensus.audit.evidence import MAX_STATEMENTS
-from ...consensus.audit.outcome import LocalRegistration, Outcome, Result, author_label, outcome_of, result_of
+from ...consensus.audit.combine_registrations import (
+    LocalRegistration,
+    Outcome,
+    Result,
+    author_label,
+    outcome_of,
+    result_of,
+)
+from ...consensus.audit.proof_file_format import MAX_STATEMENTS
 from ...consensus.audit.provenance import StageFact, disputed_since, retractions_of, stage_facts
 from ...consensus.audit.revocation import Reason, RevocationFacts, reasons_of, reasons_of_statement
-from ...consensus.kinds import PERMISSIONS, Kind, StageType
+from ...consensus.enums_and_permissions import PERMISSIONS, Kind, StageType
 from ...consensus.payloads import Stage
 from ...consensus.state import StateView
 from ...consensus.statement import ABSENT, Statement

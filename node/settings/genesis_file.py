@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from ...consensus.base.errors import DecodeError
 from ...consensus.base.signing import LedgerKey, Purpose, verify_signature
-from ...consensus.kinds import Role
+from ...consensus.enums_and_permissions import Role
 from ...consensus.params import (
     ADDED_PARAMS,
     MAX_ADMINISTRATORS,

@@ -11,7 +11,7 @@ from typing import Final
 import lmdb
 
 from .errors import INTACT, StoreBusy, StoreCorrupt, StoreError, StoreFull
-from .lmdb_file import DATA_NAME
+from .lmdb_file_check import DATA_NAME
 
 ROOM_BYTES_MIN: Final = 16 << 20
 """If a write fails with an I/O error and fewer bytes than this are free, the disk is reported as full.

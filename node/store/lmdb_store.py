@@ -20,7 +20,7 @@ from .errors import StoreError, StoreFull, StoreSchema
 from .instance_lock import InstanceLock
 from .interface import Reader, Writer
 from .lmdb_errors import store_error
-from .lmdb_file import DATA_NAME, check_file
+from .lmdb_file_check import DATA_NAME, check_file
 from .lmdb_transaction import LmdbReader, LmdbWriter, MapIsFull
 from .schema import BUCKETS, OLDEST_SCHEMA, RETIRED, SCHEMA_KEY, SCHEMA_VERSION, Table
 from .thread_locks import StoreLocks

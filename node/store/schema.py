@@ -91,7 +91,7 @@ class Table(StrEnum):
     FILES = "files"
     """Unused since schema 2. Its keys were file hash ‖ height u64 ‖ statement index u32 ‖ record index u32."""
     RUNS = "runs"
-    """The list of the record index's sorted runs; see `node/store/record_runs/directory.py`."""
+    """The list of the record index's sorted runs; see `node/store/record_runs/run_list.py`."""
     PIXEL_RUNS = "pixel-runs"
     """Finds the registrations of a pixel hash. Each value is a chunk of sorted rows from one range of blocks.
 

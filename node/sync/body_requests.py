@@ -18,11 +18,11 @@ from ..wire.limits import MAX_INVENTORY
 from ..wire.messages import GetBody, GetLeaves, GetStatements
 from .actions import Action, BlockReady, PeerId, Send
 from .body_assembly import BodyAssembly
-from .body_budget import BodyBudget
-from .body_downloads import Download, Downloads, ReadyBlock
+from .body_download_limit import BodyBudget
+from .body_download_state import Download, Downloads, ReadyBlock
+from .limits_and_peer_state import BodyRequest, ChainPort, SyncLimits, SyncPeer
 from .missing_bodies import ChainPath, ChainPaths
 from .relay_counts import RelayCounts
-from .sync_state import BodyRequest, ChainPort, SyncLimits, SyncPeer
 from .window_stall import WindowStall
 
 EMPTY_BODY_ROOT: Final = EMPTY_BODY.root()

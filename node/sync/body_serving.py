@@ -10,9 +10,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from ...consensus.block import Block
-from ..wire.chunks import cut_body_chunk
 from ..wire.limits import MAX_BODY_LEAVES
 from ..wire.messages import BodyChunk, GetBody, GetLeaves, Leaves, Missing, NotFound
+from ..wire.reply_packing import cut_body_chunk
 from .actions import Action, PeerId, Punish, Send
 
 SERVED_BYTES_MAX = 48 * 2**20

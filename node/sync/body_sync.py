@@ -14,10 +14,10 @@ from ...consensus.statement import Statement
 from ..wire.messages import AnnounceBlock, BodyChunk, Leaves, Missing, NotFound
 from .actions import Action, PeerId, Punish
 from .body_assembly import BodyAssembly, StatementByLeaf
-from .body_downloads import Download
+from .body_download_state import Download
 from .body_requests import BodyRequester
+from .limits_and_peer_state import BodyRequest, ChainPort, SyncLimits, SyncPeer, blame
 from .relay_counts import RelayCounts, leaves_bytes
-from .sync_state import BodyRequest, ChainPort, SyncLimits, SyncPeer, blame
 
 
 class BodySync(BodyRequester):

@@ -20,8 +20,8 @@ from ..wire.limits import MAX_HEADERS
 from ..wire.messages import GetHeaders, Headers
 from .actions import Action, DropPeer, PeerId, Punish, Send
 from .equivocation import Equivocations
-from .presync import ChainChanged, ChainEnded, HeaderRules, Presync, check_own_work
-from .sync_state import ChainPort, SyncLimits, SyncPeer, blame
+from .limits_and_peer_state import ChainPort, SyncLimits, SyncPeer, blame
+from .low_work_header_check import ChainChanged, ChainEnded, HeaderRules, Presync, check_own_work
 
 ZERO_HASH = bytes(32)
 

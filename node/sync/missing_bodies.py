@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 
 from ...consensus.chain import HeaderNode
-from .sync_state import ChainPort, SyncLimits, SyncPeer
+from .limits_and_peer_state import ChainPort, SyncLimits, SyncPeer
 
 
 class ChainPath:

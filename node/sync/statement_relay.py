@@ -30,9 +30,9 @@ from typing import Final
 from ...consensus.base.errors import ConsensusError, DecodeError, RuleViolation
 from ...consensus.statement import Statement
 from ...consensus.validation import check_payload_hash
-from ..wire.chunks import cut_statements
 from ..wire.limits import MAX_INVENTORY
 from ..wire.messages import GetStatements, Inventory, Missing, NotFound
+from ..wire.reply_packing import cut_statements
 from .actions import Action, DropPeer, PeerId, Punish, Send, StatementReceived
 from .body_assembly import StatementByLeaf
 from .relay_counts import RelayCounts

@@ -1,7 +1,7 @@
 """Synchronises the chain with peers and relays new blocks, as a state machine without I/O.
 
 Synchronisation is headers-first, as in Bitcoin. Peers exchange a `Status` when they connect, and
-`header_sync` requests headers with a block locator. A chain with little work is downloaded twice (`presync`)
+`header_sync` requests headers with a block locator. A chain with little work is downloaded twice (`low_work_header_check`)
 before it is stored, so that cheap headers cannot fill memory. The bodies of chains with more work than the
 tip are then fetched from several peers in parallel, in a sliding window (`body_requests`, `body_sync`). A body
 is a list of statements, this chain's transactions, and a large one arrives in chunks. One rule differs from
@@ -48,12 +48,12 @@ from .body_sync import BodySync
 from .equivocation import Equivocations
 from .header_sync import HeaderSync, ScreenedHeaders
 from .high_bandwidth_peers import HighBandwidthPeers
-from .presync import HeaderRules
+from .limits_and_peer_state import DEFAULT_LIMITS, ChainPort, SyncLimits, SyncPeer, blame
+from .low_work_header_check import HeaderRules
 from .relay_counts import RelayCounts, announcement_bytes
 from .reply_timing import ReplyClock
 from .status_throttle import StatusThrottle
 from .sync_progress import SyncLag, how_far_behind
-from .sync_state import DEFAULT_LIMITS, ChainPort, SyncLimits, SyncPeer, blame
 
 UNKNOWN_TO_ANNOUNCERS = frozenset({"bad-prevblk", "unauthorized-producer"})
 """Codes of the consensus rules that depend on chain state.

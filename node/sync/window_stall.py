@@ -14,8 +14,8 @@ from __future__ import annotations
 from collections.abc import Container, Mapping
 
 from .actions import PeerId
+from .limits_and_peer_state import SyncLimits, SyncPeer
 from .missing_bodies import ChainPath, ChainPaths
-from .sync_state import SyncLimits, SyncPeer
 
 
 class WindowStall:

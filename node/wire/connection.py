@@ -27,7 +27,7 @@ from .errors import ConnectionClosed, DisconnectReason, PeerFault, PeerTimeout, 
 from .handshake import HandshakeResult
 from .limits import MAX_FRAME_BYTES, ConnectionLimits, Timeouts
 from .messages import Disconnect, HandshakeRole, Message, Ping, Pong
-from .session import Session
+from .session_rules import Session
 
 WebSocket = web.WebSocketResponse | aiohttp.ClientWebSocketResponse
 """An aiohttp WebSocket, on either the server or the client side."""

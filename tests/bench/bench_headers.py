@@ -21,8 +21,8 @@ from typing import Final
 from facechain.consensus.block import SEAL_BYTES
 from facechain.consensus.chain import BlockTree
 from facechain.consensus.state_transition import genesis_block
+from facechain.node.chain.evicted_headers import HEADERS_KEPT, StoredPast
 from facechain.node.chain.header_load import load_headers
-from facechain.node.chain.past_headers import HEADERS_KEPT, StoredPast
 from facechain.node.index.chain_index import HEADER_FLAG_BODY
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.schema import Table, height_key

@@ -35,7 +35,7 @@ import aiohttp
 
 from facechain.consensus.base.encoding import pack
 from facechain.consensus.base.signing import LedgerKey
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.params import Genesis, Grant
 from facechain.consensus.payloads import ImageBatch
 from facechain.consensus.records import Record, Records

@@ -36,8 +36,8 @@ COMPARED_MAX: Final = 200
 def render(count: int, seed: int) -> Images:
     """Return faces of the embedded generator."""
     from facechain.gan.device import open_device
-    from facechain.gan.faces.embedded import open_generator
     from facechain.gan.faces.generation import Renderer
+    from facechain.gan.faces.load_generator import open_generator
 
     loaded, _ = open_generator(None)
     renderer = Renderer(loaded, seed=bytes([seed]) * 32, device=open_device("cpu", bf16=False))

@@ -44,7 +44,7 @@ from facechain.node.client.auditing.audit import Result, audit_hash
 from facechain.node.client.base.api import NodeApi
 from facechain.node.service import clock_ms
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
-from facechain.node.store.lmdb_file import DATA_NAME
+from facechain.node.store.lmdb_file_check import DATA_NAME
 from facechain.node.store.lmdb_store import LmdbStore
 from support.chain import KIND_OF, PRODUCER, keys, make_genesis, pack_batch
 from support.long_chain import LongChain, connect_all

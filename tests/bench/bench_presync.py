@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from facechain.consensus.block import SealedHeader
 from facechain.node.chain.state import ChainState
 from facechain.node.store.memory import MemoryStore
-from facechain.node.sync.presync import HeaderRules
+from facechain.node.sync.low_work_header_check import HeaderRules
 from facechain.node.sync.synchronizer import Synchronizer, SyncLimits
 from facechain.node.wire.limits import MAX_HEADERS
 from support.chain import make_genesis, seed

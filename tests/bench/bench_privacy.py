@@ -28,14 +28,14 @@ from torch.nn import functional
 
 from facechain.gan.batch.release_filter import ReferenceFilter
 from facechain.gan.data.datasets import FaceSet, split_by_identity
-from facechain.gan.data.duplicates import unique_images
+from facechain.gan.data.generated_duplicates import unique_images
 from facechain.gan.device import open_device
 from facechain.gan.model.config import PrivacyConfig, PrivacyUnit, TrainingConfig
 from facechain.gan.model.networks import make_discriminator
 from facechain.gan.model.presets import CELEBA_IMAGES, PPSA_PAPER, PPSA_PLUS
 from facechain.gan.training.dp.accounting import Mechanism, least_noise, sample_rate, spending
+from facechain.gan.training.dp.adjust_config import private_recipe
 from facechain.gan.training.dp.clipping import clipped_sum
-from facechain.gan.training.dp.recipe import private_recipe
 from facechain.gan.training.dp.secret_noise import Secret
 from facechain.gan.training.dp.step import CHUNK, PrivateTrainer
 from facechain.gan.training.step import Trainer

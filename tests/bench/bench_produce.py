@@ -17,8 +17,8 @@ from statistics import median
 from typing import Final
 
 from facechain.gan.device import open_device
-from facechain.gan.faces.embedded import open_generator
 from facechain.gan.faces.generation import Renderer
+from facechain.gan.faces.load_generator import open_generator
 from support.trial import synced_write_ms, trial_network
 
 NODES: Final = 3

@@ -22,14 +22,14 @@ import numpy as np
 from facechain.consensus.audit.absence import AbsenceProof
 from facechain.consensus.base.encoding import pack
 from facechain.consensus.base.kv import Bucket, Overlay
-from facechain.consensus.record_runs import MAX_RUN_ROWS, MERGE_FAN_IN, RunStack, sorted_hashes
+from facechain.consensus.pixel_hash_index import MAX_RUN_ROWS, MERGE_FAN_IN, RunStack, sorted_hashes
 from facechain.consensus.records import RECORD_BYTES, Records
 from facechain.node.index.block_store import apply_delta
 from facechain.node.store.interface import Writer
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.record_runs.merkle_trees import RunTrees, StoredRuns
 from facechain.node.store.record_runs.row_layout import PlacedRecords
-from facechain.node.store.record_runs.table import add_block
+from facechain.node.store.record_runs.update_and_lookup import add_block
 from facechain.node.store.schema import Table, height_key
 
 SMALL_RECORDS = 200_000

@@ -33,12 +33,12 @@ from bench_readings import COPIES, changed_copies, pixels_of
 from numpy.typing import NDArray
 from PIL import Image
 
-from facechain.media.matching.candidates import NOMINATED_MAX
+from facechain.media.matching.best_match import NOMINATED_MAX
 from facechain.media.matching.comparison import ComparisonOutcome, compare
 from facechain.media.pixels.perceptual_hashing import HASH_BYTES, LUMA_WEIGHTS, cosines, perceptual_hashes
 from facechain.media.pixels.query_transforms import query_hashes
 from facechain.node.index.chain_index import ChainReader, Place, RecordPlace, write_rows
-from facechain.node.index.linear_search import HashQuery
+from facechain.node.index.hamming_scan import HashQuery
 from facechain.node.index.perceptual_index import HashIndex
 from facechain.node.store.interface import Store
 from facechain.node.store.lmdb_store import LmdbStore

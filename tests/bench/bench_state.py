@@ -12,7 +12,7 @@ import sys
 import time
 
 from facechain.consensus.base.kv import Bucket
-from facechain.consensus.kinds import Kind
+from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.state import StageEntry, State
 
 CHANGES = 1_000

@@ -18,8 +18,8 @@ from sklearn.neighbors import NearestNeighbors
 from facechain.gan.clusters.feature_space import principal_components, project
 from facechain.gan.data.datasets import open_dataset, split_by_identity
 from facechain.gan.device import open_device
-from facechain.gan.faces.embedded import EARLIER, open_generator
 from facechain.gan.faces.generation import quantize
+from facechain.gan.faces.load_generator import EARLIER, open_generator
 from facechain.gan.metrics.distances import NEIGHBOURS, Sample, compare
 from facechain.gan.metrics.extractors import DLIB_FACE, EFFICIENTNET, open_network
 from facechain.gan.model.config import override

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 import pytest
 from playwright.async_api import FilePayload, Page
 
-from facechain.consensus.kinds import StageType
+from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import Retract
 from support.api import Served, register, serve, write_objects
 from support.browser import browse

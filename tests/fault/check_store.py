@@ -36,7 +36,7 @@ from facechain.node.maintenance.read_only_store import ReadOnlyStore
 from facechain.node.maintenance.verify import Level, verify_store
 from facechain.node.store.errors import StoreError
 from facechain.node.store.interface import Reader
-from facechain.node.store.lmdb_file import DATA_NAME
+from facechain.node.store.lmdb_file_check import DATA_NAME
 from facechain.node.store.schema import Table
 from fault.chain_script import Script, write_script
 

@@ -20,7 +20,7 @@ from facechain.node.chain.state import ChainState
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.maintenance.prune import prune
 from facechain.node.mempool import DurableMempool
-from facechain.node.mempool.durable import CONFIRMED
+from facechain.node.mempool.persistence import CONFIRMED
 from facechain.node.store.errors import StoreError
 from facechain.node.store.interface import Reader
 from facechain.node.store.lmdb_store import LmdbStore

@@ -3,7 +3,7 @@
 import asyncio
 from functools import partial
 
-from facechain.consensus.kinds import Role, RoleAction, StageType
+from facechain.consensus.enums_and_permissions import Role, RoleAction, StageType
 from facechain.consensus.payloads import Attestation, Retract, RoleProposal
 from facechain.media.pixels.perceptual_hashing import hamming
 from facechain.media.watermark.registration_code import watermark_code

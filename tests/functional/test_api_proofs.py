@@ -9,7 +9,7 @@ import pytest
 from facechain.consensus.audit.light_client import LightClient
 from facechain.consensus.audit.role_and_header_files import decode_frames
 from facechain.consensus.audit.state_proof import RoleProof
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.node.api.handlers import proof_handlers
 from facechain.node.api.handlers.proof_handlers import OCTETS
 from facechain.node.client.base.api import NodeApi

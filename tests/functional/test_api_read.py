@@ -5,9 +5,9 @@ import threading
 
 import pytest
 
-from facechain.consensus.audit.evidence import Evidence, read_version
+from facechain.consensus.audit.proof_file_format import Evidence, read_version
 from facechain.consensus.block import SealedHeader
-from facechain.consensus.kinds import Role, RoleAction
+from facechain.consensus.enums_and_permissions import Role, RoleAction
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Checkpoint, RoleProposal
 from facechain.consensus.statement import Statement
@@ -312,7 +312,7 @@ async def test_no_answer_allows_another_origin() -> None:
 
 
 async def test_peers_are_listed() -> None:
-    from facechain.node.api.base.interface import PeerInfo
+    from facechain.node.api.base.node_interface import PeerInfo
 
     node = LoneNode()
     node.connected = [

@@ -27,7 +27,7 @@ import pytest
 from facechain.cli.testnet.create import PRODUCER, create_testnet
 from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.cli.testnet.state_file import NetworkRecord
-from facechain.consensus.kinds import StageType
+from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch
 from facechain.gan.stages import StageRecord
 from facechain.node.client.base.api import NodeApi

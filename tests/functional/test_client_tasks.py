@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-from facechain.consensus.kinds import Kind, Role, RoleAction
+from facechain.consensus.enums_and_permissions import Kind, Role, RoleAction
 from facechain.consensus.payloads import RoleProposal
 from facechain.node.client import (
     AsyncNodeClient,

@@ -14,7 +14,7 @@ import yaml
 
 from facechain.cli.errors import ExitCode
 from facechain.cli.main import COMMANDS, load
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.media.marks.mark_summary import read_marks
 from facechain.node.api.auth.named_tokens import Tokens
 from facechain.node.api.auth.token_file import load_or_create_token

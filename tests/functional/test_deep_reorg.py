@@ -13,7 +13,7 @@ from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import Statement
 from facechain.node.chain.runner import ChainRunner
 from facechain.node.chain.state import ChainState
-from facechain.node.chain.update import ChainUpdate
+from facechain.node.chain.update_results import ChainUpdate
 from facechain.node.index import lazy_block
 from facechain.node.index.lazy_block import StoredBlock, blocks_in_memory
 from facechain.node.store.interface import Store

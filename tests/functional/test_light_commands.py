@@ -13,7 +13,7 @@ from facechain.cli.main import run
 from facechain.consensus.audit.light_client import ProvenHeader
 from facechain.consensus.audit.role_and_header_files import RoleFile, encode_frames, encode_headers_file
 from facechain.consensus.audit.state_proof import RoleProof
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.node.client.auditing.header_chain import HeaderChain
 from facechain.node.client.base.api import NodeApi
 from support.api_thread import ApiThread

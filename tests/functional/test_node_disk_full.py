@@ -16,7 +16,7 @@ import pytest
 from facechain.cli.testnet.create import PRODUCER, SUBMITTER, create_testnet
 from facechain.cli.testnet.state_file import NetworkRecord
 from facechain.consensus.base.signing import LedgerKey
-from facechain.consensus.kinds import Kind
+from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import ImageBatch
 from facechain.consensus.statement import BatchHeader, Statement, sign_statement
 from facechain.node.keys.keystore import Keystore, read_key_file

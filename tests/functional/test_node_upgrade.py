@@ -11,7 +11,7 @@ from facechain.cli.errors import ExitCode
 from facechain.cli.testnet.create import ADMINISTRATOR, create_testnet
 from facechain.cli.testnet.create import PRODUCER as PRODUCER_NAME
 from facechain.cli.testnet.state_file import NetworkRecord
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.payloads import ProtocolUpgrade
 from facechain.consensus.upgrade import UpgradeNeeded
 from facechain.node.service import clock_ms

@@ -4,7 +4,7 @@ import asyncio
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.node.keys.view_keys import public_bytes, write_view_key
 from facechain.node.service import clock_ms
 from support.chain import ADMIN, PRODUCER, ChainBuilder, keys, make_genesis

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from facechain.cli.main import run
-from facechain.gan.faces.embedded import ASSETS
+from facechain.gan.faces.load_generator import ASSETS
 from facechain.node.keys.encrypted_files import is_encrypted_image
 from facechain.node.keys.keystore import Keystore
 from support.api_thread import ApiThread

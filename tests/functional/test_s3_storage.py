@@ -11,7 +11,7 @@ import pytest
 from facechain.gan.batch.imagestore import ImageStore
 from facechain.gan.errors import ImageStoreError
 from facechain.node.api import bucket_maintenance
-from facechain.node.api.base.manifest_index import ManifestIndex, manifest_of
+from facechain.node.api.base.c2pa_manifest_index import ManifestIndex, manifest_of
 from facechain.node.client import AsyncNodeClient
 from facechain.node.image_store.s3_bucket import StorageUnavailable
 from facechain.node.image_store.s3_files import BucketFiles

@@ -13,7 +13,7 @@ import pytest
 from PIL import ExifTags, Image
 
 from facechain.media.marks.iscc import fingerprint, soft_binding
-from facechain.media.marks.manifest_store import find_store, read_manifest, store_with_newest_manifest
+from facechain.media.marks.manifest_parser import find_store, read_manifest, store_with_newest_manifest
 from facechain.media.marks.mark_summary import read_watermarks
 from facechain.media.marks.source_type_writer import add_source
 from facechain.media.pixels.pixel_hashing import decode_image
@@ -21,8 +21,8 @@ from facechain.media.watermark.embedding import embed
 from facechain.media.watermark.registration_code import watermark_code
 from facechain.media.watermark.trustmark_payload import TRUSTMARK, binding_of
 from facechain.media.watermark.trustmark_reader import TrustMarkReader
-from facechain.node.api.base import manifest_index
-from facechain.node.api.base.manifest_index import ManifestIndex
+from facechain.node.api.base import c2pa_manifest_index
+from facechain.node.api.base.c2pa_manifest_index import ManifestIndex
 from support.api import Served, serve, write_objects
 from support.chain import SUBMITTER, seed
 from support.marking import marker
@@ -238,14 +238,14 @@ async def test_images_that_come_and_go_are_noticed(tmp_path: Path) -> None:
         assert (await served.get(f"/v1/manifests/{name}", status=404))["error"][
             "code"
         ] == "manifest-not-found"
-    with (tmp_path / manifest_index.FILE_NAME).open("ab") as rows:
+    with (tmp_path / c2pa_manifest_index.FILE_NAME).open("ab") as rows:
         rows.write(b"unfinished")
     again = ManifestIndex(tmp_path)
     assert again.named(name) == [digest], "it is known after a start, before anything is read"
 
 
 def test_many_new_images_are_looked_into_in_steps(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(manifest_index, "MANIFESTS_PER_STEP", 2)
+    monkeypatch.setattr(c2pa_manifest_index, "MANIFESTS_PER_STEP", 2)
     write_objects(tmp_path, tuple(make_picture(number) for number in range(5)))
     index = ManifestIndex(tmp_path)
     assert [index.catch_up() for _ in range(4)] == [False, False, True, True]

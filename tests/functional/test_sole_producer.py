@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.node.client import AsyncNodeClient
 from facechain.node.service import clock_ms
 from support.chain import ADMIN, PRODUCER, STRANGER, ChainBuilder, make_genesis

@@ -9,7 +9,7 @@ from typing import Final
 
 import pytest
 
-from facechain.node.store.lmdb_file import find_damage
+from facechain.node.store.lmdb_file_check import find_damage
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.schema import Table, height_key
 

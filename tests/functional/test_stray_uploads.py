@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from facechain.node.api import stray_uploads
+from facechain.node.api import upload_cleanup
 from facechain.node.api.base.image_files import ObjectFolder
 from support.api import register, serve, write_objects
 from support.chain import SUBMITTER
@@ -19,13 +19,13 @@ SEALED, WAITING, STRAY, NEXT = PICTURES = tuple(make_picture(number) for number 
 def let_the_week_end(served, monkeypatch, *, seconds_from_now):
     """The date that counts cannot be set, so the week is shortened."""
     tip_s = served.node.chain.tree.tip.time_ms / 1_000
-    monkeypatch.setattr(stray_uploads, "KEPT_SECONDS", tip_s - time.time() + seconds_from_now)
+    monkeypatch.setattr(upload_cleanup, "KEPT_SECONDS", tip_s - time.time() + seconds_from_now)
 
 
 async def sweep(served, suspects):
     context = served.server._context
     return sum(
-        [await stray_uploads.sweep_part(context, context.objects, first, suspects) for first in range(256)]
+        [await upload_cleanup.sweep_part(context, context.objects, first, suspects) for first in range(256)]
     )
 
 
@@ -71,7 +71,7 @@ async def test_files_of_a_private_batch_stay_before_and_after_its_block(tmp_path
 
 async def test_a_node_sweeps_by_itself(tmp_path, monkeypatch):
     write_objects(tmp_path, (STRAY,))
-    monkeypatch.setattr(stray_uploads, "PART_SECONDS", 0.001)
+    monkeypatch.setattr(upload_cleanup, "PART_SECONDS", 0.001)
     async with serve(objects=tmp_path) as served, asyncio.timeout(120):
         let_the_week_end(served, monkeypatch, seconds_from_now=-3_600)
         while served.server._context.objects.count:

@@ -12,7 +12,7 @@ from facechain.cli.main import run
 from facechain.media.files import atomic_write
 from facechain.node.client import NodeClient, UnreachableError
 from facechain.node.client.base.api import NodeApi
-from facechain.node.client.batch.folder import read_batch
+from facechain.node.client.batch.batch_reader import read_batch
 from facechain.node.client.submitting import delivery, outbox
 from facechain.node.mempool import MempoolLimits
 from facechain.node.settings.genesis_file import GenesisDocument, write_document

@@ -9,7 +9,7 @@ from PIL import Image
 pytest.importorskip("trustmark", reason="the extra 'trustmark' is not installed")
 
 from facechain.cli.main import run
-from facechain.consensus.kinds import StageType
+from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.model.checkpoints import GENERATOR_FILE, load_generator, save_generator
 from facechain.gan.model.networks import make_generator
 from facechain.gan.model.presets import TINY

@@ -37,7 +37,7 @@ from facechain.node.wire.messages import (
     Statements,
     Status,
 )
-from facechain.node.wire.session import Session
+from facechain.node.wire.session_rules import Session
 from facechain.node.wire.transport import connect
 from support.deadline import eventually
 from support.wire import QUICK, Failures, listening, local_node, raw_peer

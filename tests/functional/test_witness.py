@@ -16,10 +16,10 @@ from typing import Any
 import pytest
 
 from facechain.cli.testnet.process import clean_environment, facechain_command
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.params import Genesis, Grant
 from facechain.node.client.base.api import NodeApi
-from facechain.node.client.base.checkpoints import Checkpoints
+from facechain.node.client.base.checkpoint_status import Checkpoints
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.settings.network_presets import PRESETS

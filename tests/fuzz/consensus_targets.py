@@ -8,9 +8,9 @@ from functools import cache
 from typing import Any, Final
 
 from facechain.consensus.audit.checkpoint_chain import CheckpointLink, SeenLink
-from facechain.consensus.audit.evidence import Evidence
 from facechain.consensus.audit.evidence_verification import read_checkpoint, verify_evidence
 from facechain.consensus.audit.light_client import ProvenHeader
+from facechain.consensus.audit.proof_file_format import Evidence
 from facechain.consensus.audit.provenance import read_provenance
 from facechain.consensus.audit.role_and_header_files import (
     RoleFile,
@@ -25,7 +25,7 @@ from facechain.consensus.base.errors import DecodeError, ProofError
 from facechain.consensus.base.kv import Delta
 from facechain.consensus.base.sparse_merkle import SparseProof
 from facechain.consensus.block import Body, Header, SealedHeader
-from facechain.consensus.kinds import Kind
+from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import ImageBatch, decode_payload
 from facechain.consensus.proof_of_work import bits_to_target, target_to_bits
@@ -35,7 +35,7 @@ from facechain.consensus.statement import Statement, StatementHeader
 from facechain.consensus.upgrade import Schedule
 from facechain.media.formats.identification import PNG_SIGNATURE
 from facechain.media.marks.facts.unverified_manifest import read_unchecked
-from facechain.media.marks.manifest_store import (
+from facechain.media.marks.manifest_parser import (
     find_store,
     read_manifest,
     split_store,

@@ -20,9 +20,9 @@ from facechain.cli.testnet.process import ProcessId
 from facechain.cli.testnet.state_file import NetworkRecord, NodeRecord
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.signing import LedgerKey
-from facechain.consensus.kinds import StageType
+from facechain.consensus.enums_and_permissions import StageType
 from facechain.node.api.auth.token_file import TokenFileError, load_or_create_token
-from facechain.node.client.auditing.audited_image import open_image
+from facechain.node.client.auditing.image_reading import open_image
 from facechain.node.client.base.http import read_answer
 from facechain.node.client.base.responses import (
     Account,
@@ -32,8 +32,8 @@ from facechain.node.client.base.responses import (
     Roles,
     StatementStatus,
 )
-from facechain.node.client.batch.folder import read_batch
-from facechain.node.client.batch.source import BatchRejected
+from facechain.node.client.batch.batch_reader import read_batch
+from facechain.node.client.batch.errors_and_readers import BatchRejected
 from facechain.node.client.batch.stages import StageDraft, read_stage_list
 from facechain.node.client.submitting.outbox import Draft, OutboxBatch
 from facechain.node.keys.keystore import KeystoreError, read_key_file, write_key_file
@@ -183,7 +183,7 @@ def _zip_of(members: dict[str, bytes]) -> bytes:
 def _batch_files() -> dict[str, bytes]:
     """The files of a produced batch, as the node's own reader accepts them."""
     from facechain.consensus.records import Record, Records
-    from facechain.node.client.batch.folder import FORMAT
+    from facechain.node.client.batch.batch_reader import FORMAT
     from facechain.node.client.batch.parallel_hashing import ImageFacts, manifest_bytes
 
     picture = make_picture(1, side=8)

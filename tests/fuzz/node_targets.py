@@ -10,7 +10,7 @@ from facechain.consensus.base.encoding import as_bytes, as_list, pack, unpack
 from facechain.consensus.base.errors import DecodeError, RuleViolation
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.block import Body, SealedHeader
-from facechain.consensus.kinds import Kind
+from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.statement import Statement
 from facechain.node.api.auth.token_file import carries_token
 from facechain.node.api.base.parameters import read_hash, read_uint
@@ -23,7 +23,7 @@ from facechain.node.peers.rules.address_entry import AddressEntry
 from facechain.node.peers.rules.bans import Ban
 from facechain.node.settings.genesis_file import parse_param
 from facechain.node.settings.value_types import Endpoint, PeerPattern, PinnedBlock
-from facechain.node.store.record_runs.directory import DirectoryRun, RunsDamaged
+from facechain.node.store.record_runs.run_list import DirectoryRun, RunsDamaged
 from facechain.node.sync.actions import Punish
 from facechain.node.sync.body_assembly import BodyAssembly
 from facechain.node.sync.image_fetch import FileFetch, WantedFiles
@@ -58,7 +58,7 @@ from facechain.node.wire.messages import (
     Statements,
     Status,
 )
-from facechain.node.wire.session import Session
+from facechain.node.wire.session_rules import Session
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder
 from support.statements import sample_payloads
 from support.vectors import load

@@ -7,7 +7,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from facechain.consensus.kinds import StageType
+from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.errors import ConfigError, StageError
 from facechain.gan.model.config import from_json, to_json
 from facechain.gan.model.presets import find_preset

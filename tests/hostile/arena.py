@@ -23,7 +23,7 @@ import aiohttp
 from facechain.consensus.base.signing import LedgerKey, NodeKey
 from facechain.consensus.block import Block, Body, SealedHeader, seal_header
 from facechain.consensus.chain import BlockTree, HeaderNode
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import AnyPayload, Cancel, Stage
 from facechain.consensus.state_transition import genesis_block

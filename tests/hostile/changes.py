@@ -109,7 +109,7 @@ def sync_limits(**values: float) -> Change:
     """Give fields of the synchroniser's limits other values."""
 
     def change() -> None:
-        known = part("node.sync.sync_state").DEFAULT_LIMITS
+        known = part("node.sync.limits_and_peer_state").DEFAULT_LIMITS
         changed = replace(known, **values)
         for module in [item for key, item in sys.modules.items() if key.startswith("facechain.")]:
             if vars(module).get("DEFAULT_LIMITS") is known:

@@ -87,10 +87,10 @@ DEFENCES: Final[dict[str, Change]] = {
     "reason-size": limits(MAX_REASON_BYTES=1 << 16),
     "detail-size": limits(MAX_DETAIL_BYTES=1 << 16),
     # traffic
-    "rates": patched("node.wire.session:TokenBucket", take=yes),
+    "rates": patched("node.wire.session_rules:TokenBucket", take=yes),
     "turns": removals.nobody_else_has_a_turn,
-    "solicitation": patched("node.wire.session:Session", _check_awaited=nothing),
-    "phases": patched("node.wire.session:Session", _check_phase=nothing),
+    "solicitation": patched("node.wire.session_rules:Session", _check_awaited=nothing),
+    "phases": patched("node.wire.session_rules:Session", _check_phase=nothing),
     "idle-time": timeouts(idle=FOR_EVER),
     "pong-time": timeouts(pong=FOR_EVER),
     "close-time": timeouts(close=FOR_EVER),
@@ -125,7 +125,7 @@ DEFENCES: Final[dict[str, Change]] = {
     # headers
     "work": together(
         patched("consensus.validation", meets_target=yes),
-        patched("node.sync.presync", meets_target=yes),
+        patched("node.sync.low_work_header_check", meets_target=yes),
     ),
     "target": removals.any_target_counts,
     "continuity": removals.gaps_pass,
@@ -139,7 +139,7 @@ DEFENCES: Final[dict[str, Change]] = {
     "header-memory": patched("node.chainstate", HEADERS_WAITING_MAX=HUGE),
     "headers-ahead": sync_limits(headers_ahead=HUGE),
     "presync-bits": removals.bits_are_kept,
-    "second-look": patched("node.sync.presync:Commitments", agrees=yes),
+    "second-look": patched("node.sync.low_work_header_check:Commitments", agrees=yes),
     # blocks
     "body-root": removals.bodies_unchecked,
     "blame": patched("node.hub_work:HubWork", _on_refused=nothing),

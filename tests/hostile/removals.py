@@ -69,7 +69,7 @@ def faults_pass(*reasons: str) -> Change:
                 raise
             return Pong(nonce=0)
 
-    return wrapped("node.wire.session:Session", "incoming", incoming)
+    return wrapped("node.wire.session_rules:Session", "incoming", incoming)
 
 
 def strange_frames_pass() -> None:
@@ -124,7 +124,7 @@ def context_follows(*fields: str) -> Change:
         known(header, replace(context, **{name: own[name] for name in fields}), *rest)
 
     def change() -> None:
-        for module in ("consensus.chain", "node.sync.presync"):
+        for module in ("consensus.chain", "node.sync.low_work_header_check"):
             wrapped(module, "check_header", check_header)()
 
     return change
@@ -182,8 +182,8 @@ def orphans_are_adopted() -> None:
 
 def bits_are_kept() -> None:
     """Keep any number of bits of a chain of little work."""
-    module = part("node.sync.presync")
-    set_default("node.sync.presync:HeaderRules", "limits", module.PresyncLimits(bits=HUGE))
+    module = part("node.sync.low_work_header_check")
+    set_default("node.sync.low_work_header_check:HeaderRules", "limits", module.PresyncLimits(bits=HUGE))
 
 
 def rules_pass(path: str, name: str, *codes: str) -> Change:
@@ -258,7 +258,7 @@ def nothing_returns() -> None:
         del disconnected
         return known(self, connected=connected, disconnected=())
 
-    wrapped("node.mempool.durable:DurableMempool", "on_update", on_update)()
+    wrapped("node.mempool.persistence:DurableMempool", "on_update", on_update)()
 
 
 def places_are_kept() -> None:
@@ -276,7 +276,7 @@ def no_type_sizes() -> None:
     """Let a message of any type be as long as a frame may be."""
     from facechain.node.wire.messages import BY_NUMBER
 
-    session = part("node.wire.session")
+    session = part("node.wire.session_rules")
     known = session.frame_spec
 
     def frame_spec(frame: bytes) -> Any:

@@ -24,7 +24,7 @@ from typing import Any
 import c2pa
 from PIL import Image
 
-from facechain.media.marks.manifest_store import REGISTRATION
+from facechain.media.marks.manifest_parser import REGISTRATION
 from facechain.media.marks.mark_summary import read_marks
 from facechain.media.pixels.pixel_hashing import file_hash
 from facechain.node.client.base.api import NodeApi

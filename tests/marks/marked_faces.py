@@ -11,8 +11,8 @@ from PIL import Image
 
 from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch
 from facechain.gan.device import open_device
-from facechain.gan.faces.embedded import open_generator
 from facechain.gan.faces.generation import Renderer
+from facechain.gan.faces.load_generator import open_generator
 from facechain.media.pixels.pixel_hashing import Pixels
 from facechain.media.watermark.embedding import embed
 from facechain.media.watermark.registration_code import watermark_code

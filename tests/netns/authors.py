@@ -16,7 +16,7 @@ from typing import Final
 
 from facechain.cli.errors import CommandError
 from facechain.consensus.base.signing import LedgerKey
-from facechain.consensus.kinds import Kind
+from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import AnyPayload, Cancel
 from facechain.consensus.statement import BatchHeader, Statement, sign_statement
 from facechain.node.client.base.http import NodeRefused

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.signing import LedgerKey
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.params import Genesis, Grant
 from facechain.node.keys.keystore import Keystore
 from facechain.node.keys.private_files import create_private_file

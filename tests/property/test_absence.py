@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from facechain.consensus.audit.absence import AbsenceProof, find_gap
 from facechain.consensus.base.kv import MissingNode
-from facechain.consensus.record_runs import RunStack, run_root, sorted_hashes
+from facechain.consensus.pixel_hash_index import RunStack, run_root, sorted_hashes
 from support.nodes import DictNodes
 
 HASHES = st.integers(0, 60).map(lambda value: value.to_bytes(32, "big"))

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.base.kv import Bucket
 from facechain.consensus.base.sparse_merkle import update
-from facechain.consensus.kinds import Role, StageType
+from facechain.consensus.enums_and_permissions import Role, StageType
 from facechain.consensus.payloads import AnyPayload, Cancel, Checkpoint, Retract, RoleApproval
 from facechain.consensus.state import TREES, state_root, sub_roots, tree_key
 from facechain.consensus.statement import Statement

@@ -14,7 +14,7 @@ from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.kv import Delta
 from facechain.consensus.base.sparse_merkle import SparseProof
 from facechain.consensus.block import Body, Header, SealedHeader
-from facechain.consensus.kinds import Kind
+from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import decode_payload
 from facechain.consensus.records import Record

@@ -12,7 +12,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block
-from facechain.consensus.kinds import Role, RoleAction
+from facechain.consensus.enums_and_permissions import Role, RoleAction
 from facechain.consensus.statement import NEVER_EXPIRES, Statement
 from facechain.node.mempool import Mempool, MempoolFull, MempoolLimits, MempoolRefusal
 from support.ledger import ADMIN, EASY, Ledger, ledger_key

@@ -15,7 +15,7 @@ import pytest
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.base.kv import Bucket
 from facechain.consensus.base.signing import LedgerKey, Purpose
-from facechain.consensus.kinds import Kind, Role, StageType
+from facechain.consensus.enums_and_permissions import Kind, Role, StageType
 from facechain.consensus.params import Genesis, Grant, Params, Retarget
 from facechain.consensus.payloads import (
     AnyPayload,

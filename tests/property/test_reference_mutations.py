@@ -13,7 +13,7 @@ import pytest
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.base.signing import LedgerKey, Purpose
 from facechain.consensus.block import Header, seal_header
-from facechain.consensus.kinds import Kind, Role, StageType
+from facechain.consensus.enums_and_permissions import Kind, Role, StageType
 from facechain.consensus.payloads import (
     AnyPayload,
     Cancel,

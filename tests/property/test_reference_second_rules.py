@@ -9,7 +9,7 @@ import pytest
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.signing import LedgerKey
-from facechain.consensus.kinds import SEALING_ROLE, Role
+from facechain.consensus.enums_and_permissions import SEALING_ROLE, Role
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import AnyPayload, Cancel, ProtocolUpgrade, RoleApproval, ViewGrant
 from facechain.consensus.statement import Statement

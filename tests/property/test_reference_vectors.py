@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from facechain.consensus.base.errors import RULES
-from facechain.consensus.kinds import Kind
+from facechain.consensus.enums_and_permissions import Kind
 from support import reference_rules as page
 from support.agreement import (
     asert_pair,

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block, seal_header
-from facechain.consensus.kinds import SEALING_ROLE, Kind, Role
+from facechain.consensus.enums_and_permissions import SEALING_ROLE, Kind, Role
 from facechain.consensus.payloads import ProtocolUpgrade
 from facechain.consensus.statement import sign_statement
 from facechain.node.chain.runner import ChainRunner

@@ -22,11 +22,11 @@ from facechain.node import service
 from facechain.node.chain.runner import ChainRunner
 from facechain.node.mempool import MempoolLimits
 from facechain.node.peers import chain_bridge as hub_work
-from facechain.node.peers import dialer, hub, peering
+from facechain.node.peers import dialer, hub, networking_service
 from facechain.node.peers.admission import PeerAdmission
 from facechain.node.peers.link import PeerLink
 from facechain.node.sync import header_sync
-from facechain.node.sync.presync import HeaderRules, PresyncLimits
+from facechain.node.sync.low_work_header_check import HeaderRules, PresyncLimits
 from facechain.node.sync.statement_relay import Relay, RelayLimits
 from facechain.node.sync.synchronizer import SyncLimits
 from support import reference
@@ -63,10 +63,10 @@ def installed(events: Scheduler, pool_limits: MempoolLimits) -> Iterator[None]:
         (time, "time_ns", partial(_time_ns, events)),
         (secrets, "token_bytes", draw.randbytes),
         (secrets, "randbits", draw.getrandbits),
-        (peering, "SystemRandom", lambda: draw),
-        (peering, "PeerDoor", partial(_door, events)),
-        (peering, "Listener", SimListener),
-        (peering, "open_identity", no_identity),
+        (networking_service, "SystemRandom", lambda: draw),
+        (networking_service, "PeerDoor", partial(_door, events)),
+        (networking_service, "Listener", SimListener),
+        (networking_service, "open_identity", no_identity),
         (dialer, "connect", connect),
         (dialer, "POLL_SECONDS", POLL_SECONDS),
         (hub_work, "TICK_SECONDS", POLL_SECONDS),

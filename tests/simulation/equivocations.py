@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from facechain.consensus.kinds import Kind
+from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.statement import Statement
 from facechain.node.sync.equivocation import Equivocation, EquivocationKind
 from facechain.node.wire.limits import MAX_EQUIVOCATIONS_PER_KEY, MAX_EQUIVOCATORS

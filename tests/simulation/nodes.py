@@ -24,7 +24,7 @@ from facechain.consensus.upgrade import UpgradeNeeded
 from facechain.consensus.validation import earliest_time
 from facechain.node.chain.relayed_statements import StatementIntake
 from facechain.node.chain.state import ChainPolicy, ChainState
-from facechain.node.chain.update import ChainUpdate
+from facechain.node.chain.update_results import ChainUpdate
 from facechain.node.mempool import Drop, DurableMempool, Submission
 from facechain.node.peers.link import PeerLink
 from facechain.node.peers.rules.address_book import AddressBook

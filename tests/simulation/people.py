@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.base.signing import LedgerKey
-from facechain.consensus.kinds import Kind, Role
+from facechain.consensus.enums_and_permissions import Kind, Role
 from facechain.consensus.payloads import (
     AnyPayload,
     Cancel,

@@ -30,17 +30,17 @@ from typing import Final
 from facechain.consensus.base.errors import Temporary
 from facechain.consensus.block import Block, Body, Header, SealedHeader
 from facechain.consensus.chain import BlockTree, HeaderNode
-from facechain.consensus.kinds import Kind
+from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.state_transition import genesis_block
 from facechain.consensus.statement import Statement, sign_statement
 from facechain.node.sync.actions import Action, BlockReady, Send
 from facechain.node.sync.synchronizer import Synchronizer, SyncLimits
 from facechain.node.wire import messages as wire
-from facechain.node.wire.chunks import cut_statements
 from facechain.node.wire.codec import encode
 from facechain.node.wire.handshake import PROTOCOL_VERSIONS
 from facechain.node.wire.limits import MAX_ANNOUNCERS
+from facechain.node.wire.reply_packing import cut_statements
 from support.chain import PRODUCER, SUBMITTER, make_genesis, seed
 
 OUTBOUND: Final = 8

@@ -18,7 +18,7 @@ from facechain.node.mempool import DurableMempool
 from facechain.node.peers.address_gossip import AddressGossip
 from facechain.node.peers.chain_bridge import ChainBridge
 from facechain.node.peers.hub import PeerHub
-from facechain.node.sync import presync
+from facechain.node.sync import low_work_header_check
 from facechain.node.sync.equivocation import Equivocations
 from facechain.node.sync.synchronizer import Synchronizer
 from simulation import ambient, attacks, people
@@ -153,7 +153,7 @@ PLANTED: Final = (
     ),
     Planted(
         name="a-pre-sync-keeps-all-headers",
-        where=presync,
+        where=low_work_header_check,
         what="context_headers",
         by=lambda _params: 100_000,
         told="headers of a pre-sync",

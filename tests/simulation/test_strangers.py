@@ -15,7 +15,7 @@ from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import Cancel
 from facechain.node.chain.state import ChainState
-from facechain.node.proofs.light_client import HeaderProver
+from facechain.node.proofs.role_and_header_proofs import HeaderProver
 from facechain.node.sync.synchronizer import Synchronizer
 from facechain.node.wire import messages as wire
 from support.chain import STRANGER, SUBMITTER, ChainBuilder, make_genesis

@@ -15,7 +15,7 @@ from typing import Final, TextIO
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block
 from facechain.consensus.chain import UNLIMITED_REORG
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.params import Genesis
 from facechain.consensus.statement import Statement
 from facechain.consensus.upgrade import FIRST_VERSION, SECOND_VERSION, UpgradeNeeded

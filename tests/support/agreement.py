@@ -11,7 +11,7 @@ from facechain.consensus import validation
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block, Body, Header, SealedHeader, seal_header
-from facechain.consensus.kinds import Role, StageType
+from facechain.consensus.enums_and_permissions import Role, StageType
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import (
     AnyPayload,

@@ -12,7 +12,7 @@ from typing import Any
 
 import aiohttp
 
-from facechain.consensus.kinds import StageType
+from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.statement import Statement
 from facechain.node.api.auth.admin_access import AdminAccess
 from facechain.node.api.handlers.context import ApiConfig

@@ -9,17 +9,17 @@ from dataclasses import replace
 from itertools import chain
 from typing import Any, Final
 
-from facechain.consensus import record_runs, state_transition, validation
+from facechain.consensus import pixel_hash_index, state_transition, validation
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.base.kv import Bucket, Delta
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block, Body, Header, seal_header
 from facechain.consensus.chain import BlockTree, HeaderNode
-from facechain.consensus.kinds import Kind, Role, StageType
+from facechain.consensus.enums_and_permissions import Kind, Role, StageType
 from facechain.consensus.params import Genesis, Grant, Params
 from facechain.consensus.payloads import PAYLOADS, AnyPayload, Cancel, ImageBatch, Stage
+from facechain.consensus.pixel_hash_index import Run, run_root, sorted_hashes
 from facechain.consensus.proof_of_work import meets_target
-from facechain.consensus.record_runs import Run, run_root, sorted_hashes
 from facechain.consensus.records import Record, Records
 from facechain.consensus.state import StateView
 from facechain.consensus.state_transition import CheckedStatement, Transition
@@ -188,13 +188,13 @@ def merged(leaves: Iterable[Run]) -> list[Run]:
     live: list[Run] = []
     for leaf in leaves:
         live.append(leaf)
-        while record_runs.is_merge_due(live[-record_runs.MERGE_FAN_IN :]):
-            live[-record_runs.MERGE_FAN_IN :] = [Run.over(live[-record_runs.MERGE_FAN_IN :])]
+        while pixel_hash_index.is_merge_due(live[-pixel_hash_index.MERGE_FAN_IN :]):
+            live[-pixel_hash_index.MERGE_FAN_IN :] = [Run.over(live[-pixel_hash_index.MERGE_FAN_IN :])]
     return live
 
 
 class BranchRecords:
-    """The records of a branch up to a block, read when they are asked for (`consensus.record_runs.RunSource`)."""
+    """The records of a branch up to a block, read when they are asked for (`consensus.pixel_hash_index.RunSource`)."""
 
     def __init__(self, builder: ChainBuilder, tip: Block) -> None:
         self.builder, self.tip = builder, tip

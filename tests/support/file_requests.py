@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import aiohttp
 
-from facechain.consensus.kinds import StageType
+from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import Stage
 from facechain.consensus.publication import UNPUBLISHED_DETAIL, Erasure
 from facechain.node.service import clock_ms

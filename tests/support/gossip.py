@@ -20,11 +20,11 @@ from facechain.node.chain.checkpoint_votes import votes_among
 from facechain.node.chain.relayed_statements import StatementIntake
 from facechain.node.chain.runner import open_tip
 from facechain.node.chain.state import ChainState
-from facechain.node.chain.update import ChainUpdate
+from facechain.node.chain.update_results import ChainUpdate
 from facechain.node.mempool import DurableMempool
 from facechain.node.store.memory import MemoryStore
 from facechain.node.sync.actions import Action, BlockReady, DropPeer, Punish, Send, StatementReceived
-from facechain.node.sync.presync import HeaderRules, PresyncLimits
+from facechain.node.sync.low_work_header_check import HeaderRules, PresyncLimits
 from facechain.node.sync.statement_relay import Relay
 from facechain.node.sync.synchronizer import DEFAULT_LIMITS, Synchronizer, SyncLimits
 from facechain.node.wire import messages as wire

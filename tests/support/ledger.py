@@ -9,7 +9,7 @@ from facechain.consensus.base.kv import Delta
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block, Body, Header, seal_header
 from facechain.consensus.chain import BlockTree
-from facechain.consensus.kinds import Kind, Role, RoleAction, StageType
+from facechain.consensus.enums_and_permissions import Kind, Role, RoleAction, StageType
 from facechain.consensus.params import Genesis, Grant, Params
 from facechain.consensus.payloads import AnyPayload, Cancel, RoleApproval, RoleProposal, Stage
 from facechain.consensus.proof_of_work import meets_target

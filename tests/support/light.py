@@ -8,7 +8,7 @@ from facechain.consensus.audit.light_client import ProvenHeader, TrustedStart
 from facechain.consensus.audit.state_proof import prove_role_entry
 from facechain.consensus.base.kv import StateReader
 from facechain.consensus.block import Block, Header
-from facechain.consensus.kinds import SEALING_ROLE, Role
+from facechain.consensus.enums_and_permissions import SEALING_ROLE, Role
 from facechain.consensus.payloads import RoleApproval
 from facechain.consensus.state import prove_history, sub_roots
 

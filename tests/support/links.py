@@ -10,7 +10,7 @@ from facechain.consensus.audit.state_proof import EntryProof
 from facechain.consensus.base.kv import Bucket
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.payloads import Checkpoint, RoleApproval, RoleProposal
 from facechain.consensus.state import ADMINISTRATORS_KEY, prove_entry, sub_roots
 from facechain.consensus.statement import Statement

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 
-from facechain.media.marks.manifest_store import FINGERPRINT
+from facechain.media.marks.manifest_parser import FINGERPRINT
 
 CODE = bytes(range(32))
 UNIT = b"\x21\x07" + CODE

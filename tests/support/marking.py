@@ -15,7 +15,7 @@ from typing import Any, Self
 from PIL import Image
 
 from facechain.media.marks.certificates import read_certificates, read_key
-from facechain.media.marks.manifest import Origin
+from facechain.media.marks.manifest_builder import Origin
 from facechain.media.marks.marker import Marker, MarkOptions
 from facechain.media.marks.signing import open_signer
 from facechain.media.marks.trial_certificates import TrialChain, make_trial_chain

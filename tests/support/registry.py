@@ -12,7 +12,7 @@ from PIL import Image
 
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block
-from facechain.consensus.kinds import StageType
+from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Checkpoint, ImageBatch
 from facechain.consensus.records import Record, Records

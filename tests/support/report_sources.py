@@ -7,7 +7,7 @@ from pathlib import Path
 
 import numpy as np
 
-from facechain.consensus.kinds import StageType
+from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.records import Records
 from facechain.consensus.statement import group_id
 from facechain.gan.ablation import ClusterRow, TrainingRow, write_ablation
@@ -18,9 +18,9 @@ from facechain.gan.data.datasets import open_dataset
 from facechain.gan.device import Device
 from facechain.gan.expression.predictions_file import make_table, write_table
 from facechain.gan.expression.unlabelled_images import batch_file_hashes
-from facechain.gan.faces.embedded import open_generator
+from facechain.gan.faces.load_generator import open_generator
 from facechain.gan.metrics.evaluate import EvaluationOptions, evaluate, evaluation_record, write_evaluation
-from facechain.gan.metrics.measure import MetricResult
+from facechain.gan.metrics.results_and_intervals import MetricResult
 from facechain.gan.stages import StageRecord, extend, write_stages
 from support.faces import made_faces, write_zip
 

@@ -6,9 +6,9 @@ import lzma
 from pathlib import Path
 
 from facechain.node.store.interface import Store, Writer
-from facechain.node.store.lmdb_file import DATA_NAME
+from facechain.node.store.lmdb_file_check import DATA_NAME
 from facechain.node.store.record_runs.row_layout import ROW_BYTES
-from facechain.node.store.record_runs.table import LOGICAL_NAMES
+from facechain.node.store.record_runs.update_and_lookup import LOGICAL_NAMES
 from facechain.node.store.schema import SCHEMA_KEY, Table
 
 STORED = Path(__file__).parents[1] / "vectors" / "store" / "schema-1.mdb.xz"

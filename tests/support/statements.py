@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from facechain.consensus.base.signing import LedgerKey, Purpose
-from facechain.consensus.kinds import Kind, Role, RoleAction, StageType
+from facechain.consensus.enums_and_permissions import Kind, Role, RoleAction, StageType
 from facechain.consensus.payloads import (
     AnyPayload,
     Attestation,

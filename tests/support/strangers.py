@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import EMPTY_BODY, Block, Body, Header, SealedHeader, seal_header
 from facechain.consensus.chain import BlockTree, HeaderNode
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.params import Genesis
 from facechain.consensus.state import State, state_root, sub_roots
 from facechain.node.chain.checkpoint_votes import CheckpointVotes

@@ -6,7 +6,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from facechain.consensus.kinds import StageType
+from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.stages import StageRecord
@@ -44,15 +44,15 @@ def produced(path: Path, count: int = 4, *, seed: int = 3) -> Path:
 
 def rendered(path: Path, count: int = 4, generator: Path | None = None) -> Path:
     """A batch of a generator file, or of the generator that comes with the package."""
-    from facechain.gan.faces.embedded import open_generator
+    from facechain.gan.faces.load_generator import open_generator
 
     return batch_of(path, faces_of(generator, count), model=open_generator(generator)[0].digest)
 
 
 def faces_of(generator: Path | None, count: int, *, first_way: bool = False) -> Pixels:
     from facechain.gan.device import open_device  # here, since most users of this module need no torch
-    from facechain.gan.faces.embedded import open_generator
     from facechain.gan.faces.generation import Renderer
+    from facechain.gan.faces.load_generator import open_generator
 
     loaded, _ = open_generator(generator)
     cpu = open_device("cpu", bf16=False)

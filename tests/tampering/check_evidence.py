@@ -20,9 +20,9 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from types import ModuleType
 
-from facechain.consensus.audit.evidence import Evidence
 from facechain.consensus.audit.evidence_verification import Subject
 from facechain.consensus.audit.judgement import Result, TrustAnchors, judge
+from facechain.consensus.audit.proof_file_format import Evidence
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.payloads import Checkpoint
 from facechain.node.client.auditing.audit import audit_hash

@@ -6,17 +6,17 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from facechain.consensus.audit.checkpoint_chain import CheckpointLink, SeenLink
-from facechain.consensus.audit.evidence import Evidence
 from facechain.consensus.audit.evidence_verification import Subject
 from facechain.consensus.audit.judgement import TrustAnchors
+from facechain.consensus.audit.proof_file_format import Evidence
 from facechain.consensus.base.signing import LedgerKey
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.params import Genesis
 from facechain.consensus.state import State
 from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash
 from facechain.node.chain.state import ChainState
 from facechain.node.index.block_store import apply_delta
-from facechain.node.proofs.evidence import build_evidence
+from facechain.node.proofs.evidence_collector import build_evidence
 from support.chain import STRANGER, ChainBuilder, make_genesis
 from support.links import GOVERNORS, make_link, vouch
 from support.registry import Registered, follow, make_image_batch, make_png, open_chain

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from facechain.consensus.audit.evidence import Evidence
 from facechain.consensus.audit.evidence_verification import Subject
 from facechain.consensus.audit.judgement import Result
-from facechain.consensus.kinds import Role
+from facechain.consensus.audit.proof_file_format import Evidence
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.payloads import Retract
 from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash
 from facechain.node.proofs.checkpoint_chain import LinkProver
-from facechain.node.proofs.evidence import build_evidence
+from facechain.node.proofs.evidence_collector import build_evidence
 from support.chain import SUBMITTER, make_genesis
 from support.light import active_blocks
 from support.links import GOVERNORS, decide, vouch

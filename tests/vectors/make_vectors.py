@@ -22,10 +22,10 @@ from facechain.consensus.base.encoding import pack
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.base.kv import Bucket
 from facechain.consensus.block import Body, Header, seal_header
-from facechain.consensus.kinds import Kind, Role, StageType
+from facechain.consensus.enums_and_permissions import Kind, Role, StageType
 from facechain.consensus.latent_vectors import latent_integers
 from facechain.consensus.payloads import AnyPayload, Checkpoint, ProtocolUpgrade, Retract, RoleApproval
-from facechain.consensus.record_runs import sorted_hashes
+from facechain.consensus.pixel_hash_index import sorted_hashes
 from facechain.consensus.state import (
     SUB_ROOTS,
     prove_entry,

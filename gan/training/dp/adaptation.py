@@ -19,7 +19,7 @@ from ...errors import PrivacyError
 from ...model.config import TrainingConfig
 from ..adaptation import SENSITIVITY, AdaptingTrainer
 from .accounting import ANALYTIC_ACCOUNTANT, check_delta, single_release_epsilon, single_release_noise
-from .recipe import check_recipe
+from .adjust_config import check_recipe
 from .secret_noise import Secret, require_secret
 from .step import records_of
 

@@ -31,8 +31,8 @@ from ...model.config import PrivacyUnit, TrainingConfig
 from ..distributed import ProcessGroup
 from ..step import FLIPPED, Trainer, derive, shifted
 from .accounting import ACCOUNTANT, Mechanism, check_delta, least_noise, sample_rate, spending, steps_within
+from .adjust_config import check_recipe
 from .clipping import clipped_sum
-from .recipe import check_recipe
 from .secret_noise import UNIT_BITS, Secret, SecretFolder, require_secret
 
 CHUNK: Final = 64

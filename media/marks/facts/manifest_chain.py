@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple
 
 from ....consensus.base.errors import DecodeError
 from ..generator_model import DISCLOSURE, model_label
-from ..manifest_store import ACTIONS, maps_in
+from ..manifest_parser import ACTIONS, maps_in
 from ..source_type_reader import term_of
 from .fact_types import ACTIVE, PARENT, Origin, Step
 

@@ -14,7 +14,7 @@ from ....consensus.base.errors import DecodeError
 from ...errors import MarkError
 from ...metadata.blocks import find_packets
 from ...metadata.xmp import read_property
-from ..manifest_store import embedded_stores, split_store
+from ..manifest_parser import embedded_stores, split_store
 from ..source_type_reader import read_source, term_of
 from .fact_types import FileFacts, ManifestFacts, Presence
 from .generator_labels import read_labels

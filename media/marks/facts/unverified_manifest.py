@@ -11,7 +11,7 @@ from ....consensus.base.errors import DecodeError
 from ...formats import jumbf
 from ...formats.cbor import read_cbor, read_cose
 from ..generator_model import DISCLOSURE
-from ..manifest_store import ACTIONS, ASSERTION_BYTES_MAX, read_assertions
+from ..manifest_parser import ACTIONS, ASSERTION_BYTES_MAX, read_assertions
 from .fact_types import Step
 from .manifest_chain import METADATA, shorten_name
 

@@ -23,7 +23,7 @@ from ...index.errors import RowDamaged
 from ...index.perceptual_index import HashIndex
 from ...index.watermark_index import WatermarkIndex
 from ...proofs.batch_cache import BatchCache
-from ...proofs.file_states import FileStates
+from ...proofs.publication_status import FileStates
 from .grouped_reads import GroupedReads
 from .limits import BLOCK_COUNTS_KEPT, READER_THREADS, TRANSFER_THREADS
 

@@ -13,7 +13,7 @@ from ....consensus.audit.evidence_verification import Subject
 from ....consensus.audit.judgement import Judgement, TrustAnchors, judge
 from ....consensus.audit.search_coverage import Search
 from .chain_snapshot import ChainSnapshot
-from .interface import NodePort
+from .node_interface import NodePort
 from .problems import ApiProblem
 
 THIS_NODE: Final = "this node"

@@ -18,14 +18,14 @@ from ...image_store.folders import ImageFolders
 from ...image_store.reference_copies import References
 from ...mempool import TipState
 from ...proofs.absence import AbsenceProver
-from ...proofs.light_client import HeaderProver
-from ...proofs.proof_files import ProofFiles
+from ...proofs.cached_proof_files import ProofFiles
+from ...proofs.role_and_header_proofs import HeaderProver
 from ..auth.admin_access import AdminAccess
 from ..auth.named_tokens import Tokens
+from ..base.c2pa_manifest_index import ManifestIndex
 from ..base.chain_snapshot import ChainSnapshot, SnapshotReader
 from ..base.events import Subscription
 from ..base.image_files import ObjectFolder
-from ..base.interface import NodePort, Registrar
 from ..base.limits import (
     CONNECTIONS_MAX,
     IDLE_SECONDS,
@@ -34,8 +34,8 @@ from ..base.limits import (
     READ_BODY_SECONDS,
     REQUESTS_MAX,
 )
-from ..base.manifest_index import ManifestIndex
 from ..base.marking_interface import MarkingPort
+from ..base.node_interface import NodePort, Registrar
 from ..base.problems import STATEMENT_NOT_FOUND, ApiProblem
 from ..base.upload_decoding import UploadDecoder
 from ..views.statements import MempoolStatus

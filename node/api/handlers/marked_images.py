@@ -15,7 +15,7 @@ from typing import Final
 
 from aiohttp import web
 
-from ....consensus.kinds import PERMISSIONS, Kind
+from ....consensus.enums_and_permissions import PERMISSIONS, Kind
 from ....media.errors import MarkError
 from ....media.marks.generator_model import Model
 from ....media.pixels.pixel_hashing import MEDIA_TYPES
@@ -23,7 +23,7 @@ from ..base.limits import CONFIRMATIONS_AWAITED_MAX
 from ..base.marking_interface import MarkChoices, MarkingPort, Sender
 from ..base.parameters import check_media_type, path_hash, query_flag, query_uint, read_body, read_hash
 from ..base.problems import ApiProblem, bad_request
-from ..base.route import Query
+from ..base.route_types import Query
 from .context import ApiContext, context_of
 from .register_images import sender_of
 

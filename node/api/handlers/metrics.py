@@ -12,7 +12,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 
 from ...sync.relay_counts import COUNTS
 from ..base.image_files import ObjectFolder
-from ..base.interface import NodePort
+from ..base.node_interface import NodePort
 from ..views.blocks import JsonObject
 from ..views.node_status import live_status, uploads_view
 from .peer_metrics import equivocation_families, peer_families

@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from ....media.matching.candidates import NOMINATED_MAX, choose_best_match
+from ....media.matching.best_match import NOMINATED_MAX, choose_best_match
 from ....media.matching.comparison import Comparison, compare_file
 from ....media.pixels.pixel_hashing import Pixels
 from ....media.pixels.query_transforms import QueryHash
 from ....media.verdict.lookup import Candidate, VisualSearch
-from ...index.linear_search import HashQuery
+from ...index.hamming_scan import HashQuery
 from ..base.chain_snapshot import ChainSnapshot
 from ..views.images import search_perceptual_hashes
 from .context import ApiContext

@@ -8,10 +8,10 @@ from aiohttp import web
 
 from ....consensus.audit.role_and_header_files import encode_frames
 from ....consensus.base.encoding import pack
-from ....consensus.kinds import Role
+from ....consensus.enums_and_permissions import Role
+from ...proofs.cached_proof_files import ProofFiles
 from ...proofs.errors import EvidenceUnavailable
-from ...proofs.light_client import prove_role
-from ...proofs.proof_files import ProofFiles
+from ...proofs.role_and_header_proofs import prove_role
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.parameters import HASH_BYTES, check_media_type, path_hash, query_uint, read_body
 from ..base.problems import bad_request, not_found

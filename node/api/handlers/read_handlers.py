@@ -11,15 +11,15 @@ from typing import Final, TypeVar
 
 from aiohttp import web
 
-from ....consensus.audit.evidence import VERSION_WITHOUT_LINKS, read_version
+from ....consensus.audit.proof_file_format import VERSION_WITHOUT_LINKS, read_version
 from ....consensus.audit.search_coverage import Search
 from ....media.watermark.registration_code import CODE_BYTES
-from ...index.linear_search import HashQuery
+from ...index.hamming_scan import HashQuery
 from ...proofs.absence import AbsenceUnprovable
 from ...proofs.errors import EvidenceUnavailable
 from ...settings.genesis_file import params_to_json
-from ..base.caching import IMMUTABLE, with_etag
 from ..base.chain_snapshot import ChainSnapshot
+from ..base.http_caching import IMMUTABLE, with_etag
 from ..base.image_files import media_type
 from ..base.limits import (
     BATCHES_BY_ROOT_MAX,
@@ -38,9 +38,9 @@ from ..base.parameters import path_hash, query_flag, query_uint, read_hash, read
 from ..base.problems import ApiProblem, bad_request, not_found
 from ..views.accounts import account_view, proposals_view, roles_view
 from ..views.blocks import block_view, blocks_view
+from ..views.cached_image_lookup import image_json
 from ..views.checkpoints import checkpoints_view
 from ..views.equivocations import equivocations_view
-from ..views.image_json import image_json
 from ..views.images import find_places, visual_matches_view
 from ..views.node_status import genesis_view, images_view, live_status, stored_status, uploads_view
 from ..views.provenance import provenance_view

@@ -10,8 +10,8 @@ import binascii
 import re
 from typing import Final
 
-from ....media.marks.iscc_units import is_searchable, read_image_codes, read_units
-from ....media.marks.manifest_store import FINGERPRINT
+from ....media.marks.iscc_parser import is_searchable, read_image_codes, read_units
+from ....media.marks.manifest_parser import FINGERPRINT
 from ....media.watermark.trustmark_payload import TRUSTMARK, code_of_binding
 from ..base.limits import SOFT_BINDING_CHARACTERS_MAX
 from ..base.problems import bad_request

@@ -16,17 +16,18 @@ from typing import Final
 
 from aiohttp import web
 
-from ....media.marks.iscc_units import INSTANCE_CODE, UNIT_HEAD_BYTES, score_of
-from ....media.marks.manifest_store import FINGERPRINT, store_with_newest_manifest
-from ....media.matching.candidates import COMPARED_MAX, NOMINATED_MAX
+from ....media.marks.iscc_parser import INSTANCE_CODE, UNIT_HEAD_BYTES, score_of
+from ....media.marks.manifest_parser import FINGERPRINT, store_with_newest_manifest
+from ....media.matching.best_match import COMPARED_MAX, NOMINATED_MAX
 from ....media.matching.comparison import ComparisonOutcome
 from ....media.pixels.pixel_hashing import ImageRejected, Pixels
 from ....media.verdict.audited_image import AuditedImage, examine_image
 from ....media.watermark.trustmark_payload import TRUSTMARK
 from ...index.chain_index import RecordPlace
-from ...index.linear_search import HashQuery
-from ..base.caching import with_etag
+from ...index.hamming_scan import HashQuery
+from ..base.c2pa_manifest_index import ManifestIndex, manifest_of
 from ..base.chain_snapshot import ChainSnapshot
+from ..base.http_caching import with_etag
 from ..base.limits import (
     CLAIMS_MAX,
     FINGERPRINT_DISTANCE,
@@ -36,7 +37,6 @@ from ..base.limits import (
     MATCHES_MAX,
     RETRY_AFTER_SECONDS,
 )
-from ..base.manifest_index import ManifestIndex, manifest_of
 from ..base.parameters import query_uint, read_body, read_fields
 from ..base.problems import ApiProblem, bad_request, not_found
 from ..views.images import search_perceptual_hashes
@@ -45,7 +45,7 @@ from .bulk_uploads import held_objects
 from .context import ApiContext, context_of
 from .near_duplicates import compare_registered
 from .soft_binding_values import ALGORITHMS, check_algorithm, read_iscc, read_trustmark
-from .watermark_search import read_watermark
+from .watermark_reading import read_watermark
 
 MANIFEST: Final = "application/c2pa"
 FLAGS: Final = {"true": True, "false": False}

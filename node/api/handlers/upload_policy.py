@@ -18,7 +18,7 @@ from ....consensus.publication import FileState
 from ....consensus.statement import Statement
 from ....media.matching.reference_thumbnail import REFERENCE_BYTES_MAX
 from ...image_store.block_images import batch_files
-from ...proofs.file_states import BatchChoice, FileStatus
+from ...proofs.publication_status import BatchChoice, FileStatus
 from ...wire.reference_upload import read_references
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.image_files import storage_error

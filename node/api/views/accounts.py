@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from ....consensus.kinds import Role
+from ....consensus.enums_and_permissions import Role
 from ....consensus.payloads import RoleProposal
 from ....consensus.state import OPEN_END, ProposalEntry, RoleEntry, proposal_key, role_key
 from ...proofs.key_names import names_of

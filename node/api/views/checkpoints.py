@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from ....consensus.base.hashing import HASH_BYTES
-from ....consensus.kinds import Role
+from ....consensus.enums_and_permissions import Role
 from ....consensus.state import ENDORSEMENTS_PREFIX, OPEN_END, RoleEntry, role_key
 from ...index.checkpoint_votes import changed_quorums
 from ...store.schema import Table, prefix_stop

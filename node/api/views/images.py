@@ -8,12 +8,12 @@ from typing import Final
 
 from ....consensus.audit.provenance import disputed_since
 from ....consensus.audit.search_coverage import Search
-from ....consensus.kinds import PERMISSIONS, Kind
+from ....consensus.enums_and_permissions import PERMISSIONS, Kind
 from ....consensus.payloads import ImageBatch, Retract, Stage
 from ....consensus.records import NO_CLUSTER, Record
 from ....consensus.statement import ABSENT, BatchHeader, Statement
 from ...index.chain_index import RecordPlace
-from ...index.linear_search import HashMatch, HashQuery
+from ...index.hamming_scan import HashMatch, HashQuery
 from ...proofs.batch_cache import CachedBatch
 from ...proofs.key_names import names_of
 from ...proofs.related_statements import RelatedStatements

@@ -11,7 +11,7 @@ from ...clock_health import ClockTrouble
 from ...settings.genesis_file import GenesisDocument
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.image_files import ObjectFolder
-from ..base.interface import NodePort, PeerInfo, RuntimeStatus, StoreTrouble
+from ..base.node_interface import NodePort, PeerInfo, RuntimeStatus, StoreTrouble
 from .blocks import JsonObject
 from .equivocations import counts_view
 from .images import checkpoint_view

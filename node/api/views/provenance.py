@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections import deque
 from typing import Final
 
-from ....consensus.audit.outcome import result_of
-from ....consensus.kinds import Kind, StageType
+from ....consensus.audit.combine_registrations import result_of
+from ....consensus.enums_and_permissions import Kind, StageType
 from ....consensus.payloads import Stage
 from ....consensus.statement import ABSENT, Statement
 from ...index.chain_index import Place

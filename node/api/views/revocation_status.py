@@ -1,14 +1,14 @@
 """Builds the JSON that says whether a registration is still trustworthy, or has been withdrawn or disputed.
 
-The rules are in `consensus.audit.outcome`.
+The rules are in `consensus.audit.combine_registrations`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
+from ....consensus.audit.combine_registrations import LocalRegistration, Outcome, author_label, outcome_of
 from ....consensus.audit.content_claims import has_replaced_faces
-from ....consensus.audit.outcome import LocalRegistration, Outcome, author_label, outcome_of
 from ....consensus.audit.revocation import Cause, Reason, Severity
 from .blocks import JsonObject
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from ....consensus.audit.key_names import name_in
 from ....consensus.audit.privacy_claims import epsilon_warning
-from ....consensus.kinds import RoleAction
+from ....consensus.enums_and_permissions import RoleAction
 from ....consensus.payloads import (
     AnyPayload,
     Attestation,

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from ....consensus.audit.outcome import Result
+from ....consensus.audit.combine_registrations import Result
 from ..base.threads import in_thread
 from .registration_evidence import (
     CLAIMS_MAX,
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from ....consensus.records import Record
     from ....media.verdict.lookup import Candidate, Lookup
     from ..base.api import NodeApi
-    from .audited_image import AuditedImage
+    from .image_reading import AuditedImage
     from .trust_store import TrustStore
 
 __all__ = [
@@ -171,9 +171,9 @@ def audit_proof(
     The proof is checked against the block headers in `headers` or, by default, those that the trust store
     `keeper` saved from earlier audits. Raise DecodeError if the file is malformed.
     """
-    from ....consensus.audit.evidence import Evidence
     from ....consensus.audit.evidence_verification import Subject
     from ....consensus.audit.judgement import TrustAnchors, judge
+    from ....consensus.audit.proof_file_format import Evidence
     from ....consensus.records import Record
 
     evidence = Evidence.decode(proof)
@@ -197,8 +197,8 @@ def check_proof(
 
     If `headers` is given, the proof's tip must be on that chain.
     """
-    from ....consensus.audit.evidence import Evidence
     from ....consensus.audit.judgement import TrustAnchors, judge_claim
+    from ....consensus.audit.proof_file_format import Evidence
     from ....consensus.records import Record
 
     evidence = Evidence.decode(proof)

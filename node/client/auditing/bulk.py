@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from ..base.errors import ClientError, ExitCode
 from ..base.threads import in_thread
 from .audit import Unproven, audit_hash, audit_image
-from .audited_image import AuditedImage, read_image, read_small
+from .image_reading import AuditedImage, read_image, read_small
 from .inputs import ImageFile
 from .registration_evidence import PrefetchedVerifier
 

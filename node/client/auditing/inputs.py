@@ -14,9 +14,9 @@ from typing import TypeAlias
 from ....media.files.image_finder import FoundImage, LeftOut, each_image, is_folder_or_archive
 from ..base.errors import UsageError
 from ..base.hash_parsing import HASH_DIGITS, parse_hash
-from ..batch.source import BatchRejected
+from ..batch.errors_and_readers import BatchRejected
 from ..submitting.withdrawal_targets import WithdrawalTarget
-from .audited_image import read_image, read_image_file
+from .image_reading import read_image, read_image_file
 
 AuditSource: TypeAlias = Path | bytes | str
 """An input of an audit: the path of a file, folder or zip archive, an image's bytes, or a hash in hex."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ....media.matching.candidates import NOMINATED_MAX, choose_best_match
+from ....media.matching.best_match import NOMINATED_MAX, choose_best_match
 from ....media.matching.comparison import Comparison, compare, compare_file, open_reference
 from ....media.verdict.lookup import Candidate, VisualSearch
 from ..base.threads import in_thread
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from ....media.pixels.query_transforms import QueryHash
     from ..base.api import NodeApi
     from ..base.image_responses import PerceptualMatch
-    from .audited_image import AuditedImage
+    from .image_reading import AuditedImage
 
 
 async def search_near_duplicates(client: NodeApi, image: AuditedImage) -> VisualSearch:

@@ -10,8 +10,8 @@ from ...settings.data_dir import DataDir
 from ..base.errors import NotFoundError, RefusedError, UsageError
 from .absence_proof import fetch_absence, judge_absence_file
 from .audit import audit_proof, portable_proof
-from .audited_image import open_image, read_image
 from .header_chain import read_headers
+from .image_reading import open_image, read_image
 from .trust_store import read_network, trust_store
 
 if TYPE_CHECKING:

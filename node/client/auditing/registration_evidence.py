@@ -15,10 +15,10 @@ from ..base.threads import in_thread
 from .node_search_status import search_of
 
 if TYPE_CHECKING:
-    from ....consensus.audit.evidence import Evidence
     from ....consensus.audit.evidence_verification import Subject
     from ....consensus.audit.judgement import Judgement, TrustAnchors
     from ....consensus.audit.light_client import LightClient
+    from ....consensus.audit.proof_file_format import Evidence
     from ....consensus.audit.search_coverage import Search
     from ....consensus.block import SealedHeader
     from ....consensus.params import Genesis
@@ -75,8 +75,8 @@ class PrefetchedVerifier:
 
         Return None if the result would need further requests to the node or an update of the trust store.
         """
-        from ....consensus.audit.evidence import Evidence
         from ....consensus.audit.judgement import Result, judge
+        from ....consensus.audit.proof_file_format import Evidence
         from ....consensus.base.errors import DecodeError
 
         try:
@@ -173,7 +173,7 @@ async def _fetch(
     Return the proofs, and the node's explanation if it could not supply one of them. The oldest registration
     decides an audit's result, so no proofs are returned if the node has pruned that one.
     """
-    from ....consensus.audit.evidence import Evidence
+    from ....consensus.audit.proof_file_format import Evidence
     from ....consensus.base.errors import DecodeError
 
     found: Claims = {}

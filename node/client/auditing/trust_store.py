@@ -17,9 +17,9 @@ from ..submitting.statement_signing import known_network
 
 if TYPE_CHECKING:
     from ....consensus.audit.checkpoint_chain import SeenLink
-    from ....consensus.audit.evidence import Evidence
     from ....consensus.audit.judgement import TrustAnchors
     from ....consensus.audit.light_client import LightClient, TrustedStart
+    from ....consensus.audit.proof_file_format import Evidence
     from ....consensus.params import Genesis
     from ...settings.data_dir import DataDir
     from ..base.api import NodeApi
@@ -167,8 +167,8 @@ async def _start_at_link(
     the auditor knew before.
     """
     from ....consensus.audit.checkpoint_chain import SeenLink, check_links
-    from ....consensus.audit.evidence import Evidence
     from ....consensus.audit.light_client import LightClient
+    from ....consensus.audit.proof_file_format import Evidence
     from ....consensus.base.errors import ConsensusError
 
     try:

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
     from ....consensus.params import Genesis, Params
     from ....consensus.statement import Statement
-    from .checkpoints import Checkpoints
+    from .checkpoint_status import Checkpoints
 
 POLL_SECONDS: Final = 0.5
 LOOK_UPS_PER_REQUEST: Final = 1_000
@@ -84,7 +84,7 @@ class NodeApi(NodeSession):
         `at` lists block heights whose hashes the response should include too. They are read together with the
         votes, so both describe the same chain.
         """
-        from .checkpoints import Checkpoints
+        from .checkpoint_status import Checkpoints
 
         return Checkpoints.of(await self.get("/v1/checkpoints", {"at": ",".join(map(str, at))}))
 
@@ -286,7 +286,7 @@ class NodeApi(NodeSession):
 
         The arguments are those of `evidence`, whose proofs end at the newest block instead.
         """
-        from ....consensus.audit.evidence import VERSION
+        from ....consensus.audit.proof_file_format import VERSION
 
         return await self._evidence(digest, {"claim": str(claim), "version": str(VERSION)})
 

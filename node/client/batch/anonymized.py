@@ -23,9 +23,9 @@ from ....media.anonymization.record import (
 from ....media.files.file_sources import Source, read_path
 from ....media.marks.anonymized_guard import record_above
 from ....media.marks.generator_model import Model
+from .errors_and_readers import BatchRejected
 from .image_folder import PlainImages
 from .image_list import ListedImages
-from .source import BatchRejected
 from .stages import StageDraft, model_stage
 
 METHODS_MAX: Final = 15

@@ -12,13 +12,13 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from ...keys.encrypted_files import content_key, encrypt_image, encrypted_image_size
-from .folder import read_objects
-from .source import BatchRejected
+from .batch_reader import read_objects
+from .errors_and_readers import BatchRejected
 
 if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
     from ....consensus.records import Records
-    from .folder import BatchFolder
+    from .batch_reader import BatchFolder
 
 ENCRYPTED_FILE_BYTES_MAX: Final = 24 << 20
 """The largest encrypted file that a node with the default settings accepts."""

@@ -14,8 +14,8 @@ from ....media.pixels.perceptual_hashing import perceptual_hash
 from ....media.pixels.pixel_hashing import ImageRejected, Pixels, decode_image, file_hash, pixel_hash
 from ....media.pixels.png_batch_decoder import has_only_pixels
 from ....media.pixels.png_batch_hashing import hash_png_batch
-from .source import BatchRejected
-from .watermarks import WatermarkFacts, examine_watermark, read_model
+from .errors_and_readers import BatchRejected
+from .watermark_reading import WatermarkFacts, examine_watermark, read_model
 
 if TYPE_CHECKING:
     from ....media.marks.generator_model import Model

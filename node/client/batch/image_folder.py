@@ -14,9 +14,9 @@ from typing import Final
 from ....media.files.file_sources import Source
 from ....media.files.image_finder import split_images
 from ....media.files.nested_archives import NestedSource
+from .errors_and_readers import BatchRejected
 from .image_facts import ImageFacts
 from .parallel_hashing import Progress, examine_each
-from .source import BatchRejected
 
 SKIPPED: Final = "to leave them out, add --skip-damaged"
 

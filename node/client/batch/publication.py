@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Final
 from ....consensus.publication import Publication
 from ....consensus.records import Records
 from ....media.files.image_finder import join_names
-from .source import BatchRejected
+from .errors_and_readers import BatchRejected
 
 if TYPE_CHECKING:
-    from .folder import BatchFolder
+    from .batch_reader import BatchFolder
 
 DISCLOSED: Final = (
     "every node will publish the {what} in these files: {names}. "

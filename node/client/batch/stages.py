@@ -12,10 +12,10 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.base.errors import DecodeError
-from ....consensus.kinds import StageType
+from ....consensus.enums_and_permissions import StageType
 from ....consensus.payloads import MAX_STAGE_DETAILS, Stage
 from ....consensus.publication import UNPUBLISHED_DETAIL
-from .source import BatchRejected
+from .errors_and_readers import BatchRejected
 
 if TYPE_CHECKING:
     from ....media.marks.generator_model import Model

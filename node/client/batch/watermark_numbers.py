@@ -27,10 +27,10 @@ from ....media.watermark.registration_code import (
     split_code,
     watermark_code,
 )
+from .errors_and_readers import BatchRejected
 from .image_facts import ImageFacts
 from .image_list import ListedImages
-from .source import BatchRejected
-from .watermarks import read_code
+from .watermark_reading import read_code
 
 NO_SEED: Final = (
     "the watermark will not lead to this registration, because its seed is missing: {names}. "

@@ -19,9 +19,9 @@ from typing import IO, Final, cast
 
 from ....consensus.base.hashing import HASH_BYTES
 from ....media.files.file_sources import Source
+from .errors_and_readers import BatchRejected
 from .image_facts import ImageFacts, examine_names
 from .image_list import ListedImages
-from .source import BatchRejected
 
 PROGRAM: Final = (
     "import os, sys; answers = os.dup(1); os.dup2(2, 1); sys.path[:] = sys.argv[1:]; "

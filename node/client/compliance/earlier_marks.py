@@ -7,8 +7,8 @@ from pathlib import Path, PurePosixPath
 
 from ....consensus.base.errors import DecodeError
 from ....media.marks.facts.unverified_manifest import read_unchecked
-from ....media.marks.manifest_store import find_store, maps_in, split_store
-from ..batch.open_source import open_source
+from ....media.marks.manifest_parser import find_store, maps_in, split_store
+from ..batch.open_input import open_source
 
 
 def manifests_in(data: bytes) -> dict[str, bytes] | None:

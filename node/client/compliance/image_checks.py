@@ -159,7 +159,7 @@ def _read_manifests(
     from ....media.marks.facts.unverified_manifest import read_signer_chain
     from ....media.marks.mark_summary import read_marks
     from .earlier_marks import has_lost_marks, manifests_in
-    from .trial_setup import is_self_made
+    from .trial_detection import is_self_made
 
     try:
         manifest = (read_marks(data, trust=trust) or {}).get("manifest")
@@ -228,9 +228,9 @@ def _files(folder: Path, records: Sequence[Record], *, is_public: bool) -> dict[
     registered file or one with a C2PA manifest is preferred.
     """
     from ....consensus.base.hashing import sha256
-    from ....media.marks.manifest_store import find_store
+    from ....media.marks.manifest_parser import find_store
     from ....media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
-    from ..batch.open_source import open_source
+    from ..batch.open_input import open_source
 
     by_file = {record.file_hash: record.pixel_hash for record in records}
     pending = set(by_file.values())

@@ -100,7 +100,7 @@ def _certificate_trial(batch: ComplianceFacts, state: MeasureState) -> str:
 
 
 def _address_trial(batch: ComplianceFacts) -> str:
-    from .trial_setup import is_local_address
+    from .trial_detection import is_local_address
 
     if is_local_address(batch.api):
         return f"The public cannot reach {batch.api}. Run this command with --api and the address of your public node."

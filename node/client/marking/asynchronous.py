@@ -25,7 +25,7 @@ from ..auditing.trust_store import read_network
 from ..base.address import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
 from ..base.api import POLL_SECONDS, NodeApi
 from ..base.api_tokens import api_token
-from ..base.checkpoints import MARGIN_BLOCKS
+from ..base.checkpoint_status import MARGIN_BLOCKS
 from ..base.errors import CheckFailedError, NotFoundError, RefusedError, UnreachableError, UsageError
 from ..base.responses import Receipt
 from ..base.threads import in_thread
@@ -144,7 +144,7 @@ class AsyncMarkingClient:
         self._marking: set[asyncio.Task[MarkedImage]] = set()
 
     async def __aenter__(self) -> Self:
-        from ....media.marks.load_marker import open_marker
+        from ....media.marks.marker_from_certificate import open_marker
 
         async with AsyncExitStack() as stack:
             signing = open_marker(
@@ -235,7 +235,7 @@ class AsyncMarkingClient:
         publication = Publication.UNPUBLISHED if perceptual_hash else Publication.PRIVATE
 
         def work() -> MarkedImage:
-            from ....media.marks.manifest import Origin
+            from ....media.marks.manifest_builder import Origin
 
             with _client_errors():
                 named = Model.of(model)

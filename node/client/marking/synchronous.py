@@ -7,7 +7,7 @@ from collections.abc import Coroutine, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
-from ..base.checkpoints import MARGIN_BLOCKS
+from ..base.checkpoint_status import MARGIN_BLOCKS
 from ..base.threads import LoopThread
 from .asynchronous import BACKLOG_BYTES_MAX, BACKLOG_MAX, WAIT_SECONDS, AsyncMarkingClient, Markable
 

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from ....consensus.statement import BatchHeader, Statement
     from ..base.api import NodeApi
     from ..base.responses import StatementStatus
-    from ..batch.folder import BatchFolder
+    from ..batch.batch_reader import BatchFolder
     from ..batch.stages import StageDraft
     from .outbox import Draft, Outbox, OutboxBatch
 
@@ -300,7 +300,7 @@ class BatchDelivery:
 
     async def _sign(self, slot: str, payload: AnyPayload, header: BatchHeader | None) -> Statement:
         """Sign with the author's next sequence number and write the statement to the outbox."""
-        from ....consensus.kinds import Kind
+        from ....consensus.enums_and_permissions import Kind
         from ....consensus.statement import sign_statement
 
         key = self._author()

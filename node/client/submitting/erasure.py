@@ -10,7 +10,7 @@ import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from ....consensus.kinds import Kind
+from ....consensus.enums_and_permissions import Kind
 from ....consensus.publication import Erasure
 from ..base.errors import NotFoundError, RefusedError, UsageError
 from .withdrawal_targets import (

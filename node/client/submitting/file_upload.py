@@ -22,7 +22,7 @@ from ..base.threads import in_thread
 if TYPE_CHECKING:
     from ....consensus.records import Records
     from ..base.api import NodeApi
-    from ..batch.folder import BatchFolder
+    from ..batch.batch_reader import BatchFolder
     from .outbox import Draft
 
 UPLOADS_AT_ONCE: Final = 8
@@ -67,7 +67,7 @@ async def send_objects(
     - `skipped`: the reason why it lacks them.
     - `not_shared`: the number of uploaded files that are too large for nodes to pass on to each other.
     """
-    from ..batch.folder import read_batch, read_objects
+    from ..batch.batch_reader import read_batch, read_objects
 
     hashes = records.file_hashes()
     unique = list(dict.fromkeys(hashes))

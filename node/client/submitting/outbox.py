@@ -114,7 +114,7 @@ class Draft:
     @classmethod
     def from_json(cls, content: dict[str, Any], what: str) -> Draft:
         """Read batch.json; CheckFailedError when it is damaged."""
-        from ..batch.source import BatchRejected
+        from ..batch.errors_and_readers import BatchRejected
         from ..batch.stages import read_stage_list
 
         try:

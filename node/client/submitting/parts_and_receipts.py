@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from ....consensus.payloads import ImageBatch
     from ....consensus.records import Records
     from ....consensus.statement import BatchHeader
-    from ..batch.folder import BatchFolder
+    from ..batch.batch_reader import BatchFolder
     from .outbox import Draft
 
 STATEMENT_OVERHEAD_BYTES: Final = 704

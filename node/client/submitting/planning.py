@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     from ....consensus.params import Genesis
     from ....media.marks.generator_model import Model
-    from ..batch.folder import BatchFolder
+    from ..batch.batch_reader import BatchFolder
     from .delivery import Progress
     from .outbox import Draft
 
@@ -76,7 +76,7 @@ def load_batch(
     images: Path | Sequence[Path | bytes], on_progress: Progress, *, skip_damaged: bool
 ) -> BatchFolder:
     """Read a folder, a zip archive or a list of images as one batch, and report the progress as the step "read"."""
-    from ..batch.folder import read_batch, read_images
+    from ..batch.batch_reader import read_batch, read_images
 
     def report_progress(done: int, total: int) -> None:
         on_progress("read", done, total)
@@ -105,7 +105,7 @@ def draft_batch(
     key. `key_name` is saved so that a resumed submission can load the key. A dry run needs neither.
     """
     from ....media.marks.generator_model import Model
-    from ..batch.named_model import with_model
+    from ..batch.model_option import with_model
     from ..batch.publication import apply_publication
 
     folder = with_model(folder, None if model is None else Model.of(model))

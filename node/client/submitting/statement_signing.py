@@ -14,7 +14,7 @@ from ..base.errors import RefusedError
 
 if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
-    from ....consensus.kinds import Kind
+    from ....consensus.enums_and_permissions import Kind
     from ....consensus.payloads import AnyPayload
     from ...settings.data_dir import DataDir
     from ..base.api import NodeApi

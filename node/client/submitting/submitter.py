@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
     from ....consensus.records import Records
     from ..base.api import NodeApi
-    from ..batch.folder import BatchFolder
+    from ..batch.batch_reader import BatchFolder
     from .outbox import Outbox, OutboxBatch
     from .parts_and_receipts import SubmissionReceipt
 

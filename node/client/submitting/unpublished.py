@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
     from ....consensus.records import Records
     from ..base.api import NodeApi
-    from ..batch.folder import BatchFolder
+    from ..batch.batch_reader import BatchFolder
     from .outbox import Draft
 
 REFERENCES_AT_ONCE: Final = 64
@@ -71,7 +71,7 @@ async def send_references(
     client: NodeApi, draft: Draft, records: Records, folder: BatchFolder | None, key: LedgerKey
 ) -> dict[str, Any]:
     """Upload a thumbnail of each image, with which the node confirms visual matches. Return a summary of the upload."""
-    from ..batch.folder import read_batch
+    from ..batch.batch_reader import read_batch
 
     held, why = 0, "the files are not published"
     try:
@@ -88,6 +88,6 @@ async def send_references(
 def _references(folder: BatchFolder, wanted: frozenset[bytes]) -> Iterator[tuple[bytes, bytes]]:
     from ....media.matching.reference_thumbnail import make_reference
     from ....media.pixels.pixel_hashing import decode_image
-    from ..batch.folder import read_objects
+    from ..batch.batch_reader import read_objects
 
     return ((digest, make_reference(decode_image(data))) for digest, data in read_objects(folder, wanted))

@@ -10,7 +10,7 @@ import time
 from itertools import islice
 from typing import TYPE_CHECKING, Final, Self
 
-from ..base.checkpoints import MARGIN_BLOCKS
+from ..base.checkpoint_status import MARGIN_BLOCKS
 from ..base.errors import RefusedError, UsageError
 from ..base.http import NodeRefused
 from ..submitting.delivery import SEQUENCE_REFUSALS, SIGNINGS_MAX
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from ....consensus.statement import Statement
     from ...settings.data_dir import DataDir
     from ..base.api import NodeApi
-    from ..base.checkpoints import Checkpoints
+    from ..base.checkpoint_status import Checkpoints
     from ..base.responses import StatementStatus
     from ..submitting.statement_signing import Author
     from .vote_file import VoteLog
@@ -97,7 +97,7 @@ class CheckpointSigner:
         )
 
     def _sign(self, vote: Vote) -> Statement:
-        from ....consensus.kinds import Kind
+        from ....consensus.enums_and_permissions import Kind
         from ....consensus.payloads import Checkpoint
         from ....consensus.statement import sign_statement
 

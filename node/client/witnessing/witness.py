@@ -18,7 +18,7 @@ from .checkpoint_signer import CheckpointSigner, Contradiction
 if TYPE_CHECKING:
     from ...settings.data_dir import DataDir
     from ..base.api import NodeApi
-    from ..base.checkpoints import Checkpoints
+    from ..base.checkpoint_status import Checkpoints
     from ..submitting.statement_signing import Author
 
 RETRY_SECONDS: Final = 1.0

@@ -15,7 +15,7 @@ from ....media.files.atomic_write import sync_folder
 from ...index.chain_index import TIP_KEY
 from ...settings.data_dir import DataDir
 from ...store.errors import INTACT
-from ...store.lmdb_file import DATA_NAME, find_damage
+from ...store.lmdb_file_check import DATA_NAME, find_damage
 from ...store.schema import Table, height_key
 from ..errors import MaintenanceRefused, StoreDamage
 from ..progress import Progress, silent

@@ -12,7 +12,7 @@ from pathlib import Path
 from ...settings.data_dir import DataDir
 from ...settings.genesis_file import read_genesis
 from ...store.instance_lock import InstanceLock
-from ...store.lmdb_file import DATA_NAME
+from ...store.lmdb_file_check import DATA_NAME
 from ..errors import MaintenanceRefused
 from ..read_only_store import require_store
 from ..replace_data_file import new_file

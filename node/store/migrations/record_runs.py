@@ -17,10 +17,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..interface import Reader, Store, Writer
-from ..record_runs.directory import LIVE, DirectoryRun, RunsDamaged, directory_of
 from ..record_runs.row_arrays import chunks, heights_of
 from ..record_runs.row_layout import ROW_BYTES
-from ..record_runs.table import RUN_TABLES
+from ..record_runs.run_list import LIVE, DirectoryRun, RunsDamaged, directory_of
+from ..record_runs.update_and_lookup import RUN_TABLES
 from ..schema import RETIRED, SCHEMA_KEY, Table, height_key, prefix_stop
 
 if TYPE_CHECKING:

@@ -15,9 +15,9 @@ from typing import Final
 
 from ..interface import Reader
 from ..schema import Table, height_key
-from .directory import DirectoryRun
 from .row_layout import ROW_BYTES
-from .table import checked_live_runs, chunk_rows
+from .run_list import DirectoryRun
+from .update_and_lookup import checked_live_runs, chunk_rows
 
 BITS_PER_ROW: Final = 12
 FILTER_BYTES_MAX: Final = 1 << 25

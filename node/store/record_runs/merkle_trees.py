@@ -20,13 +20,13 @@ from typing import TYPE_CHECKING, Final
 from ....consensus.audit.absence import Gap, find_gap
 from ....consensus.base import merkle
 from ....consensus.base.kv import MissingNode
-from ....consensus.record_runs import LEAF_HASHES, Run, leaf_hashes
+from ....consensus.pixel_hash_index import LEAF_HASHES, Run, leaf_hashes
 from ..interface import Reader
 from ..schema import Table, height_key
-from .directory import DirectoryRun as StoredRun
-from .directory import RunsDamaged, live_runs
 from .row_layout import HASH_BYTES
-from .table import pixel_hashes_from, read_run
+from .run_list import DirectoryRun as StoredRun
+from .run_list import RunsDamaged, live_runs
+from .update_and_lookup import pixel_hashes_from, read_run
 
 if TYPE_CHECKING:
     from .row_arrays import RowArray
@@ -111,7 +111,7 @@ class RunTrees:
 class StoredRuns:
     """Gives the consensus rules access to the stored index of registered images, to validate the next block.
 
-    It implements `consensus.record_runs.RunSource`.
+    It implements `consensus.pixel_hash_index.RunSource`.
     """
 
     def __init__(self, reader: Reader, trees: RunTrees) -> None:

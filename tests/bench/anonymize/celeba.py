@@ -11,7 +11,7 @@ from functools import partial
 import cv2
 import numpy as np
 
-from facechain.gan.anonymizer_training.examples import open_split, read_attributes
+from facechain.gan.anonymizer_training.training_data import open_split, read_attributes
 from facechain.gan.faces.sheets import sample_grid
 from facechain.media.anonymization.alignment import LANDMARKS
 from facechain.media.anonymization.face_crop import MASK, SIDE

@@ -10,7 +10,7 @@ import pytest
 from facechain.consensus.base.encoding import pack, unpack
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import sha256
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.params import (
     _RANGES,
     _WIDTHS,

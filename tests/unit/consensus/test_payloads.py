@@ -9,7 +9,7 @@ import pytest
 
 from facechain.consensus.base.encoding import pack, unpack
 from facechain.consensus.base.errors import DecodeError
-from facechain.consensus.kinds import Kind, Role, RoleAction, StageType
+from facechain.consensus.enums_and_permissions import Kind, Role, RoleAction, StageType
 from facechain.consensus.payloads import (
     MAX_BATCH_RECORDS,
     MAX_STAGE_DETAILS,

@@ -9,9 +9,9 @@ from facechain.consensus import block, params, payloads, state, statement
 from facechain.consensus.base import encoding
 from facechain.consensus.base.errors import RULES
 from facechain.consensus.base.signing import Purpose
-from facechain.consensus.kinds import PERMISSIONS, Kind, Role, RoleAction, StageType
+from facechain.consensus.enums_and_permissions import PERMISSIONS, Kind, Role, RoleAction, StageType
 from facechain.consensus.params import _RANGES, _WIDTHS, Params
-from facechain.media.pixels import frames, limits, open_image, pixel_hashing, samples
+from facechain.media.pixels import frames, full_depth_frame, limits, open_image, pixel_hashing
 
 PAGE = (Path(__file__).parents[3] / "docs" / "protocol.md").read_text(encoding="utf-8")
 
@@ -164,6 +164,7 @@ def test_limits_and_tags_are_named() -> None:
 def test_image_codes() -> None:
     codes = {row[0] for row in tables("Images")[0]}
     source = "".join(
-        Path(item.__file__).read_text(encoding="utf-8") for item in (frames, limits, open_image, samples)
+        Path(item.__file__).read_text(encoding="utf-8")
+        for item in (frames, limits, open_image, full_depth_frame)
     )
     assert codes == {part.split('"', 1)[0] for part in source.split('"')[1::2] if part.startswith("image-")}

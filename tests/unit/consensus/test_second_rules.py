@@ -10,7 +10,7 @@ from nacl.bindings import crypto_core_ed25519_add
 from facechain.consensus.base import ed25519
 from facechain.consensus.base.errors import DecodeError, RuleViolation
 from facechain.consensus.base.signing import LedgerKey
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.params import Genesis, Grant, check_genesis
 from facechain.consensus.payloads import AnyPayload, Cancel, ProtocolUpgrade, RoleApproval, ViewGrant
 from facechain.consensus.quota import SPARE_BYTES, AuthorDay, count_statement

@@ -10,7 +10,7 @@ from facechain.consensus.base import merkle, sparse_merkle
 from facechain.consensus.base.encoding import pack
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.kv import Bucket
-from facechain.consensus.kinds import Kind, Role
+from facechain.consensus.enums_and_permissions import Kind, Role
 from facechain.consensus.state import (
     EMPTY_INDEX_ROOT,
     OPEN_END,

@@ -10,7 +10,7 @@ import pytest
 from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.base.signing import LedgerKey, Purpose, signed_message
 from facechain.consensus.block import NO_SEAL
-from facechain.consensus.kinds import PERMISSIONS, Kind, Role, StageType
+from facechain.consensus.enums_and_permissions import PERMISSIONS, Kind, Role, StageType
 from facechain.consensus.params import Params, Retarget
 from facechain.consensus.payloads import (
     AnyPayload,

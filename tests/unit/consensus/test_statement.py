@@ -12,7 +12,7 @@ from facechain.consensus.base.encoding import pack, unpack
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import tagged_hash
 from facechain.consensus.base.signing import Purpose, signed_message
-from facechain.consensus.kinds import Kind
+from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import (
     MAX_HEADER_BYTES,

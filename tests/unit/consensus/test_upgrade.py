@@ -6,7 +6,7 @@ import pytest
 
 from facechain.consensus.base.errors import DecodeError, RuleViolation
 from facechain.consensus.base.signing import LedgerKey
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.payloads import ProtocolUpgrade, RoleApproval
 from facechain.consensus.statement import Statement
 from facechain.consensus.upgrade import SUPPORTED_VERSIONS, Schedule, UpgradeNeeded

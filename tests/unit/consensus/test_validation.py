@@ -13,7 +13,7 @@ from facechain.consensus.base.errors import RULES, RuleViolation, Temporary
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.block import Block, Body, SealedHeader
 from facechain.consensus.chain import HeaderNode
-from facechain.consensus.kinds import Kind, Role
+from facechain.consensus.enums_and_permissions import Kind, Role
 from facechain.consensus.params import Params, Retarget
 from facechain.consensus.payloads import Cancel, ProtocolUpgrade, RoleApproval
 from facechain.consensus.retarget import asert_bits, fixed_bits

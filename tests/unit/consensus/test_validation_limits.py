@@ -11,7 +11,7 @@ import pytest
 from facechain.consensus.base.errors import DecodeError, RuleViolation
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block, Body, Header, SealedHeader
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.state import RoleEntry
 from facechain.consensus.state_transition import CheckedStatement

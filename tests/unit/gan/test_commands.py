@@ -12,7 +12,7 @@ from facechain.cli import producer
 from facechain.cli.main import run
 from facechain.cli.production import train as producer_train
 from facechain.gan.device import CHOICES
-from facechain.gan.faces.embedded import open_generator
+from facechain.gan.faces.load_generator import open_generator
 from facechain.gan.model.checkpoints import newest_state
 from facechain.gan.model.presets import PRESETS
 from facechain.gan.training.run_lock import lock_run_folder

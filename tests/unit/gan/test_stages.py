@@ -2,7 +2,7 @@ from pathlib import Path
 
 import pytest
 
-from facechain.consensus.kinds import StageType
+from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import Stage
 from facechain.gan.errors import StageError
 from facechain.gan.stages import (

@@ -8,7 +8,7 @@ import pytest
 from facechain.cli.reports.audit import _stage_line
 from facechain.cli.reports.audit_privacy import privacy_line
 from facechain.consensus.audit.provenance import StageFact
-from facechain.consensus.kinds import StageType
+from facechain.consensus.enums_and_permissions import StageType
 from facechain.node.api.views.statements import stage_view
 from support.chain import make_stage
 

@@ -3,7 +3,7 @@
 import pytest
 
 from facechain.cli.reports.audit import plain_headline
-from facechain.consensus.audit.outcome import Result, registration_headline
+from facechain.consensus.audit.combine_registrations import Result, registration_headline
 
 
 @pytest.mark.parametrize(

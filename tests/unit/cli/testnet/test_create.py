@@ -9,7 +9,7 @@ from facechain.cli.errors import RefusedError
 from facechain.cli.testnet.create import PRODUCER, SUBMITTER, WALLET_KEYS, create_testnet
 from facechain.cli.testnet.network import TrialNetwork
 from facechain.cli.testnet.state_file import NetworkRecord
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.node.api.auth.named_tokens import Scope, Tokens
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.genesis_file import read_genesis

@@ -9,7 +9,7 @@ import pytest
 from facechain.consensus.audit.absence import AbsenceProof, Gap, find_gap
 from facechain.consensus.base.encoding import pack, unpack
 from facechain.consensus.base.errors import DecodeError, ProofError
-from facechain.consensus.record_runs import EMPTY_ROOT, RootedRun, Run, index_root, run_root
+from facechain.consensus.pixel_hash_index import EMPTY_ROOT, RootedRun, Run, index_root, run_root
 
 COUNTS = (1, 2, 16, 17, 33, 100)
 

@@ -111,7 +111,7 @@ def test_a_producer_sealed_the_block() -> None:
 def test_a_key_without_the_role_is_named() -> None:
     """The entry that is shown is the stranger's own, and true: it has no interval."""
     from facechain.consensus.audit.state_proof import prove_role_entry
-    from facechain.consensus.kinds import SEALING_ROLE
+    from facechain.consensus.enums_and_permissions import SEALING_ROLE
 
     block = registered().builder.blocks[linked().anchor.hash]
     role = prove_role_entry(registered().builder.state(block), SEALING_ROLE, STRANGER.public)

@@ -16,13 +16,13 @@ from facechain.consensus.audit.checkpoint_chain import (
     SeenLink,
     check_links,
 )
-from facechain.consensus.audit.evidence import Evidence
 from facechain.consensus.audit.evidence_verification import Status, Subject, verify_evidence
+from facechain.consensus.audit.proof_file_format import Evidence
 from facechain.consensus.audit.provenance import read_provenance
 from facechain.consensus.base.errors import ConsensusError, DecodeError, ProofError
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import SealedHeader
-from facechain.consensus.kinds import Kind
+from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Checkpoint
 from facechain.consensus.statement import Statement

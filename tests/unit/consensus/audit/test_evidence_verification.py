@@ -4,8 +4,8 @@ from itertools import pairwise
 
 import pytest
 
-from facechain.consensus.audit.evidence import MAGIC, MAX_EVIDENCE_BYTES, Evidence
 from facechain.consensus.audit.evidence_verification import LAYERS, Status, Subject, verify_evidence
+from facechain.consensus.audit.proof_file_format import MAGIC, MAX_EVIDENCE_BYTES, Evidence
 from facechain.consensus.audit.provenance import read_provenance
 from facechain.consensus.audit.state_proof import EntryProof
 from facechain.consensus.base.errors import DecodeError
@@ -13,7 +13,7 @@ from facechain.consensus.block import Header, seal_header
 from facechain.consensus.proof_of_work import target_to_bits
 from facechain.consensus.statement import Statement
 from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash
-from facechain.node.proofs.evidence import build_evidence
+from facechain.node.proofs.evidence_collector import build_evidence
 from support.chain import PRODUCER, make_genesis, solve
 from support.registry import Registered, make_png, register
 from support.vectors import load

@@ -11,18 +11,18 @@ import pytest
 from PIL import Image
 
 from facechain.consensus.audit.checkpoint_chain import SeenLink
-from facechain.consensus.audit.evidence import Evidence
 from facechain.consensus.audit.evidence_verification import Subject
 from facechain.consensus.audit.judgement import Judgement, Result, TrustAnchorKind, TrustAnchors, judge
 from facechain.consensus.audit.light_client import LightClient
+from facechain.consensus.audit.proof_file_format import Evidence
 from facechain.consensus.audit.revocation import Cause, Severity
 from facechain.consensus.audit.search_coverage import Search
 from facechain.consensus.base.signing import LedgerKey
-from facechain.consensus.kinds import Role, StageType
+from facechain.consensus.enums_and_permissions import Role, StageType
 from facechain.consensus.payloads import AnyPayload, Attestation, Checkpoint, Retract
 from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash
 from facechain.node.proofs.checkpoint_chain import LinkProver
-from facechain.node.proofs.evidence import build_evidence
+from facechain.node.proofs.evidence_collector import build_evidence
 from support.chain import ADMIN, PRODUCER, SUBMITTER, keys, make_genesis, make_stage, seed
 from support.light import active_blocks, proven
 from support.registry import Registered, make_image_batch, make_png, register

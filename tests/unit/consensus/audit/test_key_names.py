@@ -5,18 +5,18 @@ from dataclasses import replace
 
 import pytest
 
-from facechain.consensus.audit.evidence import Evidence
 from facechain.consensus.audit.evidence_verification import verify_evidence
 from facechain.consensus.audit.key_names import confusable_name, name_in, with_name
+from facechain.consensus.audit.proof_file_format import Evidence
 from facechain.consensus.audit.provenance import read_provenance
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block
-from facechain.consensus.kinds import Role, RoleAction
+from facechain.consensus.enums_and_permissions import Role, RoleAction
 from facechain.consensus.payloads import RoleApproval, RoleProposal
 from facechain.node.index.chain_index import RecordPlace
 from facechain.node.proofs.checkpoint_chain import LinkProver
-from facechain.node.proofs.evidence import build_evidence
+from facechain.node.proofs.evidence_collector import build_evidence
 from support.chain import ADMIN, PRODUCER, STRANGER, SUBMITTER, make_genesis, seed
 from support.links import vouch
 from support.registry import Registered, make_image_batch, make_png, register

@@ -15,7 +15,7 @@ from facechain.consensus.audit.state_proof import HeaderProof, RoleProof
 from facechain.consensus.base.encoding import pack
 from facechain.consensus.base.errors import DecodeError, ProofError, RuleViolation, Temporary
 from facechain.consensus.block import Block, SealedHeader, seal_header
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.params import Genesis
 from support.chain import PRODUCER, STRANGER, ChainBuilder, make_genesis, seed
 from support.light import (

@@ -5,7 +5,6 @@ from functools import cache
 
 import pytest
 
-from facechain.consensus.audit.evidence import CheckpointProof, Evidence, StatementProof
 from facechain.consensus.audit.evidence_verification import (
     LAYERS,
     Status,
@@ -14,12 +13,13 @@ from facechain.consensus.audit.evidence_verification import (
     read_checkpoint,
     verify_evidence,
 )
+from facechain.consensus.audit.proof_file_format import CheckpointProof, Evidence, StatementProof
 from facechain.consensus.audit.provenance import read_provenance
 from facechain.consensus.audit.state_proof import EntryProof
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.kv import Bucket
 from facechain.consensus.block import Header, SealedHeader, seal_header
-from facechain.consensus.kinds import PERMISSIONS, Kind, Role
+from facechain.consensus.enums_and_permissions import PERMISSIONS, Kind, Role
 from facechain.consensus.params import Retarget
 from facechain.consensus.payloads import Attestation, Retract
 from facechain.consensus.proof_of_work import target_to_bits
@@ -27,7 +27,7 @@ from facechain.consensus.retarget import fixed_bits
 from facechain.consensus.state import CHECKPOINT_KEY, prove_entry, prove_history, role_key
 from facechain.consensus.statement import Statement, sign_statement
 from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash
-from facechain.node.proofs.evidence import build_evidence
+from facechain.node.proofs.evidence_collector import build_evidence
 from support.chain import ADMIN, PRODUCER, STRANGER, SUBMITTER, make_genesis, make_stage, seed, solve
 from support.registry import Registered, make_png, register
 

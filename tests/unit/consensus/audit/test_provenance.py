@@ -5,14 +5,14 @@ from functools import cache
 
 import pytest
 
-from facechain.consensus.audit.evidence import Evidence
 from facechain.consensus.audit.evidence_verification import verify_evidence
+from facechain.consensus.audit.proof_file_format import Evidence
 from facechain.consensus.audit.provenance import Provenance, read_provenance
-from facechain.consensus.kinds import Role, StageType
+from facechain.consensus.enums_and_permissions import Role, StageType
 from facechain.consensus.payloads import Attestation, Retract, Stage
 from facechain.consensus.records import Record
 from facechain.consensus.statement import ABSENT
-from facechain.node.proofs.evidence import _EvidenceCollector, build_evidence
+from facechain.node.proofs.evidence_collector import _EvidenceCollector, build_evidence
 from support.chain import ADMIN, PRODUCER, SUBMITTER, make_stage
 from support.registry import Registered, make_png, register
 from support.statements import revoke

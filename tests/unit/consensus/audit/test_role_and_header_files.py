@@ -7,9 +7,9 @@ from functools import cache
 
 import pytest
 
-from facechain.consensus.audit.evidence import Evidence
 from facechain.consensus.audit.evidence_verification import verify_evidence
 from facechain.consensus.audit.light_client import LightClient
+from facechain.consensus.audit.proof_file_format import Evidence
 from facechain.consensus.audit.role_and_header_files import (
     MAX_ROLE_FILE_BYTES,
     RoleFile,
@@ -22,11 +22,11 @@ from facechain.consensus.audit.role_and_header_files import (
 from facechain.consensus.audit.state_proof import RoleProof
 from facechain.consensus.base.errors import ConsensusError, DecodeError, ProofError
 from facechain.consensus.block import seal_header
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.state import State
 from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
 from facechain.node.index.block_store import apply_delta
-from facechain.node.proofs.evidence import build_evidence
+from facechain.node.proofs.evidence_collector import build_evidence
 from support.chain import PRODUCER, STRANGER, ChainBuilder, make_genesis, seed, solve
 from support.light import NEWCOMER, active_blocks, authority_story, proven
 from support.registry import follow, make_image_batch, make_png, open_chain, register

@@ -13,7 +13,7 @@ from facechain.consensus.audit.state_proof import HeaderProof, RoleProof
 from facechain.consensus.base.encoding import pack
 from facechain.consensus.base.errors import ConsensusError, DecodeError, ProofError
 from facechain.consensus.block import SealedHeader
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.payloads import RoleApproval
 from facechain.consensus.state import OPEN_END
 from support.chain import ADMIN, PRODUCER, STRANGER, ChainBuilder, keys, make_genesis, seed

@@ -16,11 +16,16 @@ from facechain.gan.anonymizer_training.batches import (
     painter_chances,
     probe_chances,
 )
-from facechain.gan.anonymizer_training.examples import label, open_split, open_training_data, read_attributes
+from facechain.gan.anonymizer_training.exported_generator import FaceSampler
 from facechain.gan.anonymizer_training.muon_optimizer import Muon
-from facechain.gan.anonymizer_training.sampler import FaceSampler
 from facechain.gan.anonymizer_training.train_and_export import RECORD_FILE, train_anonymizer
 from facechain.gan.anonymizer_training.training import Plan, Training, estimate
+from facechain.gan.anonymizer_training.training_data import (
+    label,
+    open_split,
+    open_training_data,
+    read_attributes,
+)
 from facechain.gan.errors import ConfigError, DatasetError, MissingPackageError
 from facechain.gan.model.checkpoints import newest_state
 from facechain.media.anonymization.face_crop import (

@@ -17,8 +17,14 @@ from facechain.gan.clusters.clustering import ClusteringOptions, SmallClusters
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.device import Device
 from facechain.gan.errors import BatchFolderError, CheckpointError, ConfigError, FilterError
-from facechain.gan.faces.embedded import ASSETS, EARLIER, MAX_EMBEDDED_BYTES, export_generator, open_generator
 from facechain.gan.faces.generation import Renderer, encode_png
+from facechain.gan.faces.load_generator import (
+    ASSETS,
+    EARLIER,
+    MAX_EMBEDDED_BYTES,
+    export_generator,
+    open_generator,
+)
 from facechain.gan.model.checkpoints import LoadedGenerator, load_generator, save_generator
 from facechain.gan.model.config import hash_of_parts
 from facechain.gan.model.networks import make_generator
@@ -31,7 +37,7 @@ from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
 from facechain.media.watermark.interface import BUILT_IN_WATERMARKS
 from facechain.media.watermark.reading import read_whole
 from facechain.media.watermark.registration_code import watermark_code
-from facechain.node.client.batch.folder import read_batch
+from facechain.node.client.batch.batch_reader import read_batch
 from support.marking import marker
 
 SEED = b"\x05" * 32

@@ -2,9 +2,9 @@ import numpy as np
 import pytest
 
 from facechain.gan.batch.release_filter import ReferenceFilter, ReleaseFilter
-from facechain.gan.data import duplicates
+from facechain.gan.data import generated_duplicates
 from facechain.gan.data.datasets import split_by_identity
-from facechain.gan.data.duplicates import unique_images
+from facechain.gan.data.generated_duplicates import unique_images
 from facechain.gan.errors import FilterError
 from support.faces import made_faces
 
@@ -72,7 +72,7 @@ def test_duplicates_leave_and_the_first_stays() -> None:
 
 @pytest.mark.parametrize("block", [7, 1024])
 def test_duplicates_agree_with_comparing_every_pair(block: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(duplicates, "BLOCK", block)
+    monkeypatch.setattr(generated_duplicates, "BLOCK", block)
     draw = np.random.default_rng(5)
     base = draw.integers(0, 256, (6, 16, 16, 3))
     noisy = [base + draw.normal(0, sigma, base.shape) for sigma in (0, 2, 3.5, 5, 9)]

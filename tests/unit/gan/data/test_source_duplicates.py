@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 from PIL import Image, PngImagePlugin
 
-from facechain.gan.data.dataset_identity import describe_split_fault
+from facechain.gan.data.dataset_comparison import describe_split_fault
 from facechain.gan.data.datasets import open_dataset
 
 

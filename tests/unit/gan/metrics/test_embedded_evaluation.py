@@ -4,10 +4,10 @@ import hashlib
 import json
 from typing import Any
 
-from facechain.consensus.kinds import StageType
-from facechain.gan.faces.embedded import ASSETS
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.faces.load_generator import ASSETS
 from facechain.gan.metrics.discriminator import DiscriminatorMetrics
-from facechain.gan.metrics.measure import MetricResult
+from facechain.gan.metrics.results_and_intervals import MetricResult
 from facechain.gan.stages import read_stages
 
 DOCUMENT = ASSETS / "evaluation.json"

@@ -25,7 +25,7 @@ from facechain.gan.model.presets import PPSA_PLUS, R3_ATTN_32, TINY
 from facechain.gan.stages import read_stages
 from facechain.gan.training.distributed import ProcessGroup
 from facechain.gan.training.dp.accounting import Mechanism, spending, steps_within
-from facechain.gan.training.dp.recipe import changes, private_recipe
+from facechain.gan.training.dp.adjust_config import changes, private_recipe
 from facechain.gan.training.dp.secret_noise import Secret, SecretFolder
 from facechain.gan.training.dp.step import (
     PrivateTrainer,

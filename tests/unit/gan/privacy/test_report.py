@@ -16,12 +16,12 @@ from PIL import Image
 
 from facechain.cli import producer
 from facechain.cli.main import run
-from facechain.consensus.kinds import StageType
+from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.data.datasets import FaceSet, Pixels, open_dataset
 from facechain.gan.data.ingest_statistics import COPY, IngestStatistics
 from facechain.gan.device import Device
 from facechain.gan.errors import PrivacyError
-from facechain.gan.faces.embedded import open_generator
+from facechain.gan.faces.load_generator import open_generator
 from facechain.gan.model.checkpoints import load_generator, save_generator
 from facechain.gan.model.latents import latent_batch
 from facechain.gan.model.networks import make_generator

@@ -8,7 +8,7 @@ import pytest
 import torch
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
-from facechain.consensus.kinds import StageType
+from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.device import Device
 from facechain.gan.errors import CheckpointError, ConfigError, DatasetError, TrainingDivergedError
 from facechain.gan.model import winograd

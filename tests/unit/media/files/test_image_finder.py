@@ -18,7 +18,7 @@ from facechain.media.files import nested_archives, zip_bomb_limits
 from facechain.media.files.image_finder import each_image, is_folder_or_archive, open_images
 from facechain.media.formats.identification import PNG_SIGNATURE
 from facechain.node.client import UsageError
-from facechain.node.client.batch.folder import read_batch
+from facechain.node.client.batch.batch_reader import read_batch
 
 IMAGE = PNG_SIGNATURE + b"the finder decodes nothing"
 

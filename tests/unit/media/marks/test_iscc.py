@@ -11,7 +11,7 @@ import pytest
 from PIL import Image, ImageOps
 
 from facechain.media.marks.iscc import soft_binding
-from facechain.media.marks.iscc_units import DATA_CODE, INSTANCE_CODE, is_featureless, read_units
+from facechain.media.marks.iscc_parser import DATA_CODE, INSTANCE_CODE, is_featureless, read_units
 from facechain.media.marks.source_type_writer import add_source
 from support.marking import marker, picture
 

@@ -11,7 +11,7 @@ from PIL import Image
 from facechain.media.errors import TargetExistsError
 from facechain.media.marks import mark_files, open_marker
 from facechain.media.marks.c2pa_reader import open_context, read_store
-from facechain.media.marks.manifest_store import REGISTRATION
+from facechain.media.marks.manifest_parser import REGISTRATION
 from facechain.media.pixels.frames import read_frames
 from facechain.media.pixels.pixel_hashing import decode_image
 from facechain.media.watermark.registration_code import NUMBERING_FILE, Numbering, split_code, watermark_code

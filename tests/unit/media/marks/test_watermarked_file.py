@@ -21,9 +21,9 @@ from facechain.media.metadata.jpeg_mpf_index import find_index, first_image_end
 from facechain.media.pixels.frames import flatten, read_frames
 from facechain.media.pixels.open_image import ORIENTATION, open_with_pillow
 from facechain.media.pixels.pixel_hashing import Pixels, decode_as_displayed, decode_image, is_lossy
+from facechain.media.watermark.add_to_file import SAVING, add_watermark, watermark_file
 from facechain.media.watermark.interface import BUILT_IN_WATERMARKS
 from facechain.media.watermark.reading import read_in_file
-from facechain.media.watermark.watermark_file import SAVING, add_watermark, watermark_file
 from support.marking import marker
 from support.metadata import packet, portrait, saved, with_chunks, with_extended_xmp, with_segments
 

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 from PIL import Image, ImageDraw, ImageEnhance, ImageFont, ImageOps
 
-from facechain.media.matching.candidates import choose_best_match
+from facechain.media.matching.best_match import choose_best_match
 from facechain.media.matching.comparison import Box, Comparison, ComparisonOutcome, compare, compare_file
 from facechain.media.matching.false_match_rate import describe_false_match_chance, false_match_chance
 from facechain.media.pixels.pixel_hashing import Pixels

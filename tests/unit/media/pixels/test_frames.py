@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from facechain.media.pixels import samples as samples_module
+from facechain.media.pixels import full_depth_frame as samples_module
 from facechain.media.pixels.frames import read_frames
 from facechain.media.pixels.pixel_hashing import (
     ImageRejected,

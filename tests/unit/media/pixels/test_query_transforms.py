@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from PIL import Image, ImageDraw, ImageFilter, ImageOps
 
-from facechain.media.pixels.inner_image import find_inner_images
+from facechain.media.pixels.find_inner_image import find_inner_images
 from facechain.media.pixels.perceptual_hashing import hamming, is_distinctive, perceptual_hash
 from facechain.media.pixels.pixel_hashing import Pixels, decode_image
 from facechain.media.pixels.query_transforms import QueryTransform, query_hashes

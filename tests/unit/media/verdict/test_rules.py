@@ -5,11 +5,11 @@ from typing import NamedTuple
 
 import pytest
 
-from facechain.consensus.audit.outcome import Result
+from facechain.consensus.audit.combine_registrations import Result
 from facechain.media.marks.facts.reader import read_facts
 from facechain.media.marks.facts.trust_lists import TrustLists
 from facechain.media.verdict import rules
-from facechain.media.verdict.compatibility import hear_manifest
+from facechain.media.verdict.legacy_checks import hear_manifest
 from facechain.media.verdict.registry_signals import registry_results, registry_skipped, watermark_result
 from facechain.media.verdict.results import Confidence, Finding, Signal, SignalResult
 from facechain.media.verdict.rules import NoLookup, conclude, make_verdict

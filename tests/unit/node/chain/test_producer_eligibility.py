@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from facechain.consensus.base.errors import RuleViolation
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.node.chain.state import ChainState
 from facechain.node.store.memory import MemoryStore
 from support.chain import ADMIN, PRODUCER, ChainBuilder, keys, make_genesis

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from facechain.consensus import record_runs as rules
+from facechain.consensus import pixel_hash_index as rules
 from facechain.consensus.audit.absence_file import AbsenceFile
 from facechain.consensus.audit.judgement import Result, TrustAnchors
 from facechain.consensus.audit.verify_absence import judge_absence

@@ -9,7 +9,7 @@ import pytest
 
 from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.block import Block
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.payloads import Cancel, Checkpoint
 from facechain.node.chain.runner import ChainRunner
 from facechain.node.chain.state import ChainPolicy, ChainState

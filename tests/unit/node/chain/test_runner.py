@@ -10,13 +10,13 @@ from collections.abc import AsyncIterator
 import pytest
 
 from facechain.consensus.block import Block, Body
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.payloads import Cancel, Checkpoint, RoleApproval
 from facechain.consensus.statement import Statement
 from facechain.node.chain import state as chainstate
 from facechain.node.chain.runner import ChainRunner, StorePaused
 from facechain.node.chain.state import ChainState
-from facechain.node.chain.update import ChainUpdate
+from facechain.node.chain.update_results import ChainUpdate
 from facechain.node.store.errors import StoreFull
 from facechain.node.store.memory import MemoryStore, Operation
 from facechain.node.store.schema import Table

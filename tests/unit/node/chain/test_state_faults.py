@@ -12,7 +12,7 @@ from facechain.consensus.payloads import Cancel
 from facechain.node.chain import state as chainstate
 from facechain.node.chain.state import ChainState
 from facechain.node.chain.synchronous import run_synchronously
-from facechain.node.chain.update import InvalidBlock
+from facechain.node.chain.update_results import InvalidBlock
 from facechain.node.index.chain_index import HEADER_FLAG_INVALID
 from facechain.node.index.errors import StoreDamaged
 from facechain.node.store.errors import StoreFull

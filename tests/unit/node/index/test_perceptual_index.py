@@ -8,10 +8,10 @@ import pytest
 
 from facechain.consensus.block import Block
 from facechain.node.chain.state import ChainState
-from facechain.node.index import multi_index, perceptual_index, perceptual_segment
+from facechain.node.index import multi_index_hashing, perceptual_index, perceptual_segment
 from facechain.node.index.chain_index import ChainReader
-from facechain.node.index.linear_search import HashQuery, find_near
-from facechain.node.index.multi_index import MultiIndex
+from facechain.node.index.hamming_scan import HashQuery, find_near
+from facechain.node.index.multi_index_hashing import MultiIndex
 from facechain.node.index.perceptual_index import HashIndex
 from facechain.node.maintenance.prune import prune_store
 from facechain.node.store.memory import MemoryStore
@@ -96,7 +96,7 @@ class Chain:
 def chain(monkeypatch: pytest.MonkeyPatch) -> Iterator[Chain]:
     monkeypatch.setattr(perceptual_index, "SEGMENT_HASHES_MIN", 2 * BATCH)
     monkeypatch.setattr(perceptual_segment, "TABLES_FROM_HASHES", 4 * BATCH)
-    monkeypatch.setattr(multi_index, "HASHES_PER_CANDIDATE", 0)
+    monkeypatch.setattr(multi_index_hashing, "HASHES_PER_CANDIDATE", 0)
     with MemoryStore.open() as store:
         yield Chain(store)
 

@@ -12,7 +12,7 @@ import pytest
 from facechain.node.maintenance import doctor_checks
 from facechain.node.maintenance.doctor_checks import CheckSeverity, examine_files, examine_start
 from facechain.node.maintenance.errors import MaintenanceRefused
-from facechain.node.maintenance.running_node import stop_node, user_of
+from facechain.node.maintenance.find_and_stop_node import stop_node, user_of
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.settings.value_types import Endpoint

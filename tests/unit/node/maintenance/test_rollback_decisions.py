@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from facechain.consensus.block import Block, seal_header
-from facechain.consensus.kinds import Kind, Role
+from facechain.consensus.enums_and_permissions import Kind, Role
 from facechain.consensus.payloads import AnyPayload, Cancel, ProtocolUpgrade
 from facechain.consensus.statement import sign_statement
 from facechain.node.chain.runner import ChainRunner

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from facechain.consensus import record_runs as rules
+from facechain.consensus import pixel_hash_index as rules
 from facechain.node.maintenance import prune as prune_module
 from facechain.node.maintenance import rollback as rollback_module
 from facechain.node.maintenance.progress import silent

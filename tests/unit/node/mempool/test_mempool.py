@@ -6,7 +6,7 @@ import pytest
 
 from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.block import Block
-from facechain.consensus.kinds import Role, RoleAction
+from facechain.consensus.enums_and_permissions import Role, RoleAction
 from facechain.consensus.statement import Statement
 from facechain.consensus.validation import check_statement
 from facechain.node.mempool import (

@@ -6,10 +6,10 @@ import pytest
 
 from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.base.signing import LedgerKey
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.node.mempool import Drop, Mempool
-from facechain.node.mempool.dry_run import ALONE_BLOCKS, ALONE_SPACINGS, TipState, lone_sealer
 from facechain.node.mempool.limits import MempoolRefusal
+from facechain.node.mempool.pending_state import ALONE_BLOCKS, ALONE_SPACINGS, TipState, lone_sealer
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder, keys, make_genesis
 from support.statements import grant, revoke, wanted_quorum
 

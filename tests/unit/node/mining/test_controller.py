@@ -10,7 +10,7 @@ import pytest
 
 from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.block import Block, Body, Header
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.node.mining.controller import TEMPLATE_SECONDS_MAX, MinerController
 from support.deadline import eventually
 from support.ledger import ADMIN, EASY, GENESIS_TIME_MS, PRODUCER, Ledger, ledger_key

@@ -9,10 +9,14 @@ from pathlib import Path
 import pytest
 
 from facechain.consensus.audit.checkpoint_chain import SeenLink, check_links
-from facechain.consensus.audit.evidence import VERSION_WITHOUT_COUNTS, VERSION_WITHOUT_LINKS, Evidence
 from facechain.consensus.audit.evidence_verification import verify_evidence
+from facechain.consensus.audit.proof_file_format import (
+    VERSION_WITHOUT_COUNTS,
+    VERSION_WITHOUT_LINKS,
+    Evidence,
+)
 from facechain.consensus.audit.provenance import read_provenance
-from facechain.consensus.kinds import Role, StageType
+from facechain.consensus.enums_and_permissions import Role, StageType
 from facechain.consensus.payloads import Attestation, Checkpoint, Retract
 from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
 from facechain.node.chain.state import ChainState

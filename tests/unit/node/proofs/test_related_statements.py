@@ -6,15 +6,15 @@ from functools import cache
 
 import pytest
 
-from facechain.consensus.audit.evidence import MAX_STATEMENTS, Evidence
 from facechain.consensus.audit.evidence_verification import verify_evidence
+from facechain.consensus.audit.proof_file_format import MAX_STATEMENTS, Evidence
 from facechain.consensus.audit.provenance import Provenance, read_provenance
 from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.base.signing import LedgerKey
-from facechain.consensus.kinds import StageType
+from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import Attestation, Retract
 from facechain.consensus.statement import Statement
-from facechain.node.proofs.evidence import build_evidence
+from facechain.node.proofs.evidence_collector import build_evidence
 from facechain.node.proofs.related_statements import (
     ATTESTATIONS_REPORTED,
     BLOCKS_OPENED_MAX,

@@ -4,10 +4,10 @@ from collections.abc import Sequence
 
 import pytest
 
+from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.consensus.audit.evidence_verification import Subject
-from facechain.consensus.audit.outcome import Result, result_of
 from facechain.consensus.audit.revocation import Cause
-from facechain.consensus.kinds import Role, RoleAction, StageType
+from facechain.consensus.enums_and_permissions import Role, RoleAction, StageType
 from facechain.consensus.payloads import AnyPayload, Retract, RoleProposal
 from facechain.consensus.state import StateView
 from facechain.node.index.chain_index import RecordPlace

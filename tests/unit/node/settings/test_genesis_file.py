@@ -9,7 +9,7 @@ import pytest
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.signing import LedgerKey
-from facechain.consensus.kinds import Role
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.params import Genesis, Grant, Params, Retarget
 from facechain.node.settings.genesis_file import (
     GenesisDocument,

@@ -17,7 +17,7 @@ from facechain.node.maintenance.read_only_store import ReadOnlyStore
 from facechain.node.store import lmdb_store
 from facechain.node.store.errors import StoreCorrupt, StoreError, StoreFull, StoreLocked, StoreSchema
 from facechain.node.store.interface import Writer
-from facechain.node.store.lmdb_file import DATA_NAME, find_damage
+from facechain.node.store.lmdb_file_check import DATA_NAME, find_damage
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.schema import OLDEST_SCHEMA, SCHEMA_KEY, SCHEMA_VERSION, Table, height_key
 

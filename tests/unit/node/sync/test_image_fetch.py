@@ -11,10 +11,10 @@ from hypothesis import strategies as st
 from facechain.consensus.base.hashing import sha256
 from facechain.node.sync.actions import Punish, Send
 from facechain.node.sync.image_fetch import FetchLimits, FileDelivery, FileFetch, WantedFiles, set_bits
-from facechain.node.wire.chunks import cut_files
 from facechain.node.wire.length_prefixed_files import join_objects
 from facechain.node.wire.limits import MAX_FILE_BYTES, MAX_FILE_CHUNK_BYTES
 from facechain.node.wire.messages import Files, GetFiles, GetHeldFiles, HeldFiles
+from facechain.node.wire.reply_packing import cut_files
 
 BLOCK = b"\x07" * 32
 FIRST, SECOND, THIRD = 1, 2, 3

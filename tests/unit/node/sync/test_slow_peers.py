@@ -32,7 +32,7 @@ def busy(builder: ChainBuilder, count: int, statements: int) -> list[Block]:
 def test_a_slow_peer_brings_bodies_of_any_number_of_chunks(
     builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch, chunk_bytes: int, seed: int
 ) -> None:
-    monkeypatch.setattr("facechain.node.wire.chunks.CHUNK_BYTES", chunk_bytes)
+    monkeypatch.setattr("facechain.node.wire.reply_packing.CHUNK_BYTES", chunk_bytes)
     node = CatchUp(builder.genesis, busy(builder, 12, 12), [SLOW], seed=seed)
     node.run(ALL_DAY)
     assert node.is_done
@@ -42,7 +42,7 @@ def test_a_slow_peer_brings_bodies_of_any_number_of_chunks(
 def test_a_slow_peer_may_take_longer_over_a_large_body_and_others_bring_the_rest(
     builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("facechain.node.wire.chunks.CHUNK_BYTES", 1_200)
+    monkeypatch.setattr("facechain.node.wire.reply_packing.CHUNK_BYTES", 1_200)
     limits = SyncLimits(body_bytes_per_second=10, in_flight_bytes=1)
     blocks = busy(builder, 4, 60)
     alone = CatchUp(builder.genesis, blocks, [SLOW], limits=limits)
@@ -59,7 +59,7 @@ def test_a_slow_peer_may_take_longer_over_a_large_body_and_others_bring_the_rest
 def test_a_slow_peer_brings_headers_and_waiting_statements_between_bodies(
     builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:
-    monkeypatch.setattr("facechain.node.wire.chunks.CHUNK_BYTES", 1_200)
+    monkeypatch.setattr("facechain.node.wire.reply_packing.CHUNK_BYTES", 1_200)
     monkeypatch.setattr("facechain.node.sync.header_sync.MAX_HEADERS", 6)
     blocks = busy(builder, 20, 6)
     waiting = [builder.statement(SUBMITTER, Cancel(note=f"{item}"), sequence=item) for item in range(200)]

@@ -276,7 +276,7 @@ def test_what_is_announced_is_not_announced_back(builder: ChainBuilder) -> None:
 
 
 def test_a_large_body_comes_in_chunks(builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("facechain.node.wire.chunks.CHUNK_BYTES", 2_000)
+    monkeypatch.setattr("facechain.node.wire.reply_packing.CHUNK_BYTES", 2_000)
     statements = [builder.statement(SUBMITTER, Cancel(note=str(number))) for number in range(30)]
     block = builder.mine(statements)
     net = Gossip(builder.genesis, 2)

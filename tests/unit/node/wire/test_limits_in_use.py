@@ -19,9 +19,9 @@ from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.value_types import PeerPattern
 from facechain.node.sync.equivocation import EquivocationLimits
 from facechain.node.sync.image_fetch import FetchLimits
-from facechain.node.sync.presync import PresyncLimits
-from facechain.node.sync.sync_state import SyncLimits
-from facechain.node.wire import chunks, connection, transport
+from facechain.node.sync.limits_and_peer_state import SyncLimits
+from facechain.node.sync.low_work_header_check import PresyncLimits
+from facechain.node.wire import connection, reply_packing, transport
 from facechain.node.wire.errors import DisconnectReason
 from facechain.node.wire.fields import fields_of
 from facechain.node.wire.limits import LIMITS, ConnectionLimits, Limit, Timeouts
@@ -184,7 +184,7 @@ USED: dict[str, Callable[[], float]] = {
     "statements-seen": lambda: EQUIVOCATIONS.seen,
     "send-queue": lambda: CONNECTIONS.send_queue_bytes,
     "send-total": lambda: vars(hub)["SEND_TOTAL_BYTES"],
-    "chunk": lambda: vars(chunks)["CHUNK_BYTES"],
+    "chunk": lambda: vars(reply_packing)["CHUNK_BYTES"],
     "file-peers": lambda: FetchLimits().peers_asked,
     "file-requests": lambda: FetchLimits().requests,
     "file-burst": lambda: vars(serving)["FILE_BURST_BYTES"],
@@ -202,7 +202,7 @@ USED: dict[str, Callable[[], float]] = {
 ELSEWHERE = {
     "orphans": "tests/unit/node/chain/test_orphans.py",
     "orphan-bytes": "tests/unit/node/chain/test_orphans.py",
-    "pace": "tests/unit/node/wire/test_session.py",
+    "pace": "tests/unit/node/wire/test_session_rules.py",
     "protected-group": "tests/unit/node/peers/rules/test_eviction.py",
     "protected-ping": "tests/unit/node/peers/rules/test_eviction.py",
     "protected-statements": "tests/unit/node/peers/rules/test_eviction.py",

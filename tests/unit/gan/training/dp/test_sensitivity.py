@@ -16,7 +16,7 @@ from facechain.gan.errors import ConfigError
 from facechain.gan.model.config import PrivacyConfig, PrivacyUnit, TrainingConfig
 from facechain.gan.model.presets import PRESETS, TINY
 from facechain.gan.training.dp.adaptation import PrivateAdaptingTrainer
-from facechain.gan.training.dp.recipe import private_recipe
+from facechain.gan.training.dp.adjust_config import private_recipe
 from facechain.gan.training.dp.secret_noise import Secret
 from facechain.gan.training.dp.step import PrivateTrainer, records_of
 from support.faces import made_faces

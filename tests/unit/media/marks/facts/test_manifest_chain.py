@@ -9,7 +9,7 @@ from facechain.media.formats.chunks import png_chunk
 from facechain.media.marks.facts import Origin, Presence
 from facechain.media.marks.facts.manifest_chain import ACTIONS_MAX
 from facechain.media.marks.facts.reader import read_facts
-from facechain.media.marks.manifest_store import (
+from facechain.media.marks.manifest_parser import (
     INFLATED_BYTES_MAX,
     MANIFESTS_MAX,
     STORE_TEXT_BYTES_MAX,

@@ -12,7 +12,7 @@ from facechain.media.formats.chunks import jpeg_segment
 from facechain.media.marks.facts import Certificate, Origin, TimeStamp
 from facechain.media.marks.facts.reader import read_manifest_facts
 from facechain.media.marks.facts.trust_lists import TrustLists, load_trust_lists
-from facechain.media.marks.manifest_store import find_store, read_assertions, split_store
+from facechain.media.marks.manifest_parser import find_store, read_assertions, split_store
 from support.credentials import CAMERA, GENERATED, created, edited, maker
 from support.marking import Listener, time_stamps
 

@@ -10,7 +10,7 @@ from aiohttp import web
 
 from facechain.cli.errors import CommandError, NotFoundError, RefusedError, UnreachableError, UsageError
 from facechain.consensus.base.signing import LedgerKey
-from facechain.consensus.kinds import Kind
+from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import sign_statement
 from facechain.node.client.base import http

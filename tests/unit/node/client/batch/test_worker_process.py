@@ -9,9 +9,9 @@ import pytest
 from PIL import Image
 
 from facechain.node.client.batch import parallel_hashing as images_module
-from facechain.node.client.batch.folder import read_batch
+from facechain.node.client.batch.batch_reader import read_batch
+from facechain.node.client.batch.errors_and_readers import BatchFolderSource, BatchRejected
 from facechain.node.client.batch.image_facts import examine_names
-from facechain.node.client.batch.source import BatchFolderSource, BatchRejected
 from facechain.node.client.batch.worker_process import HashingWorker, can_start
 from support.registry import make_png
 

@@ -11,13 +11,13 @@ import numpy as np
 import pytest
 from PIL import Image, PngImagePlugin
 
-from facechain.consensus.kinds import Kind
+from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import sign_statement
 from facechain.media.marks import MarkOptions, Model
 from facechain.media.marks.c2pa_reader import open_context, read_store
 from facechain.media.marks.iscc import soft_binding
-from facechain.media.marks.manifest_store import REGISTRATION
+from facechain.media.marks.manifest_parser import REGISTRATION
 from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
 from facechain.media.watermark import read
 from facechain.node.api.base import image_files

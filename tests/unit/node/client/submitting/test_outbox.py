@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.errors import CheckFailedError, RefusedError
-from facechain.node.client.batch.folder import read_batch
+from facechain.node.client.batch.batch_reader import read_batch
 from facechain.node.client.submitting.outbox import Draft, Outbox, write_durably
 from facechain.node.client.submitting.parts_and_receipts import make_draft
 from support.chain import SUBMITTER, ChainBuilder

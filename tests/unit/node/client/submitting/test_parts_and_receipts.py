@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from facechain.consensus.kinds import Kind
+from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.params import MIB, Params
 from facechain.consensus.records import Records
 from facechain.consensus.statement import ABSENT, NEVER_EXPIRES, group_id, sign_statement
 from facechain.consensus.validation import check_statement
 from facechain.node.client.base.responses import Receipt
-from facechain.node.client.batch.folder import BatchFolder, read_batch
+from facechain.node.client.batch.batch_reader import BatchFolder, read_batch
 from facechain.node.client.submitting.outbox import Draft
 from facechain.node.client.submitting.parts_and_receipts import (
     MISSING,

@@ -9,7 +9,7 @@ from pathlib import Path
 import lmdb
 import pytest
 
-from facechain.consensus import record_runs as rules
+from facechain.consensus import pixel_hash_index as rules
 from facechain.consensus.base.kv import Bucket
 from facechain.node.chain.state import ChainState
 from facechain.node.index.chain_index import ChainReader
@@ -24,7 +24,7 @@ from facechain.node.store.interface import Store, Writer
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.memory import MemoryStore, Operation
 from facechain.node.store.migrations import bring_up_to_date, record_runs
-from facechain.node.store.record_runs.directory import DirectoryRun, RunsDamaged, directory_of
+from facechain.node.store.record_runs.run_list import DirectoryRun, RunsDamaged, directory_of
 from facechain.node.store.schema import BUCKETS, SCHEMA_KEY, Table
 from support.schema_1 import put_back, unpack_stored
 from support.stored_chain import NOW_MS, busy_block, fill_store, stored_rows

@@ -1,0 +1,80 @@
+"""Signs one statement, submits it and prints its receipt, for commands such as `retract` and `role propose`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from ...node.client.submitting.statement_signing import Author, known_network
+from .hexadecimal import hash_unless_file
+from .keyring import open_key
+from .output import emit, facts
+from .progress import bars
+
+if TYPE_CHECKING:
+    from ...consensus.base.signing import LedgerKey
+    from ...consensus.enums_and_permissions import Kind
+    from ...consensus.payloads import AnyPayload
+    from ...node.client.base.responses import StatementStatus
+    from ...node.client.submitting.withdrawal_targets import WithdrawalTarget
+    from ...node.settings.data_dir import DataDir
+    from .keyring import Passphrases
+
+
+def read_target(text: str) -> WithdrawalTarget:
+    """Parse an argument that is a statement id, an image's hash or the path of an image."""
+    from ...node.client.auditing import inputs
+
+    return inputs.read_target(hash_unless_file(text) or Path(text))
+
+
+def receipt_json(status: StatementStatus) -> dict[str, Any]:
+    """Return a statement's receipt as the object that --json prints."""
+    return {
+        "id": status.id.hex(),
+        "receipt": status.receipt.value,
+        "height": status.height,
+        "confirmations": status.confirmations,
+    }
+
+
+def receipt_lines(what: str, status: StatementStatus) -> list[str]:
+    """Format the status of a submitted statement as text lines: its id, and the block that has it, if any.
+
+    `what` is the label that is printed before the id.
+    """
+    rows: list[tuple[str, object]] = [(what, status.id.hex()), ("receipt", status.receipt.value)]
+    if status.height is not None:
+        rows += [("block", status.height), ("confirmations", status.confirmations)]
+    return facts(rows)
+
+
+def submit_statement_and_report(
+    what: str,
+    kind: Kind,
+    payload: AnyPayload,
+    *,
+    key: str,
+    passphrases: Passphrases,
+    data_dir: DataDir,
+    api: str,
+    wait: int,
+    timeout: float,
+    as_json: bool,
+    author: LedgerKey | None = None,
+) -> None:
+    """Sign a statement, submit it and print its receipt, in which `what` labels the statement's id.
+
+    `key` is the signing key's name or path. If that key is already decrypted, pass it as `author`.
+    """
+    from ...node.client.base.api_tokens import ask_node
+
+    opened = author or open_key(data_dir, key, passphrases)
+    signer = Author(key=opened, network_id=known_network(data_dir))
+    with bars() as progress:
+        if wait:
+            progress("wait", 0, wait)
+        status = ask_node(
+            api, data_dir, lambda client: signer.say(client, kind, payload, wait=wait, timeout=timeout)
+        )
+    emit(receipt_json(status), as_json=as_json, lines=receipt_lines(what, status))

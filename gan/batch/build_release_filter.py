@@ -1,0 +1,36 @@
+"""Build the release filter, which rejects generated images that resemble a training face.
+
+The same data set always gives the same filter, so that all worker processes make the same decisions.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from threadpoolctl import threadpool_limits
+
+from ..data.datasets import FaceSet, open_dataset, split_by_identity
+from .face_recognition_filter import FaceFilter
+from .release_filter import ReferenceFilter
+
+FILTERS = {"pixels": ReferenceFilter, "face": FaceFilter}
+
+
+def open_reference_filter(
+    path: Path, *, resolution: int, holdout_share: float, false_match_rate: float, kind: str = "pixels"
+) -> ReferenceFilter:
+    """Read the real faces at `path`, and build a filter that rejects generated images resembling the training ones."""
+    faces = open_dataset(path, resolution=resolution)
+    return calibrate_filter(faces, holdout_share=holdout_share, false_match_rate=false_match_rate, kind=kind)
+
+
+def calibrate_filter(
+    faces: FaceSet, *, holdout_share: float, false_match_rate: float, kind: str = "pixels"
+) -> ReferenceFilter:
+    """Build and calibrate a release filter, which rejects generated images that resemble a training face.
+
+    `kind` is a key of `FILTERS`. One thread is used, because parallel sums would differ in the last bits.
+    """
+    training, held_out = split_by_identity(faces, holdout_share=holdout_share)
+    with threadpool_limits(limits=1):
+        return FILTERS[kind](training, held_out, false_match_rate=false_match_rate)

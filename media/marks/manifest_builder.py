@@ -1,0 +1,164 @@
+"""Defines the content of the C2PA manifests that facechain signs.
+
+A manifest states how the image was made, which registration it belongs to, and a fingerprint by which the
+manifest can be found again after it was stripped. The registration contains the hash of the finished file, so
+the manifest cannot name the batch or the block.
+Source: the C2PA specification and its list of soft binding algorithms; the additional requirements of C2PA's
+conformance programme, version 0.2.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+from PIL.Image import Image
+
+from ...consensus.audit.content_claims import REPLACED_FACES
+from ...consensus.base.hashing import sha256
+from ..pixels.perceptual_hashing import perceptual_hash
+from ..pixels.pixel_hashing import Pixels, pixel_hash
+from ..watermark.registration_code import TRUSTMARKED as TRUSTMARKED  # noqa: PLC0414 - a key of the registration assertion
+from ..watermark.registration_code import WATERMARK as WATERMARK  # noqa: PLC0414 - same
+from ..watermark.trustmark_payload import TRUSTMARK, binding_of
+from .generator_model import DISCLOSURE, Model
+from .iscc import describe_binding
+from .manifest_parser import FACES_REPLACED, FINGERPRINT, REGISTRATION
+from .source_type_writer import TRAINED
+
+SPEC_VERSION: Final = "2.4.0"
+"""The version of the C2PA specification that facechain's manifests follow."""
+EARLIER: Final = "earlier"
+UNMARKED: Final = "unmarked_file"
+PERCEPTUAL_HASH_KEY: Final = "look"
+"""The JSON key for the image's perceptual hash in the entry that facechain adds to a C2PA manifest."""
+SEED: Final = "watermark_seed"
+"""The JSON key, in facechain's entry of a C2PA manifest, for the random seed of the image's watermark code.
+
+The manifest makes this seed public, so it must never be the seed from which a model generated images.
+"""
+CONTENT: Final = "content"
+"""The JSON key, in facechain's entry of a C2PA manifest, that declares the image a photograph with replaced faces."""
+MODEL: Final = "model"
+MODEL_VERSION: Final = "model_version"
+GENERATOR: Final = "generator"
+"""The JSON key for the SHA-256 of the model's weights in the entry that facechain adds to a C2PA manifest."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Origin:
+    """Who made an image and with which model, to be written into its C2PA manifest.
+
+    It also names the network on which the image will be registered. None of these values is verified.
+    """
+
+    network: bytes | None = None
+    author: bytes | None = None
+    """The public key that will register the images."""
+    generator: bytes | None = None
+    """The SHA-256 of the model's file."""
+    model: Model | None = None
+    """The model's name and version. If it has a hash of its weights, that overrides `generator`."""
+    has_replaced_faces: bool = False
+    """True for anonymised photographs.
+
+    Their manifests omit perceptual hashes, because the original photograph would match them.
+    """
+
+
+def describe_registration(
+    data: bytes, pixels: Pixels, origin: Origin, hidden: Mapping[str, bytes]
+) -> dict[str, str]:
+    """Return the entry that facechain adds to a C2PA manifest, so that the image can be looked up on the ledger.
+
+    `data` is the unmarked file, and `pixels` are the pixels that will be registered. `hidden` holds extra
+    fields: the code in the image's watermark, and the seed from which that code was derived. All values in
+    the result are hex, except for the model's name and version and the note that faces were replaced.
+    """
+    model = origin.model
+    values = {
+        "network": origin.network,
+        "author": origin.author,
+        GENERATOR: (model and model.weights) or origin.generator,
+        "pixel_hash": pixel_hash(pixels),
+        PERCEPTUAL_HASH_KEY: None if origin.has_replaced_faces else perceptual_hash(pixels),
+        **hidden,
+        UNMARKED: sha256(data),
+    }
+    names = {} if model is None else {MODEL: model.name, MODEL_VERSION: model.version}
+    if origin.has_replaced_faces:
+        names[CONTENT] = REPLACED_FACES
+    texts = {name: value.hex() for name, value in values.items() if value is not None}
+    return texts | {name: text for name, text in names.items() if text is not None}
+
+
+def define_manifest(
+    pixels: Pixels,
+    registration: dict[str, str],
+    *,
+    has_earlier: bool,
+    file: bytes | None = None,
+    source: str = TRAINED,
+    shown: Image | None = None,
+) -> dict[str, Any]:
+    """Return the content of a new, unsigned C2PA manifest, in the form that the C2PA library's builder takes.
+
+    `registration` is facechain's own entry, from `describe_registration`. `source` is the URI of the IPTC
+    term for how the image was made. `file` is the image file that will receive the manifest, and `shown` is
+    that file decoded to RGB, if available.
+
+    `has_earlier` says that the file already has a manifest. The caller must then add that manifest to the
+    builder as an input ("ingredient") labelled "earlier".
+    """
+    from ... import __version__
+
+    model = model_in(registration)
+    agent = {} if model is None else {"softwareAgent": model.software_agent()}
+    actions: list[dict[str, Any]] = [{"action": "c2pa.created", "digitalSourceType": source, **agent}]
+    if has_earlier:  # an earlier manifest covers the image's creation; this one only adds metadata
+        actions = [
+            {"action": "c2pa.opened", "parameters": {"ingredientIds": [EARLIER]}},
+            {"action": "c2pa.edited.metadata", "digitalSourceType": source},
+        ]
+    if CONTENT in registration:
+        actions.append({"action": FACES_REPLACED, "description": registration[CONTENT]})
+    if WATERMARK in registration:  # "unbound", because its algorithm is not in C2PA's list
+        actions.append({"action": "c2pa.watermarked.unbound"})
+    if TRUSTMARKED in registration:
+        actions.append({"action": "c2pa.watermarked.bound"})
+    fingerprint = describe_binding(pixels, file, shown=shown)
+    assertions = [
+        ("c2pa.actions.v2", {"actions": actions, "allActionsIncluded": True}),
+        (REGISTRATION, registration),
+        *(() if model is None else [(DISCLOSURE, model.disclosure())]),
+        *(("c2pa.soft-binding", binding) for binding in _bindings(fingerprint, registration)),
+    ]
+    return {
+        "claim_generator_info": [{"name": "facechain", "version": __version__, "specVersion": SPEC_VERSION}],
+        "assertions": [{"label": label, "data": content, "created": True} for label, content in assertions],
+    }
+
+
+def model_in(registration: Mapping[str, str]) -> Model | None:
+    """Return the AI model named in facechain's entry of a C2PA manifest, or None if it names none.
+
+    A malformed entry raises MarkError, TypeError or ValueError.
+    """
+    if MODEL not in registration:
+        return None
+    weights = bytes.fromhex(registration[GENERATOR]) if GENERATOR in registration else None
+    return Model(name=registration[MODEL], version=registration.get(MODEL_VERSION), weights=weights)
+
+
+def _bindings(fingerprint: dict[str, Any], registration: Mapping[str, str]) -> Iterator[dict[str, Any]]:
+    """Yield the entries ("soft bindings") by which a C2PA manifest can be found after it was stripped from its image.
+
+    One holds the image's fingerprint; it is omitted for anonymised photographs. Another holds the code of an
+    Adobe TrustMark watermark, if there is one. That code is written as text, as Adobe's tools expect.
+    """
+    if CONTENT not in registration:
+        yield {"alg": FINGERPRINT, **fingerprint}
+    if TRUSTMARKED in registration:
+        value = binding_of(bytes.fromhex(registration[TRUSTMARKED]))
+        yield {"alg": TRUSTMARK, "blocks": [{"scope": {}, "value": value}]}

@@ -1,0 +1,65 @@
+"""Loads a signing certificate and its key from PEM files, and creates the `Marker` that signs images with them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from ..watermark.interface import Watermarks
+    from .manifest_builder import Origin
+    from .marker import Marker, MarkOptions
+
+FILE_BYTES_MAX: Final = 2**20
+
+
+def read_pem(path: Path) -> bytes:
+    """Read a certificate or key file in PEM format. Anything beyond the first MiB is ignored."""
+    with path.open("rb") as file:
+        return file.read(FILE_BYTES_MAX)
+
+
+@contextmanager
+def open_marker(
+    certificate: Path | str,
+    key: Path | str | None = None,
+    *,
+    sign_command: Sequence[str] = (),
+    time_stamp_url: str | None = None,
+    origin: Origin | None = None,
+    watermarks: Watermarks | None = None,
+    options: MarkOptions | None = None,
+    read_key_file: Callable[[Path], bytes] = read_pem,
+) -> Iterator[Marker]:
+    """Check a certificate chain and its key, and return a marker that signs with them.
+
+    Args:
+        certificate: a PEM file with the certificate chain, the signer's certificate first.
+        key: a PEM file with the private key; None if `sign_command` signs instead.
+        sign_command: a program and its arguments. It reads bytes on standard input and writes their
+            signature.
+        time_stamp_url: the RFC 3161 authority that time-stamps each signature.
+        origin: the network, author and generator to name in manifests.
+        watermarks: the kind of watermark; facechain's own by default.
+        options: the declared source type, and whether prompts are removed.
+        read_key_file: the function that reads `key`. The command line passes one that checks the file's
+            permissions.
+
+    Raises:
+        CertificateError: the certificate or the key cannot sign manifests.
+    """
+    import c2pa  # noqa: F401 - report a missing extra before any file is read
+    import iscc_lib  # noqa: F401 - same
+
+    from ..watermark.interface import BUILT_IN_WATERMARKS
+    from .certificates import read_certificates, read_key
+    from .manifest_builder import Origin
+    from .marker import Marker
+    from .signing import open_signer
+
+    certificates = read_certificates(read_pem(Path(certificate)), str(certificate))
+    secret = None if key is None else read_key(read_key_file(Path(key)), certificates, str(key))
+    with open_signer(certificates, key=secret, command=sign_command, time_stamp_url=time_stamp_url) as signer:
+        yield Marker(signer, origin or Origin(), watermarks or BUILT_IN_WATERMARKS, options)

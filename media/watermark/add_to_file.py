@@ -1,0 +1,163 @@
+"""Adds a watermark to every frame of an image file, preserving the file's format and metadata.
+
+The watermark algorithms work on opaque 8-bit RGB. This module applies them to transparent, 16-bit and
+animated images, and decides whether enough of the watermark survives lossy encoding. `media.reencoding`
+writes each format.
+"""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Mapping
+from types import MappingProxyType
+from typing import Any, Final
+
+import numpy as np
+from PIL import Image
+
+from ..errors import MarkError
+from ..formats.identification import Format
+from ..pixels.full_depth_frame import OPAQUE, RGBA, STRIP_PIXELS, Samples, flatten
+from ..pixels.pixel_hashing import Pixels, decode_as_displayed, decode_image
+from ..pixels.scaling import reduced
+from ..reencoding.edited_file import EditedFile
+from ..reencoding.pixel_edits import Survival, encoded
+from ..reencoding.reencode import WRITERS, reencode
+from .interface import BUILT_IN_WATERMARKS, Watermarks
+
+SAVING: Final[Mapping[Format, Mapping[str, Any]]] = MappingProxyType({item: {} for item in WRITERS})
+"""The image formats that can be watermarked, as keys.
+
+The values (encoder options) are empty, because each file is re-encoded with its own settings.
+"""
+
+COLOURED: Final = frozenset({"RGB", "RGBA"})
+"""Pillow's RGB modes. Unused here, and kept because the name was released."""
+
+GAINS: Final = (1.0, 1.5, 2.0)
+"""Watermark strength multipliers that are tried in turn on an image with alpha.
+
+Transparent regions carry no watermark, so the rest may need a stronger one.
+"""
+ALPHA_GAIN_MAX: Final = 4
+"""Maximum factor by which the watermark is amplified in translucent pixels, which show only part of it."""
+
+TRIAL_QUALITY: Final = 50
+"""A watermark counts as sturdy if it can still be read from a JPEG copy of this quality."""
+TRIAL_SCALE: Final = 0.9
+"""The factor by which an image is scaled before it is saved as a JPEG to test its watermark's robustness.
+
+Without scaling, an image that already was a JPEG of that quality would lose nothing, and the test would be
+too easy.
+"""
+TRIAL_PIXELS: Final = 2**22
+
+
+def watermark_file(data: bytes, code: bytes, watermarks: Watermarks = BUILT_IN_WATERMARKS) -> bytes:
+    """Validate an image file and return it with the watermark `code`."""
+    decode_image(data)
+    return add_watermark(data, code, watermarks).data
+
+
+def add_watermark(data: bytes, code: bytes, watermarks: Watermarks = BUILT_IN_WATERMARKS) -> EditedFile:
+    """Watermark an image file, verify that the code can be read back, and note what could not be preserved.
+
+    `decode_image` must have accepted the file.
+
+    Raises:
+        MarkError: the image cannot carry a watermark, or already has one.
+    """
+    edit = _Watermarking(code, watermarks)
+    written = reencode(data, edit)
+    shown = decode_as_displayed(written.data)
+    if shown is None or watermarks.read(shown) != code:
+        raise MarkError(
+            "the watermark could not be read from the re-encoded file", hint="mark it without a watermark"
+        )
+    if not edit.frames_without:
+        return written
+    note = f"{edit.frames_without} of its later frames or pages cannot carry a watermark and have none."
+    return written.noting(note)
+
+
+class _Watermarking:
+    """The `Edit` that adds a watermark to each frame of one file."""
+
+    def __init__(self, code: bytes, watermarks: Watermarks) -> None:
+        self._code = code
+        self._watermarks = watermarks
+        self._change: Samples | None = None
+        self.frames_without = 0
+
+    def apply(self, samples: Samples) -> Samples:
+        """Watermark a frame. The previous frame's pattern is tried first, because a new pattern would flicker."""
+        if self._change is not None and self._change.shape[:2] == samples.shape[:2]:
+            marked = _changed(samples, self._change)
+            if self._is_sturdy(_pixels_of(marked)):
+                return marked
+        try:
+            return self._embed(samples)
+        except MarkError:
+            if self._change is None:
+                raise
+            self.frames_without += 1
+            return samples
+
+    def survival(self, samples: Samples) -> Survival:
+        """Report whether the watermark is readable, and whether it would survive another lossy copy."""
+        pixels = _pixels_of(samples)
+        if self._watermarks.read(pixels) != self._code:
+            return Survival.LOST
+        return Survival.STURDY if self._is_sturdy(pixels) else Survival.WEAK
+
+    def _embed(self, samples: Samples) -> Samples:
+        flat = _pixels_of(samples)
+        change = np.subtract(
+            _array_of(self._watermarks.embed(flat, self._code)), _array_of(flat), dtype=np.int16
+        )
+        marked = _changed(samples, change)
+        if samples.shape[2] == RGBA:
+            for gain in GAINS:
+                stronger = change if gain == 1 else np.rint(np.float16(gain) * change).astype(np.int16)
+                marked = _changed(samples, stronger)
+                survival = self.survival(marked)
+                if survival is Survival.STURDY:
+                    break
+            if survival is Survival.LOST:
+                raise MarkError(
+                    "too little of the image is opaque to carry a watermark",
+                    hint="mark it without a watermark",
+                )
+            change = stronger
+        self._change = change
+        return marked
+
+    def _is_sturdy(self, pixels: Pixels) -> bool:
+        image = Image.fromarray(_array_of(reduced(pixels, TRIAL_PIXELS)))
+        smaller = image.resize((round(image.width * TRIAL_SCALE), round(image.height * TRIAL_SCALE)))
+        file = encoded(smaller, "JPEG", quality=TRIAL_QUALITY)
+        return self._watermarks.read(_pixels_of(np.asarray(Image.open(io.BytesIO(file))))) == self._code
+
+
+def _pixels_of(samples: Samples) -> Pixels:
+    return Pixels(
+        width=samples.shape[1], height=samples.shape[0], rgb=flatten(samples).tobytes(), media_type=""
+    )
+
+
+def _array_of(pixels: Pixels) -> Samples:
+    return np.frombuffer(pixels.rgb, np.uint8).reshape(pixels.height, pixels.width, 3)
+
+
+def _changed(samples: Samples, change: Samples) -> Samples:
+    """Add `change`, in 8-bit levels, to the visible colours. Alpha and fully transparent pixels are not changed."""
+    changed, full = samples.copy(), np.iinfo(samples.dtype).max
+    rows = max(1, STRIP_PIXELS // samples.shape[1])
+    for top in range(0, len(samples), rows):
+        strip = changed[top : top + rows]
+        step = change[top : top + rows] * np.float32(full // OPAQUE)
+        if samples.shape[2] == RGBA:
+            alpha = strip[..., 3:] / np.float32(full)
+            step *= (alpha > 0) / np.maximum(alpha, 1 / ALPHA_GAIN_MAX)
+        strip[..., :3] = np.rint(strip[..., :3] + step).clip(0, full)
+    return changed

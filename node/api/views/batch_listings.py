@@ -1,0 +1,253 @@
+"""Builds the JSON for browsing what is registered, and for looking up many images at once.
+
+It lists image batches, the images in a batch, and "stages": the signed steps in making images, such as
+training a model.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import TypeAlias
+
+from ....consensus.audit.combine_registrations import result_of
+from ....consensus.audit.search_coverage import Search
+from ....consensus.enums_and_permissions import Kind, StageType
+from ....consensus.payloads import Stage
+from ....consensus.records import NO_CLUSTER, RECORD_BYTES, Records
+from ....consensus.state import StageEntry
+from ...index.chain_index import Place, RecordPlace
+from ...proofs.batch_cache import CachedBatch
+from ...proofs.revocation_status import RevocationReader
+from ...store.schema import Table
+from ..base.chain_snapshot import ChainSnapshot
+from ..base.image_files import ObjectFolder
+from ..base.problems import STATEMENT_NOT_FOUND, ApiProblem, not_found
+from .blocks import JsonObject
+from .images import image_view
+from .statements import batch_view, stage_view
+
+STEPS = (Kind.IMAGE_BATCH.label, *(item.label for item in StageType))
+"""The types of statement by which `GET /v1/stages` can filter its list.
+
+They are image batches and each kind of step in making images, such as training.
+"""
+
+_ID_BYTES = 32
+Entry: TypeAlias = tuple[bytes, StageEntry]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StageFilter:
+    """A client's choice of which image batches and production steps (such as training) to list, and how many."""
+
+    step: str | None
+    """The only type of statement to list, such as `image-batch` or `training`. None lists all types."""
+    author: bytes | None
+    before: int | None
+    """List only the batches and provenance stages below this block height. None starts at the tip."""
+    limit: int
+
+    def admits(self, entry: StageEntry) -> bool:
+        """Return whether an image batch or production step has the wanted type, author and block height."""
+        return (
+            self.step in {None, _step(entry)}
+            and self.author in {None, entry.author}
+            and (self.before is None or entry.height < self.before)
+        )
+
+
+def _step(entry: StageEntry) -> str:
+    return Kind.IMAGE_BATCH.label if entry.kind is Kind.IMAGE_BATCH else StageType(entry.stage_type).label
+
+
+def stages_view(snapshot: ChainSnapshot, wanted: StageFilter) -> JsonObject:
+    """Return the JSON for a page of image batches and provenance stages (such as training).
+
+    The page may exceed `wanted.limit`, because it never ends in the middle of a block.
+    """
+    entries, are_all = _newest(_entries(snapshot, wanted), wanted.limit)
+    standings = RevocationReader(snapshot.chain, snapshot.state)
+    items = []
+    for statement_id, entry in entries:
+        place = snapshot.chain.place_of(statement_id)
+        statement = None if place is None else snapshot.chain.statement_at(place)
+        view: JsonObject = {
+            "id": statement_id.hex(),
+            "step": _step(entry),
+            "author": entry.author.hex(),
+            "height": entry.height,
+            "time_ms": snapshot.header_at(entry.height).header.time_ms,
+            "result": result_of(standings.of_statement(statement_id)).value,
+            "batch": None,
+            "stage": None,
+        }
+        if statement is not None and statement.header.batch is not None:
+            view["batch"] = batch_view(statement.header.batch)
+        elif statement is not None and isinstance(payload := statement.decode_payload(), Stage):
+            view["stage"] = stage_view(payload)
+        items.append(view)
+    next_before = None if are_all else entries[-1][1].height
+    return {"stages": items, "next_before": next_before, "height": snapshot.height}
+
+
+def _entries(snapshot: ChainSnapshot, wanted: StageFilter) -> Iterator[Entry]:
+    """Yield the image batches and production steps (such as training) that match `wanted`, in no particular order."""
+    for key, value in snapshot.chain.reader.scan(Table.STAGES):
+        if len(key) == _ID_BYTES and wanted.admits(entry := StageEntry.decode(value)):
+            yield key, entry
+
+
+def _newest(entries: Iterable[Entry], limit: int) -> tuple[list[Entry], bool]:
+    """Return the newest `limit` batches and provenance stages in `entries`, and whether that is all of them.
+
+    The result may exceed `limit`, because it never ends in the middle of a block. Older entries are discarded
+    during the scan, so that memory stays bounded.
+    """
+    kept: list[Entry] = []
+    room, are_all = 4 * limit, True
+    for entry in entries:
+        kept.append(entry)
+        if len(kept) > room:
+            kept, left_out = _cut(kept, limit)
+            room, are_all = 2 * len(kept) + 4 * limit, are_all and not left_out
+    kept, left_out = _cut(kept, limit)
+    return kept, are_all and not left_out
+
+
+def _cut(entries: list[Entry], limit: int) -> tuple[list[Entry], bool]:
+    entries.sort(key=lambda item: (-item[1].height, item[0]))
+    if len(entries) <= limit:
+        return entries, False
+    last = entries[limit - 1][1].height
+    kept = [item for item in entries if item[1].height >= last]
+    return kept, len(kept) < len(entries)
+
+
+def batch_images_view(
+    snapshot: ChainSnapshot,
+    batch: bytes,
+    objects: ObjectFolder | None,
+    *,
+    first: int,
+    limit: int,
+    cluster: int | None,
+) -> JsonObject:
+    """Return the JSON for a page of a batch's images from index `first`, optionally limited to one cluster.
+
+    Raises:
+        ApiProblem: 404 `statement-not-found` or `evidence-unavailable`.
+    """
+    place, opened = _open(snapshot, batch)
+    numbers = [
+        number
+        for number, own_cluster in enumerate(_clusters(opened.records))
+        if number >= first and cluster in {None, own_cluster}
+    ]
+    standings = RevocationReader(snapshot.chain, snapshot.state)
+    images = []
+    for number in numbers[:limit]:
+        record = opened.records[number]
+        result = standings.in_list(RecordPlace(place.height, place.index, number), record.pixel_hash)
+        images.append(
+            {
+                "index": number,
+                "pixel_hash": record.pixel_hash.hex(),
+                "file_hash": record.file_hash.hex(),
+                "generator_index": record.generator_index,
+                "cluster": None if record.cluster == NO_CLUSTER else record.cluster,
+                "held": objects is not None and objects.holds(record.file_hash),
+                "result": result.value,
+            }
+        )
+    return {
+        "batch": batch.hex(),
+        "record_count": len(opened.records),
+        "images": images,
+        "next_first": numbers[limit] if len(numbers) > limit else None,
+    }
+
+
+def clusters_view(snapshot: ChainSnapshot, batch: bytes) -> JsonObject:
+    """Return the JSON for the clusters (groups of similar images) in a batch.
+
+    For each cluster, it gives the number of images and the position in the batch of the first one.
+
+    Raises:
+        ApiProblem: 404 `statement-not-found` or `evidence-unavailable`.
+    """
+    _, opened = _open(snapshot, batch)
+    clusters = list(_clusters(opened.records))
+    return {
+        "batch": batch.hex(),
+        "clusters": [
+            {"cluster": None if name == NO_CLUSTER else name, "images": count, "first": clusters.index(name)}
+            for name, count in sorted(Counter(clusters).items())
+        ],
+    }
+
+
+def _clusters(records: Records) -> Iterator[int]:
+    """Yield, for each image of a batch, the number of the cluster (group of similar images) that it belongs to.
+
+    For speed, the number is read straight from the last two bytes of the image's encoded record.
+    """
+    packed = records.packed
+    pairs = zip(
+        packed[RECORD_BYTES - 2 :: RECORD_BYTES], packed[RECORD_BYTES - 1 :: RECORD_BYTES], strict=True
+    )
+    return (high << 8 | low for high, low in pairs)
+
+
+def _open(snapshot: ChainSnapshot, batch: bytes) -> tuple[Place, CachedBatch]:
+    """Return a batch's position on the chain and its decoded records, or raise `ApiProblem` 404."""
+    entry, place = snapshot.state.stage(batch), snapshot.chain.place_of(batch)
+    if entry is None or place is None or entry.kind is not Kind.IMAGE_BATCH:
+        raise not_found(
+            STATEMENT_NOT_FOUND,
+            f"batch {batch.hex()} is not on the chain",
+            expected="the id of a confirmed image batch",
+            got=batch.hex(),
+        )
+    opened = snapshot.batches.open(snapshot.chain, place)
+    if opened is None:
+        raise not_found(
+            "evidence-unavailable", f"this node pruned the records of batch {batch.hex()}", got=batch.hex()
+        )
+    return place, opened
+
+
+def bulk_lookup_view(snapshot: ChainSnapshot, digests: Sequence[bytes], search: Search) -> JsonObject:
+    """Return the JSON answer to a lookup of many image hashes.
+
+    For each hash it gives a verdict, such as verified or not found, and the image's oldest registration if
+    there is one.
+    """
+    return {
+        "images": [_lookup_result(snapshot, digest, search) for digest in digests],
+        "height": snapshot.height,
+    }
+
+
+def _lookup_result(snapshot: ChainSnapshot, digest: bytes, search: Search) -> JsonObject:
+    try:
+        view = image_view(snapshot, digest, search)
+    except ApiProblem as problem:
+        return {
+            "hash": digest.hex(),
+            "result": problem.more["result"],
+            "headline": problem.message,
+            "claims": 0,
+        }
+    first = view["claims"][0]
+    file_hash = digest if view["matched"] == "file-hash" else bytes.fromhex(first.get("file_hash", ""))
+    status = snapshot.files.status(snapshot.chain, file_hash) if file_hash else None
+    return {
+        "hash": digest.hex(),
+        "result": view["result"],
+        "headline": view["headline"],
+        "claims": len(view["claims"]),
+        "first": {name: first.get(name) for name in ("height", "batch", "record_index", "author")},
+        "file": None if status is None else {"state": status.state.value, "author": status.author.hex()},
+    }

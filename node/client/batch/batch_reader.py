@@ -1,0 +1,481 @@
+"""Reads and checks a batch on disk before anything is signed.
+
+A batch is a folder written by `facechain produce` (docs/batch-folder.md), a plain folder of images, or a zip
+archive of either. Every image is decoded and hashed here, and the hashes stored in the folder are checked
+against the results. torch is not needed.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import nullcontext
+from dataclasses import dataclass, replace
+from itertools import groupby
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from ....consensus.base.hashing import sha256
+from ....consensus.records import NO_CLUSTER, RECORD_BYTES, Record, Records
+from ....media.files.file_sources import Source, SubSource
+from ....media.watermark.registration_code import NUMBERING_FILE
+from .anonymized import select_results
+from .errors_and_readers import BatchRejected
+from .image_facts import ImageFacts
+from .image_folder import SizeRun, read_images_of
+from .image_list import ListedImages
+from .open_input import open_source
+from .parallel_hashing import IMAGES_MAX, Progress, examine_all, manifest_bytes
+from .stages import MODEL_LABEL, StageDraft, model_stage, read_stage_list
+from .watermark_numbers import find_numbers, indices_of
+
+if TYPE_CHECKING:
+    from ....media.marks.generator_model import Model
+
+FORMAT: Final = "facechain-batch-1"
+STAGES_FORMAT: Final = "facechain-stages-1"
+BATCH_FILE: Final = "batch.json"
+MANIFEST_FILE: Final = "manifest.json"
+RECORDS_FILE: Final = "records.bin"
+PERCEPTUAL_FILE: Final = "perceptual.bin"
+STAGE_FILE: Final = "stage.json"
+IMAGES: Final = "images/"
+SIDECARS: Final = frozenset({MANIFEST_FILE, STAGE_FILE, NUMBERING_FILE})
+"""Metadata files that `facechain generate` and `facechain mark` write next to their images."""
+
+MANIFEST_BYTES_MAX: Final = 2**28
+"""Size limit of manifest.json. A million images take 150 MiB; the file is compared bytewise, not parsed."""
+JSON_BYTES_MAX: Final = 2**23
+"""Size limit of the JSON files that are parsed. The largest valid list of 64 stages takes 5 MiB."""
+HASH_BYTES: Final = 32
+MAX_INDEX: Final = 2**32 - 1
+_PRODUCE_AGAIN: Final = "copy or produce the batch again"
+_NUMBERED: Final = re.compile(r"(?:.*/)?([0-9]{8,10})\.png")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BatchFolder:
+    """A batch read from disk and checked, with the image records and provenance stages needed to submit it."""
+
+    path: Path
+    names: tuple[str, ...]
+    """The file name of each image, in the order of the batch's records."""
+    width: int
+    height: int
+    records: Records
+    looks: tuple[bytes, ...]
+    """The perceptual hash of each image, in the same order as `names`."""
+    public: bool
+    """False when the producer marked the batch as private."""
+    seed: bytes | None
+    seed_commitment: bytes | None
+    """For a private batch, a hash of the secret random seed, which is registered instead of the seed itself."""
+    micro_batch: int
+    manifest_hash: bytes
+    stages: tuple[StageDraft, ...]
+    model: str | None
+    clustering: str | None
+    filter: str | None
+    """The provenance stage that filtered the images, as its label in this folder or its statement id in hex."""
+    sizes: tuple[SizeRun, ...] = ()
+    """The width and height of the images, for each stretch of consecutive images that share them.
+
+    Empty if all images have the same width and height.
+    """
+    left_out: tuple[str, ...] = ()
+    """The files in a plain folder that were omitted, for example because they are not images."""
+    damaged: tuple[BatchRejected, ...] = ()
+    """The error for each image that was skipped as damaged."""
+    litter: tuple[str, ...] = ()
+    """The names of hidden files and operating system files, such as `.DS_Store`, that were ignored."""
+    seeds: tuple[tuple[int, bytes | None], ...] = ()
+    """The seeds from which the images' watermarks were derived, if there is more than one; otherwise empty.
+
+    Each pair is a number of consecutive images, and the seed that they share.
+    """
+    warnings: tuple[str, ...] = ()
+    """Warnings to show the user, for example that an image's registration cannot be found by its watermark."""
+    source: Source | None = None
+    """The source of the images, if they were given as a list and so cannot be opened through `path`."""
+    marked_model: Model | None = None
+    """The generator model that the C2PA manifests of all images name, if the batch does not name one itself."""
+    disclosures: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    """Each kind of private data found in the images' metadata, with the files that contain it."""
+    has_indices_from_names: bool = False
+    """Whether each image is registered under the number in its file name, such as 42 for `00000042.png`.
+
+    This is only set for an ordinary folder of images, not for the output of `facechain produce`.
+    """
+
+    @property
+    def omitted(self) -> tuple[str, ...]:
+        """The files that are not part of the batch, because they are not images or are damaged."""
+        return (*self.left_out, *(item.what for item in self.damaged))
+
+
+def read_batch(
+    path: Path,
+    *,
+    on_progress: Progress = lambda _done, _total: None,
+    skip_damaged: bool = False,
+) -> BatchFolder:
+    """Read and check the images at `path`, and return them as a batch that is ready to be submitted.
+
+    `path` is an output folder of `facechain produce`, an ordinary folder of images, a zip archive of either,
+    or one image. With `skip_damaged`, unusable images in an ordinary folder are left out.
+
+    Raises:
+        BatchRejected: the batch is invalid; the message names the files.
+    """
+    with open_source(path, keep_broken=True) as opened:
+        source = _batch_root(opened)
+        if BATCH_FILE in source.names:
+            return _read_produced(path, source, on_progress)
+        return _read_plain(path, source, on_progress, skip_damaged=skip_damaged)
+
+
+def read_images(
+    images: Sequence[Path | bytes], *, on_progress: Progress = lambda _done, _total: None
+) -> BatchFolder:
+    """Read and check a list of images, given as paths or bytes, as one batch. Raise BatchRejected if it is invalid."""
+    source = ListedImages(images)
+    return replace(_read_plain(Path(f"{len(images)} images"), source, on_progress), source=source)
+
+
+def read_objects(
+    folder: BatchFolder, wanted: frozenset[bytes] | None = None
+) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the file hash and bytes of each distinct image of a batch, in record order.
+
+    With `wanted`, read only those file hashes. Raise BatchRejected if a file has changed since the batch was
+    read.
+    """
+    sent: set[bytes] = set()
+    known = folder.source
+    with open_source(folder.path, keep_broken=True) if known is None else nullcontext(known) as opened:
+        source = _batch_root(opened)
+        for name, digest in zip(folder.names, folder.records.file_hashes(), strict=True):
+            if digest in sent or (wanted is not None and digest not in wanted):
+                continue
+            data = source.read(name)
+            if sha256(data) != digest:
+                raise BatchRejected(
+                    f"{source.describe(name)} has changed since the batch was read", advice="submit it again"
+                )
+            sent.add(digest)
+            yield digest, data
+
+
+def _batch_root(source: Source) -> Source:
+    """Step into the only top-level folder of an archive or folder, if the batch's batch.json is in there.
+
+    Zipping a batch's folder adds such a level. In all other cases, return `source` unchanged.
+    """
+    top = _top_folder(source)
+    return SubSource(source, top) if top and top + BATCH_FILE in source.names else source
+
+
+def _top_folder(source: Source) -> str:
+    """Return the single top-level folder that contains all files, with a trailing slash, or "" if there is none."""
+    tops = {"".join(name.partition("/")[:2]) for name in source.names}
+    top = tops.pop() if len(tops) == 1 else ""
+    return top if top.endswith("/") else ""
+
+
+def _read_plain(
+    path: Path, source: Source, on_progress: Progress, *, skip_damaged: bool = False
+) -> BatchFolder:
+    _check_none_produced(source)
+    found = read_images_of(path, source, _sidecars(source), on_progress, skip_damaged=skip_damaged)
+    found, replacement = select_results(path, source, found) or (found, None)
+    watermarks = find_numbers(path, source, found.images)
+    seeds = {name: seed for name, (seed, _) in watermarks.by_name.items()}
+    numbers = {name: number for name, (_, number) in watermarks.by_name.items()}
+    images, sizes = _by_seed(found.images, seeds), found.sizes
+    names = tuple(image.name for image in images)
+    stages = _stages_beside(source)
+    indices = indices_of(names, numbers) if numbers else _indices(names)
+    runs = tuple((len(list(run)), seed) for seed, run in groupby(map(seeds.get, names)))
+    records = Records.of(
+        Record(
+            pixel_hash=image.pixel_hash, file_hash=image.file_hash, generator_index=index, cluster=NO_CLUSTER
+        )
+        for image, index in zip(images, indices, strict=True)
+    )
+    folder = BatchFolder(
+        path=path,
+        names=names,
+        width=images[0].width,
+        height=images[0].height,
+        records=records,
+        looks=tuple(image.look for image in images),
+        public=True,
+        seed=runs[0][1],
+        seed_commitment=None,
+        micro_batch=0,
+        manifest_hash=sha256(manifest_bytes(images)),
+        stages=stages,
+        model=_last(stages, "training"),
+        clustering=None,
+        filter=None,
+        sizes=sizes if len(sizes) > 1 else (),
+        left_out=found.left_out,
+        damaged=found.damaged,
+        litter=source.litter,
+        seeds=runs if len(runs) > 1 else (),
+        warnings=watermarks.warnings,
+        disclosures=_disclosures(source, images),
+        has_indices_from_names=not numbers and indices != list(range(len(names))),
+    )
+    if replacement is not None:
+        return replace(folder, public=False, stages=(replacement,), model=replacement.label)
+    return _with_marked_model(folder, {image.model for image in images})
+
+
+def _disclosures(source: Source, images: Sequence[ImageFacts]) -> tuple[tuple[str, tuple[str, ...]], ...]:
+    found: dict[str, list[str]] = {}
+    for image in images:
+        for what in image.disclosures:
+            found.setdefault(what, []).append(source.describe(image.name))
+    return tuple((what, tuple(names)) for what, names in found.items())
+
+
+def _with_marked_model(folder: BatchFolder, models: set[Model | None]) -> BatchFolder:
+    """Add a provenance stage for the model that all images' C2PA manifests name, if the batch has no stages yet."""
+    model = next(filter(None, models), None)
+    if folder.stages or model is None:
+        return folder
+    if len(models) > 1:
+        warning = (
+            "the images' manifests do not all name the same model; submit each model's images separately"
+        )
+        return replace(folder, warnings=(*folder.warnings, warning))
+    return replace(folder, stages=(model_stage(model),), model=MODEL_LABEL, marked_model=model)
+
+
+def _by_seed(images: Sequence[ImageFacts], seeds: Mapping[str, bytes]) -> Sequence[ImageFacts]:
+    """Reorder images so that those whose watermarks come from the same seed are next to each other.
+
+    One statement can register only images with the same seed, width and height. `images` is already grouped
+    by width and height, and that grouping is kept. Within a group, images without a watermark seed come last.
+    """
+    if not seeds:
+        return images
+    ordered: list[ImageFacts] = []
+    for _, run in groupby(images, key=lambda image: (image.width, image.height)):
+        ordered += sorted(run, key=lambda image: (image.name not in seeds, seeds.get(image.name, b"")))
+    return ordered
+
+
+def _check_none_produced(source: Source) -> None:
+    """Raise BatchRejected if a subfolder is a batch from `facechain produce`.
+
+    Read as ordinary images, that batch would become public and lose its provenance records.
+    """
+    for name in source.names:
+        if name.endswith(f"/{BATCH_FILE}") and name.removesuffix(BATCH_FILE) + RECORDS_FILE in source.names:
+            raise BatchRejected(
+                f"{source.describe(name).removesuffix(f'/{BATCH_FILE}')} is a produced batch among other files",
+                advice="name that folder with --batch, or its images/ to register them as plain files",
+            )
+
+
+def _sidecars(source: Source) -> frozenset[str]:
+    """Return the names of the metadata files that facechain's commands wrote next to the images.
+
+    A manifest.json is taken to be facechain's only if a stage.json is next to it.
+    """
+    top = _top_folder(source)
+    own = [top + name for name in SIDECARS] if top + STAGE_FILE in source.names else []
+    return frozenset([*own, *(name for name in source.names if name.rpartition("/")[2] == NUMBERING_FILE)])
+
+
+def _stages_beside(source: Source) -> tuple[StageDraft, ...]:
+    """Load the images' provenance (such as the model's training) from the stage.json next to them, if it exists."""
+    name = _top_folder(source) + STAGE_FILE
+    if name not in source.names:
+        return ()
+    content = _json(source, name, STAGES_FORMAT)
+    return read_stage_list(content.get("stages"), source.describe(name))
+
+
+def _last(stages: Sequence[StageDraft], stage_type: str) -> str | None:
+    labels = [stage.label for stage in stages if stage.stage_type.label == stage_type]
+    return labels[-1] if labels else None
+
+
+def _indices(names: Sequence[str]) -> list[int]:
+    """Return the number under which each image file is registered, such as 42 for `00000042.png`.
+
+    If any name has no such number, or a number is too large or repeated, number all files 0, 1, 2, ...
+    instead.
+    """
+    found = [_NUMBERED.fullmatch(name) for name in names]
+    numbers = [int(match[1]) for match in found if match is not None]
+    if len(numbers) == len(names) == len(set(numbers)) and max(numbers) <= MAX_INDEX:
+        return numbers
+    return list(range(len(names)))
+
+
+def _read_produced(path: Path, source: Source, on_progress: Progress) -> BatchFolder:
+    content = _json(source, BATCH_FILE, FORMAT)
+    facts = _BatchFields(content, source.describe(BATCH_FILE))
+    records = _records(source, facts)
+    names = tuple(f"{IMAGES}{record.generator_index:08d}.png" for record in records)
+    present = set(source.names)
+    missing = next((name for name in names if name not in present), None)
+    if missing is not None:
+        raise BatchRejected(
+            f"{source.describe(missing)} is missing, although the batch has a record for it",
+            advice=_PRODUCE_AGAIN,
+        )
+    images = examine_all(path, source, names, on_progress)
+    _compare(source, facts, records, images)
+    public = facts.flag("public")
+    stages = read_stage_list(content.get("stages"), source.describe(BATCH_FILE))
+    return BatchFolder(
+        path=path,
+        names=names,
+        width=images[0].width,
+        height=images[0].height,
+        records=records,
+        looks=tuple(image.look for image in images),
+        public=public,
+        seed=facts.optional_hash("seed"),
+        seed_commitment=_commitment(stages),
+        micro_batch=facts.number("micro_batch"),
+        manifest_hash=facts.hash("manifest_sha256"),
+        stages=stages,
+        model=facts.reference("model", stages),
+        clustering=facts.reference("clustering", stages),
+        filter=facts.reference("filter", stages),
+    )
+
+
+def _records(source: Source, facts: _BatchFields) -> Records:
+    count = facts.number("count")
+    packed = (
+        source.read(RECORDS_FILE, max_bytes=RECORD_BYTES * IMAGES_MAX)
+        if RECORDS_FILE in source.names
+        else b""
+    )
+    if len(packed) != count * RECORD_BYTES or not count:
+        raise BatchRejected(
+            f"{source.describe(RECORDS_FILE)} has {len(packed)} bytes, but must have {RECORD_BYTES} for each of the batch's {count} images, and at least one image"
+        )
+    return Records(packed)
+
+
+def _compare(source: Source, facts: _BatchFields, records: Records, images: Sequence[ImageFacts]) -> None:
+    """Raise BatchRejected if the images in a folder from `facechain produce` differ from what its metadata says.
+
+    The hashes, the width and height, and manifest.json are compared.
+    """
+    for record, image in zip(records, images, strict=True):
+        for what, expected, got in (
+            ("pixel hash", record.pixel_hash, image.pixel_hash),
+            ("file hash", record.file_hash, image.file_hash),
+        ):
+            if expected != got:
+                raise BatchRejected(
+                    f"{source.describe(image.name)} has the {what} {got.hex()}, but {RECORDS_FILE} lists {expected.hex()}",
+                    advice=_PRODUCE_AGAIN,
+                )
+    size = (facts.number("width"), facts.number("height"))
+    if size != (images[0].width, images[0].height):
+        raise BatchRejected(
+            f"{facts.what} states the size {size[0]} x {size[1]}, but the images are {images[0].width} x {images[0].height}"
+        )
+    manifest = manifest_bytes(images)
+    if MANIFEST_FILE not in source.names:
+        raise BatchRejected(f"{source.describe(MANIFEST_FILE)} is missing", advice=_PRODUCE_AGAIN)
+    stored = source.read(MANIFEST_FILE, max_bytes=MANIFEST_BYTES_MAX)
+    if stored != manifest or sha256(manifest) != facts.hash("manifest_sha256"):
+        raise BatchRejected(
+            f"{source.describe(MANIFEST_FILE)} does not match the images or {BATCH_FILE}",
+            advice=_PRODUCE_AGAIN,
+        )
+    _check_perceptual_hashes(source, b"".join(image.look for image in images), public=facts.flag("public"))
+
+
+def _check_perceptual_hashes(source: Source, looks: bytes, *, public: bool) -> None:
+    """Raise BatchRejected if the perceptual hashes stored in perceptual.bin differ from `looks`, the computed ones.
+
+    A public batch must have that file; a private one need not.
+    """
+    is_there = PERCEPTUAL_FILE in source.names
+    column = source.read(PERCEPTUAL_FILE, max_bytes=HASH_BYTES * IMAGES_MAX) if is_there else b""
+    if is_there and column != looks:
+        raise BatchRejected(
+            f"{source.describe(PERCEPTUAL_FILE)} does not match the images",
+            advice="it was written by another version of facechain: produce the batch again",
+        )
+    if public and not is_there:
+        raise BatchRejected(
+            f"{source.describe(PERCEPTUAL_FILE)} is missing, and a public batch needs it",
+            advice="copy the folder again, or submit its images/ as plain files",
+        )
+
+
+def _commitment(stages: Sequence[StageDraft]) -> bytes | None:
+    """Return the hash of the secret seed that generated the images, as their provenance states it; else None."""
+    for stage in reversed(stages):
+        text = dict(stage.details).get("seed_commitment", "")
+        if re.fullmatch(r"[0-9a-f]{64}", text):
+            return bytes.fromhex(text)
+    return None
+
+
+def _json(source: Source, name: str, expected_format: str) -> dict[str, Any]:
+    what = source.describe(name)
+    try:
+        content = json.loads(source.read(name, max_bytes=JSON_BYTES_MAX))
+    except (ValueError, RecursionError) as error:
+        raise BatchRejected(f"{what} is not valid JSON: {error}") from error
+    found = content.get("format") if isinstance(content, dict) else None
+    if not isinstance(content, dict) or found != expected_format:
+        raise BatchRejected(f"{what} has the format {str(found)[:80]}, but must have {expected_format}")
+    return content
+
+
+class _BatchFields:
+    """Typed access to the fields of batch.json. An invalid field raises BatchRejected."""
+
+    def __init__(self, content: dict[str, Any], what: str) -> None:
+        self.content = content
+        self.what = what
+
+    def _refuse(self, name: str, expected: str) -> BatchRejected:
+        got = repr(self.content.get(name))[:80]
+        return BatchRejected(f"{self.what}: {name} must be {expected}, not {got}")
+
+    def number(self, name: str) -> int:
+        value = self.content.get(name)
+        if not isinstance(value, int) or isinstance(value, bool) or not 0 <= value < 2**32:
+            raise self._refuse(name, "a whole number below 2^32")
+        return value
+
+    def flag(self, name: str) -> bool:
+        value = self.content.get(name)
+        if not isinstance(value, bool):
+            raise self._refuse(name, "true or false")
+        return value
+
+    def optional_hash(self, name: str) -> bytes | None:
+        return None if self.content.get(name) is None else self.hash(name)
+
+    def hash(self, name: str) -> bytes:
+        value = self.content.get(name)
+        if not isinstance(value, str) or not re.fullmatch(r"[0-9a-f]{64}", value):
+            raise self._refuse(name, "64 lower-case hex digits")
+        return bytes.fromhex(value)
+
+    def reference(self, name: str, stages: Sequence[StageDraft]) -> str | None:
+        value = self.content.get(name)
+        if value is None:
+            return None
+        labels = {stage.label for stage in stages}
+        if not isinstance(value, str) or (value not in labels and not re.fullmatch(r"[0-9a-f]{64}", value)):
+            raise self._refuse(name, "the label of a stage, a statement id or null")
+        return value

@@ -1,0 +1,43 @@
+"""Adds the model given with `--model` to a batch, after checking it against the images' manifests."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from .errors_and_readers import BatchRejected
+from .stages import MODEL_LABEL, model_stage
+
+if TYPE_CHECKING:
+    from ....media.marks.generator_model import Model
+    from .batch_reader import BatchFolder
+
+
+def with_model(folder: BatchFolder, model: Model | None) -> BatchFolder:
+    """Return the batch with a provenance stage that names `model` as its generator.
+
+    The images' C2PA manifests may supply the model's version or weights hash.
+
+    Raises:
+        BatchRejected: the manifests name another model, or the batch has stage records of its own.
+    """
+    if model is None:
+        return folder
+    marked = folder.marked_model
+    if marked is not None:
+        model = _completed(model, marked)
+        if model != _completed(marked, model):
+            raise BatchRejected(
+                f"the manifests in {folder.path} name another model, version or weights ({marked.label})",
+                advice="leave out --model, or mark the images again",
+            )
+    elif folder.stages:
+        raise BatchRejected(
+            f"{folder.path} has stage records of its own",
+            advice="name the model there, and leave out --model",
+        )
+    return replace(folder, stages=(model_stage(model),), model=MODEL_LABEL)
+
+
+def _completed(model: Model, other: Model) -> Model:
+    return replace(model, version=model.version or other.version, weights=model.weights or other.weights)

@@ -1,0 +1,370 @@
+"""Decrypts the images of private batches, and creates the view grants that allow this.
+
+A private batch's images are encrypted with one content key. A view grant is a statement that carries this
+key, encrypted for one viewer. The node is not trusted: statement signatures, file hashes and the pixel hashes
+of the decrypted images are all checked here.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from .base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError
+from .base.responses import Fields
+from .base.threads import in_thread
+
+if TYPE_CHECKING:
+    from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
+
+    from ...consensus.base.signing import LedgerKey
+    from ...consensus.payloads import AnyPayload, ImageBatch, ViewGrant
+    from ...consensus.records import Record
+    from ...consensus.statement import BatchHeader, Statement
+    from .base.api import NodeApi
+
+FETCHED_AT_ONCE: Final = 8
+
+DecryptionKey: TypeAlias = "bytes | X25519PrivateKey | LedgerKey"
+"""A key that can decrypt a private batch's images.
+
+It is the batch's symmetric key as bytes, the private key of a viewer who was granted access, or the signing
+key of the batch's author.
+"""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PrivateBatch:
+    """A private batch whose author's signature has been verified."""
+
+    id: bytes
+    author: bytes
+    header: BatchHeader
+    payload: ImageBatch
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DecryptedImage:
+    """The result of fetching and decrypting one image of a private batch."""
+
+    number: int
+    record: Record
+    data: bytes | None
+    """The decrypted file; None if the node does not have it, or if `fault` is set."""
+    suffix: str = ""
+    """The file name extension for its format, with the dot."""
+    fault: str | None = None
+    """Why the node's file failed decryption or the hash checks; None if it did not."""
+
+
+@dataclass(kw_only=True)
+class SavedImages:
+    """The images of a private batch that were decrypted into a folder, and the numbers of those that were not."""
+
+    batch: bytes
+    folder: Path
+    files: list[str] = field(default_factory=list)
+    missing: list[int] = field(default_factory=list)
+    faults: dict[int, str] = field(default_factory=dict)
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the result as `facechain view show --json` prints it."""
+        return {
+            "batch": self.batch.hex(),
+            "folder": str(self.folder),
+            "images": len(self.files),
+            "files": self.files,
+            "missing": self.missing,
+            "damaged": sorted(self.faults),
+        }
+
+    def check(self) -> None:
+        """Raise CheckFailedError if an image differs from its registration, or NotFoundError if one is missing."""
+        for number, fault in self.faults.items():
+            raise CheckFailedError(f"image {number}: {fault}", advice="ask another node with --api")
+        if self.missing:
+            raise NotFoundError(
+                f"the node lacks {len(self.missing)} of the images of batch {self.batch.hex()}",
+                advice=(
+                    "try another node with --api, or ask the author to submit the batch again with --encrypt"
+                ),
+            )
+
+
+def checked_statement(data: bytes, wanted: bytes, network_id: bytes) -> tuple[Statement, AnyPayload]:
+    """Decode a statement and its payload. Raise CheckFailedError unless it has the id `wanted` and a valid signature."""
+    from ...consensus.base.errors import DecodeError
+    from ...consensus.base.hashing import sha256
+    from ...consensus.statement import Statement
+
+    try:
+        statement = Statement.decode(data)
+        payload = statement.decode_payload()
+    except DecodeError as error:
+        raise CheckFailedError(
+            f"the node sent a malformed statement {wanted.hex()}: {error.message}"
+        ) from error
+    same = statement.id == wanted and sha256(statement.payload) == statement.header.payload_hash
+    if not same or not statement.has_valid_signature(network_id):
+        raise CheckFailedError(
+            f"the node sent a statement that is not {wanted.hex()}, signed for this network",
+            advice="ask another node",
+        )
+    return statement, payload
+
+
+async def find_grant(client: NodeApi, grant_id: bytes, network_id: bytes, height: int) -> ViewGrant:
+    """Fetch the statement that gives a viewer access to an encrypted batch, and check that it is valid at `height`.
+
+    Raises:
+        UsageError: the statement is not a view grant.
+        RefusedError: the grant has expired.
+    """
+    from ...consensus.payloads import ViewGrant
+
+    statement, payload = checked_statement(await client.statement_bytes(grant_id), grant_id, network_id)
+    if not isinstance(payload, ViewGrant):
+        raise UsageError(
+            f"GRANT must be the id of a view grant, but this statement is of kind {statement.kind.label}"
+        )
+    if payload.has_ended(height):
+        raise RefusedError(
+            (
+                f"grant {grant_id.hex()} ended with block {payload.until_height}, so it is not valid at "
+                f"block {height}"
+            ),
+            advice="ask the author of the batch for another grant",
+        )
+    return payload
+
+
+async def find_batch(client: NodeApi, batch_id: bytes, network_id: bytes) -> PrivateBatch:
+    """Fetch a private batch by its id. Raise UsageError if the statement is anything else."""
+    from ...consensus.payloads import ImageBatch
+
+    statement, payload = checked_statement(await client.statement_bytes(batch_id), batch_id, network_id)
+    header = statement.header.batch
+    if header is None or header.public or not isinstance(payload, ImageBatch):
+        got = "a public batch" if header is not None else f"a statement of kind {statement.kind.label}"
+        raise UsageError(f"{batch_id.hex()} is {got}, not a private batch")
+    return PrivateBatch(id=batch_id, author=statement.author, header=header, payload=payload)
+
+
+async def granted_key(client: NodeApi, batch: bytes, viewer: X25519PrivateKey, network_id: bytes) -> bytes:
+    """Return the symmetric key of an encrypted batch, taken from the newest valid grant of access to `viewer`.
+
+    Raises:
+        NotFoundError: the viewer has no grant for the batch.
+        RefusedError: all of the viewer's grants have expired.
+    """
+    from ..keys import view_keys
+
+    answer = Fields.of("grants", await client.get(f"/v1/batches/{batch.hex()}/grants"))
+    height, ended = answer.number("height"), None
+    for item in reversed(answer.objects("grants")):
+        about = view_keys.KeyWrapContext(network_id=network_id, batch=batch, viewer=item.hash("viewer"))
+        try:
+            wrapped = bytes.fromhex(item.text("wrapped_key"))
+            key = view_keys.unwrap(wrapped, viewer, about)
+        except (view_keys.WrappedKeyInvalid, ValueError):
+            continue
+        try:
+            grant = await find_grant(client, item.hash("id"), network_id, height)
+        except RefusedError as error:
+            ended = error
+            continue
+        if (grant.batch, grant.wrapped_key) != (batch, wrapped):
+            raise CheckFailedError(
+                f"the node sent a key that is not the one in grant {item.text('id')}",
+                advice="ask another node",
+            )
+        return key
+    if ended is not None:
+        raise ended
+    raise NotFoundError(
+        f"this view key has no grant for batch {batch.hex()}",
+        advice="ask the author of the batch to run `facechain view grant`",
+    )
+
+
+async def open_images(
+    client: NodeApi, batch: PrivateBatch, key: bytes, numbers: Iterable[int]
+) -> AsyncGenerator[DecryptedImage, None]:
+    """Fetch and decrypt the batch's images with the given record numbers, and yield them in order."""
+    waiting = list(numbers)
+    while waiting:
+        group, waiting = waiting[:FETCHED_AT_ONCE], waiting[FETCHED_AT_ONCE:]
+        for image in await asyncio.gather(*(_open_image(client, batch, key, number) for number in group)):
+            yield image
+
+
+async def _open_image(client: NodeApi, batch: PrivateBatch, key: bytes, number: int) -> DecryptedImage:
+    record = batch.payload.records[number]
+    data = await client.image_object(record.file_hash)
+    if data is None:
+        return DecryptedImage(number=number, record=record, data=None)
+    return await asyncio.to_thread(_decrypt_and_check, number, record, data, key)
+
+
+def _decrypt_and_check(number: int, record: Record, sealed: bytes, key: bytes) -> DecryptedImage:
+    """Decrypt one downloaded image, and check that both the file and its pixels have the registered hashes."""
+    from ...consensus.base.hashing import sha256
+    from ...media.formats.identification import format_of
+    from ...media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
+    from ..keys.encrypted_files import EncryptedFileInvalid, decrypt_image
+
+    fault = None
+    if sha256(sealed) != record.file_hash:
+        fault = f"the node's file is not the registered one, {record.file_hash.hex()}"
+    else:
+        try:
+            data = decrypt_image(sealed, key)
+            if pixel_hash(decode_image(data)) != record.pixel_hash:
+                fault = f"the decrypted pixels are not the registered ones, {record.pixel_hash.hex()}"
+        except (EncryptedFileInvalid, ImageRejected) as error:
+            fault = str(error)
+    if fault is not None:
+        return DecryptedImage(number=number, record=record, data=None, fault=fault)
+    found = format_of(data)
+    suffix = "" if found is None else min(found.suffixes)
+    return DecryptedImage(number=number, record=record, data=data, suffix=suffix)
+
+
+async def authors_key(client: NodeApi, batch_id: bytes, author: LedgerKey, network_id: bytes) -> bytes:
+    """Derive the symmetric key of an encrypted batch from its author's signing key, and test it on the first image.
+
+    Raises:
+        RefusedError: another key registered the batch.
+        CheckFailedError: the derived key does not decrypt the image.
+        NotFoundError: the node does not have the image, so the key cannot be tested.
+    """
+    from ..keys.encrypted_files import content_key
+
+    batch = await find_batch(client, batch_id, network_id)
+    if batch.author != author.public:
+        raise RefusedError(
+            f"batch {batch_id.hex()} was registered by another key, {batch.author.hex()}",
+            advice="name that key with --key",
+        )
+    key = content_key(author, batch.header.manifest_hash)
+    async for first in open_images(client, batch, key, [0]):
+        if first.fault is not None:
+            raise CheckFailedError(f"batch {batch_id.hex()}: {first.fault}")
+        if first.data is None:
+            raise NotFoundError(
+                f"the node has no encrypted images of batch {batch_id.hex()}",
+                advice=(
+                    "submit it with --encrypt, or name the key that you encrypted it with (--content-key)"
+                ),
+            )
+    return key
+
+
+async def save_images(
+    client: NodeApi, subject: Path | bytes, opener: DecryptionKey, folder: Path, *, trusted: bytes | None
+) -> SavedImages:
+    """Decrypt a batch (by its id) or one image of it (by its hash or file) into a folder."""
+    network_id = trusted or (await client.status()).network_id
+    batch, numbers = await _resolve_subject(client, subject, network_id)
+    key = await _content_key(client, batch, opener, network_id)
+    saved = SavedImages(batch=batch.id, folder=folder)
+    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    async for image in open_images(client, batch, key, numbers):
+        if image.fault is not None:
+            saved.faults[image.number] = image.fault
+        elif image.data is None:
+            saved.missing.append(image.number)
+        else:
+            saved.files.append(await in_thread(_write, folder, image, image.data))
+    return saved
+
+
+async def _resolve_subject(
+    client: NodeApi, subject: Path | bytes, network_id: bytes
+) -> tuple[PrivateBatch, range]:
+    """Find the private batch that the user wants to decrypt, and the positions of the wanted images in it.
+
+    `subject` is a batch's id, which selects all its images, or the hash or path of one image.
+    """
+    from .auditing.image_reading import open_image
+
+    if isinstance(subject, Path):
+        digest = (await in_thread(open_image, subject)).digest
+    else:
+        digest = subject
+        with suppress(NotFoundError):
+            batch = await find_batch(client, digest, network_id)
+            return batch, range(len(batch.payload.records))
+    for found in await client.registrations(digest):
+        if found.batch is not None and found.record is not None:
+            with suppress(UsageError):  # the image may also be in a public batch
+                batch = await find_batch(client, found.batch, network_id)
+                if found.record < len(batch.payload.records):
+                    return batch, range(found.record, found.record + 1)
+    raise NotFoundError(f"{digest.hex()} is neither a private batch nor an image of one")
+
+
+async def _content_key(
+    client: NodeApi, batch: PrivateBatch, opener: DecryptionKey, network_id: bytes
+) -> bytes:
+    from ...consensus.base.signing import LedgerKey
+
+    if isinstance(opener, bytes):
+        return opener
+    if isinstance(opener, LedgerKey):
+        return await authors_key(client, batch.id, opener, network_id)
+    return await granted_key(client, batch.id, opener, network_id)
+
+
+def _write(folder: Path, image: DecryptedImage, data: bytes) -> str:
+    """Write one image with owner-only permissions and return its name. Never overwrite a different file."""
+    from ..keys.private_files import create_private_file
+
+    path = folder / f"{image.number:08d}{image.suffix}"
+    try:
+        create_private_file(path, data)
+    except FileExistsError:
+        if path.read_bytes() != data:
+            raise UsageError(
+                f"{path} already exists and has other content", advice="choose another folder"
+            ) from None
+    return path.name
+
+
+async def draft_grant(
+    client: NodeApi,
+    batch: bytes,
+    viewer: bytes,
+    *,
+    key: bytes | LedgerKey,
+    until_height: int | None,
+    trusted: bytes | None,
+) -> ViewGrant:
+    """Build the unsigned statement that lets `viewer` decrypt a private batch.
+
+    The statement carries the batch's symmetric key, encrypted for the viewer. `key` is that symmetric key, or
+    the author's signing key from which it is derived. The viewer's public encryption key is taken from the
+    node, unverified.
+    """
+    from ...consensus.payloads import ViewGrant
+    from ..keys import view_keys
+
+    encryption_key = await client.encryption_key(viewer)
+    if encryption_key is None:
+        raise NotFoundError(
+            f"key {viewer.hex()} does not have the role viewer", advice="ask the administrators to grant it"
+        )
+    network_id = trusted or (await client.status()).network_id
+    secret = key if isinstance(key, bytes) else await authors_key(client, batch, key, network_id)
+    about = view_keys.KeyWrapContext(network_id=network_id, batch=batch, viewer=viewer)
+    try:
+        wrapped = view_keys.wrap(secret, encryption_key, about)
+    except ValueError as error:
+        raise CheckFailedError(
+            f"viewer {viewer.hex()} has an invalid X25519 encryption key: {error}"
+        ) from error
+    return ViewGrant(batch=batch, viewer=viewer, wrapped_key=wrapped, until_height=until_height)

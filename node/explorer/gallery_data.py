@@ -1,0 +1,209 @@
+"""Prepares the data for the explorer's gallery pages, which show batches, clusters, models and producers.
+
+It chooses sample images for each batch, and the most typical image of each cluster (group of similar images).
+It never chooses an image that was withdrawn, or that was signed by a key later found to be compromised.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from itertools import islice
+from typing import Any, Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ...consensus.audit.combine_registrations import result_of
+from ...consensus.enums_and_permissions import Kind, Role, StageType
+from ...consensus.payloads import Stage
+from ...consensus.records import NO_CLUSTER, RECORD_BYTES
+from ...media.pixels.perceptual_hashing import HASH_BYTES as LOOK_BYTES
+from ..api.base.chain_snapshot import ChainSnapshot
+from ..api.base.image_files import ObjectFolder
+from ..api.views.accounts import role_entries
+from ..api.views.revocation_status import reasons_view
+from ..api.views.statements import stage_view
+from ..index.chain_index import Place
+from ..proofs.batch_cache import CachedBatch
+from ..proofs.related_statements import RelatedStatements
+from ..proofs.revocation_status import RevocationReader
+from ..store.schema import Table
+from .batch_catalogue import Catalogue, CatalogueEntry
+from .image_grid import face_view, verified_indexes
+from .revocation_status import ImageStatuses
+
+FACES_OF_A_BATCH: Final = 12
+FACES_OF_A_MODEL: Final = 8
+TRIED_MAX: Final = 32
+"""Maximum number of images examined when searching for a sample that has not been withdrawn."""
+BATCHES_COUNTED_MAX: Final = 10_000
+"""Maximum number of batches counted for one model on the models page."""
+BATCHES_SEARCHED_MAX: Final = 20
+"""Number of a model's newest batches that are searched for sample images. Some may be private or withdrawn."""
+MAKERS: Final = frozenset({Role.PRODUCER, Role.SUBMITTER})
+
+
+class Gallery:
+    """Prepares the summary boxes ("cards") that gallery pages show for image batches, image clusters and models."""
+
+    def __init__(self, snapshot: ChainSnapshot, objects: ObjectFolder | None) -> None:
+        self._snapshot = snapshot
+        self._objects = objects
+        self._faces = ImageStatuses(snapshot)
+
+    def batch(self, batch: bytes, *, faces: int = FACES_OF_A_BATCH) -> dict[str, Any]:
+        """Return the data for the gallery's summary of one batch: author, size and up to `faces` sample images.
+
+        For variety, the samples come from different clusters (groups of similar images) where possible.
+        """
+        snapshot = self._snapshot
+        place, entry = snapshot.chain.place_of(batch), snapshot.state.stage(batch)
+        opened = None if place is None else snapshot.batches.open(snapshot.chain, place)
+        result = self._faces.of_batch(batch)
+        sealed = snapshot.header_at(0 if entry is None else entry.height)
+        card: dict[str, Any] = {
+            "id": batch.hex(),
+            "author": "" if entry is None else entry.author.hex(),
+            "height": sealed.height,
+            "block_hash": sealed.hash.hex(),
+            "time_ms": sealed.header.time_ms,
+            "result": result.value,
+            "pruned": opened is None,
+        }
+        if opened is None:
+            return card
+        clusters = clusters_of(opened)
+        names, first = np.unique(clusters, return_index=True)
+        shown: list[int] = []
+        if opened.batch.public:
+            order = dict.fromkeys((*map(int, first), *range(min(TRIED_MAX, len(clusters)))))
+            shown = list(islice(verified_indexes(order, opened, self._faces), faces))
+        return {
+            **card,
+            "images": len(clusters),
+            "clusters": int((names != NO_CLUSTER).sum()),
+            "public": opened.batch.public,
+            "faces": [face_view(opened, number, self._objects) for number in shown],
+        }
+
+    def clusters(self, place: Place, opened: CachedBatch) -> list[dict[str, Any]]:
+        """Return the data for displaying a batch's clusters (groups of similar images), largest first.
+
+        Each cluster is shown by its most typical image: the one whose perceptual hash is closest to those of
+        the others.
+        """
+        column = self._snapshot.chain.reader.get(Table.LOOKS, place.encode())
+        looks = None if column is None else np.frombuffer(column, np.uint8).reshape(-1, LOOK_BYTES)
+        found = []
+        for name, numbers, spread in rank_by_typicality(clusters_of(opened), looks):
+            middle = next(verified_indexes(map(int, numbers[:TRIED_MAX]), opened, self._faces), None)
+            found.append(
+                {
+                    "cluster": None if name == NO_CLUSTER else name,
+                    "images": len(numbers),
+                    "spread": spread,
+                    "face": None if middle is None else face_view(opened, middle, self._objects),
+                }
+            )
+        return sorted(found, key=lambda item: -item["images"])
+
+    def model(self, entry: CatalogueEntry) -> dict[str, Any]:
+        """Return the data for the gallery's summary of a generator model: description, evaluations and sample images."""
+        chain = self._snapshot.chain
+        stored = chain.statement(entry.id)
+        payload = None if stored is None else stored[1].decode_payload()
+        batches = list(islice(chain.naming(entry.id, Kind.IMAGE_BATCH), BATCHES_COUNTED_MAX))
+        reasons = RevocationReader(chain, self._snapshot.state).of_statement(entry.id)
+        own, others = RelatedStatements(chain).measurements(entry.id, entry.author)
+        return {
+            "id": entry.id.hex(),
+            "author": entry.author.hex(),
+            "height": entry.height,
+            "time_ms": self._snapshot.header_at(entry.height).header.time_ms,
+            "stage": stage_view(payload) if isinstance(payload, Stage) else None,
+            "result": result_of(reasons).value,
+            "reasons": reasons_view(reasons),
+            "batches": len(batches),
+            "measured": [
+                {"id": statement.id.hex(), "is_own": statement.author == entry.author, **stage_view(stage)}
+                for _, statement in (*own, *others)
+                if isinstance(stage := statement.decode_payload(), Stage)
+            ],
+            "faces": self._made_with(batches),
+        }
+
+    def _made_with(self, batches: list[Place]) -> list[dict[str, Any]]:
+        """Return sample images from the newest of these batches that has any to show."""
+        for place in reversed(batches[-BATCHES_SEARCHED_MAX:]):
+            statement = self._snapshot.chain.statement_at(place)
+            faces = (
+                [] if statement is None else self.batch(statement.id, faces=FACES_OF_A_MODEL).get("faces", [])
+            )
+            if faces:
+                return list(faces)
+        return []
+
+
+def clusters_of(opened: CachedBatch) -> NDArray[np.uint16]:
+    """Return, for each image in a batch, the number of the cluster (group of similar images) that it belongs to.
+
+    The number is stored in the last two bytes of the image's record.
+    """
+    records = np.frombuffer(opened.records.packed, np.uint8).reshape(-1, RECORD_BYTES)
+    return records[:, -2:].copy().view(">u2")[:, 0].astype(np.uint16)
+
+
+def rank_by_typicality(
+    clusters: NDArray[np.uint16], looks: NDArray[np.uint8] | None
+) -> Iterator[tuple[int, NDArray[np.intp], float | None]]:
+    """Rank the images in each cluster (group of similar images) from most to least typical.
+
+    `clusters` has each image's cluster number, and `looks` has each image's perceptual hash. A cluster's
+    centre is the bitwise majority of its hashes. An image is more typical the fewer bits its hash differs
+    from the centre.
+
+    Yields (cluster number, the images' positions in the batch in ranked order, their mean distance from the
+    centre in bits). If `looks` is None, the images keep their order and the distance is None.
+    """
+    order = np.argsort(clusters, kind="stable")
+    names, starts, sizes = np.unique(clusters[order], return_index=True, return_counts=True)
+    spreads: list[float | None] = [None] * len(names)
+    if looks is not None:
+        own = looks[order]
+        bits = np.split(np.unpackbits(own, axis=1), starts[1:])
+        ones = np.stack([each.sum(axis=0, dtype=np.uint32) for each in bits])
+        middles = np.packbits(2 * ones >= sizes[:, np.newaxis], axis=1)
+        apart = np.bitwise_count(own ^ np.repeat(middles, sizes, axis=0)).sum(axis=1, dtype=np.uint32)
+        order = order[np.lexsort((apart, clusters[order]))]
+        spreads = list(np.add.reduceat(apart, starts) / sizes)
+    for name, start, size, spread in zip(names, starts, sizes, spreads, strict=True):
+        yield int(name), order[start : start + size], None if spread is None else float(spread)
+
+
+def producers_view(
+    snapshot: ChainSnapshot, catalogue: Catalogue, names: Mapping[bytes, str], sealed: Counter[bytes]
+) -> list[dict[str, Any]]:
+    """Return one table row for each key that may, or once could, mine blocks or register images.
+
+    The keys with the most image batches come first. `sealed` counts the recent blocks that each key has
+    mined.
+    """
+    roles: dict[bytes, list[dict[str, Any]]] = {}
+    for role, key, entry in role_entries(snapshot):
+        if role in MAKERS:
+            grant = {"role": role.label, "held": entry.holds_at(snapshot.height + 1)}
+            roles.setdefault(key, []).append(grant)
+    batches, models = (catalogue.counted(snapshot, kind) for kind in (0, StageType.TRAINING))
+    rows = [
+        {
+            "key": key.hex(),
+            "name": names.get(key),
+            "roles": held,
+            "batches": batches[key],
+            "models": models[key],
+            "blocks": sealed[key],
+        }
+        for key, held in roles.items()
+    ]
+    return sorted(rows, key=lambda item: (-item["batches"], -item["blocks"], item["key"]))

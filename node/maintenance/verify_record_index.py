@@ -1,0 +1,145 @@
+"""Checks the index that finds images by pixel or file hash, for `db verify` level 3.
+
+The index consists of *runs*, sorted lists that each cover a range of blocks. Each run is rebuilt from the
+block bodies and compared with the stored one. Rows of pruned bodies cannot be rebuilt, so only their order
+and their stored checksum are checked.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from ...consensus.base.kv import Bucket
+from ...consensus.pixel_hash_index import RootedRun, stack_rows
+from ...consensus.state import record_index
+from ..index.pruned_body import RowSum
+from ..store.errors import INTACT
+from ..store.interface import Reader
+from ..store.record_runs.merkle_trees import RunTrees
+from ..store.record_runs.row_layout import ROW_BYTES, PlacedRecords, count_rows
+from ..store.record_runs.run_list import DirectoryRun, RunsDamaged, directory_of, live_runs
+from ..store.record_runs.update_and_lookup import LOGICAL_NAMES, RUN_TABLES, chunk_rows, read_run
+from ..store.schema import Table
+from .errors import StoreDamage, check_same, compare_rows, damage_at
+from .verify_report import Level, VerifyContext
+
+if TYPE_CHECKING:
+    from ..store.record_runs.row_arrays import RowArray
+
+
+class RunsCheck:
+    """Compares the stored record index with the active chain's records, which are added block by block."""
+
+    def __init__(self, job: VerifyContext) -> None:
+        self._job = job
+        self._live = live_runs(job.reader)
+        self._next = 0
+        self._leaves: list[DirectoryRun] = []
+        self._rows: dict[Table, list[RowArray]] = {table: [] for table, _ in RUN_TABLES}
+        self._waiting = 0
+        self._chunks = dict.fromkeys(self._rows, 0)
+        self.dropped = RowSum()
+        """Checksum over the stored index rows of pruned bodies."""
+
+    def add(self, height: int, batches: tuple[PlacedRecords, ...]) -> None:
+        """Take the images of the next block, which is not pruned, and expect them in the stored index."""
+        from ..store.record_runs.row_arrays import block_rows  # noqa: PLC0415 - numpy
+
+        if not batches:
+            return
+        for table, column in RUN_TABLES:
+            self._rows[table].append(block_rows(height, batches, column))
+        self._end_block(height, count_rows(batches))
+
+    def add_dropped(self, height: int, count: int) -> None:
+        """Note that the next block is pruned and had `count` images, so the stored index must have as many rows."""
+        if count:
+            self._end_block(height, count)
+
+    def finish(self) -> int:
+        """Finish checking the image index after the last block, and return the number of rows checked.
+
+        The stored list of its sorted runs must be as expected, and its tables must contain nothing else.
+        """
+        rows = self._job.reader.scan(Table.RUNS)
+        compare_rows("directory of runs", directory_of(self._leaves), rows)
+        for table, chunks in self._chunks.items():
+            if chunks != (got := self._job.reader.count(table)):
+                raise StoreDamage(f"table '{table}'", expected=f"{chunks} chunks", got=f"{got} chunks")
+        return len(RUN_TABLES) * sum(leaf.rows for leaf in self._leaves)
+
+    def _end_block(self, height: int, count: int) -> None:
+        self._leaves.append(DirectoryRun.of_block(height, count))
+        self._waiting += count
+        run = self._live[self._next] if self._next < len(self._live) else None
+        if run is None or self._waiting > run.rows:
+            got = "no run" if run is None else f"{run.rows} rows in the {run}"
+            raise StoreDamage(f"record index at height {height}", expected=f"{self._waiting} rows", got=got)
+        if run.last <= height:
+            for table in self._rows:
+                self._compare(table, run)
+            self._next += 1
+            self._waiting = 0
+
+    def _compare(self, table: Table, run: DirectoryRun) -> None:
+        """Check one sorted run of the stored image index against the images of the blocks that it covers.
+
+        The rows must also be split into stored values exactly as a node would split them.
+        """
+        import numpy as np  # noqa: PLC0415
+
+        from ..store.record_runs.row_arrays import chunks, heights_of, is_ascending, order_of  # noqa: PLC0415
+
+        place = f"table '{table}', {run}"
+        try:
+            stored = read_run(self._job.reader, table, run)
+        except RunsDamaged as damaged:
+            raise StoreDamage(place, expected=INTACT, got=str(damaged)) from damaged
+        if not is_ascending(stored):
+            raise StoreDamage(place, expected="ascending rows", got="rows out of order")
+        held = np.concatenate([np.empty((0, ROW_BYTES), np.uint8), *self._rows[table]])
+        self._rows[table].clear()
+        is_held = heights_of(stored) >= self._job.report.pruned_below
+        ours, theirs = held[order_of(held)], stored[is_held]
+        if not np.array_equal(ours, theirs):
+            shared = min(len(ours), len(theirs))
+            wrong = int(np.argmax(np.append((ours[:shared] != theirs[:shared]).any(axis=1), True)))
+            sides = [rows[wrong : wrong + 1].tobytes() or None for rows in (ours, theirs)]
+            check_same(f"{place}, row {wrong}", *sides)
+        name = LOGICAL_NAMES[table]
+        self.dropped = self.dropped.add((name, row.tobytes(), b"") for row in stored[~is_held])
+        cut = list(chunks(run.first, stored))
+        compare_rows(place, cut, chunk_rows(self._job.reader, table, run))
+        self._chunks[table] += len(cut)
+
+
+def check_committed(reader: Reader) -> int:
+    """Check that the image index matches the Merkle roots with which the ledger state commits to it.
+
+    Returns the number of roots checked, which is 0 under protocol version 1. Raises StoreDamage.
+    """
+    with damage_at("record index of the state"):
+        runs = [rooted.run for rooted in record_index(reader).runs()]
+    trees = RunTrees()
+    try:
+        made = [RootedRun(run, trees.tree(reader, run).root) for run in runs]
+    except RunsDamaged as damaged:
+        raise StoreDamage("record index of the state", expected=INTACT, got=str(damaged)) from damaged
+    compare_rows("record index of the state,", stack_rows(made), reader.scan(Bucket.RECORD_INDEX))
+    return len(runs)
+
+
+def note_runs(job: VerifyContext, rows: int) -> None:
+    """Check the image index against the Merkle roots in the ledger state, and add its checks to the report.
+
+    `rows` is the number of index rows that were already compared with the blocks.
+    """
+    what = "record index: every run rebuilt from the bodies and compared, its directory, no extra rows"
+    job.report.note(Level.INDEXES, what, rows)
+    committed = "record index: the root of every run that the chain commits to"
+    job.report.note(Level.INDEXES, committed, check_committed(job.reader))
+    left = job.reader.count(Table.PIXELS) + job.reader.count(Table.FILES)
+    if left:
+        job.report.not_checked.append(
+            f"{left} rows of schema 1: nothing reads them; starting the node removes them"
+        )

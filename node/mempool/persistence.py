@@ -1,0 +1,330 @@
+"""Stores acknowledged mempool statements in `Table.MEMPOOL`, so that they survive a crash.
+
+A statement is reported as `queued` only after its row, and those of its author's earlier statements, are
+committed. All rows are validated again at start-up. When a statement leaves the pool, its row is handled in
+one of three ways:
+
+- *Buried*: the statement was confirmed or rejected. It is retried after a reorganisation, since another
+  branch may accept it.
+- *Parked*: the statement lacks a dependency or space. It is retried at every new tip.
+- Deleted at once: the statement has expired.
+
+Buried and parked rows are deleted after at least `KEEP_ROWS_BLOCKS` blocks. A deeper reorganisation therefore
+returns statements that need new rows. Its transaction records the old tip under `LEFT_TIP_KEY`, and that key
+is removed once the rows are written, so a crash in between loses nothing.
+
+Each method closes its read of the tip before it writes, as the store requires. Only the thread that writes
+the chain state may call, so the tip cannot move in between.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
+from itertools import takewhile
+from typing import Final, Self
+
+from ...consensus.base.errors import DecodeError, RuleViolation
+from ...consensus.block import Block
+from ...consensus.params import Params
+from ...consensus.statement import Statement
+from ..index.block_store import stored_block
+from ..index.chain_index import ChainReader
+from ..index.lazy_block import ReadBlock, StoredBlock
+from ..store.interface import Reader, Store, Writer
+from ..store.schema import LEFT_TIP_KEY, Table
+from .limits import (
+    DEFAULT_LIMITS,
+    KEEP_ROWS_BLOCKS,
+    SPARE_ROWS_BLOCKS,
+    Drop,
+    MempoolFull,
+    MempoolLimits,
+    MempoolRefusal,
+)
+from .pending_state import TipState
+from .pool import FIXABLE, Mempool
+from .throttle import SubmissionLimits
+
+PARKED: Final = FIXABLE | {"mempool-full", "sequence-gap", "follows-dropped"}
+"""Error codes for which a statement leaves the mempool only for now. It stays on disk and is retried later."""
+CONFIRMED: Final = "bad-sequence"
+"""The error code assumed for a stored statement that left the mempool without an error: it was confirmed."""
+EXPIRED: Final = "expired-statement"
+"""The error code of an expired statement, which is deleted from disk at once and never retried.
+
+A reorganisation is not expected to shorten the chain, so the statement will not become valid again.
+"""
+
+
+OpenTip = Callable[[], AbstractContextManager[TipState]]
+"""Opens the state after the chain's tip for reading."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Submission:
+    """The outcome of submitting one statement."""
+
+    statement: Statement
+    """The mempool's copy of the statement if `queued`, otherwise the statement as it was submitted."""
+    queued: bool
+    """Whether the node accepted the statement, which is then both in the mempool and on disk."""
+    known: bool = False
+    refusal: RuleViolation | MempoolRefusal | None = None
+
+
+class DurableMempool:
+    """A mempool that writes acknowledged statements to the store, so that they survive a restart."""
+
+    def __init__(self, pool: Mempool, store: Store, open_tip: OpenTip) -> None:
+        self.pool = pool
+        self._store = store
+        self.open_tip = open_tip
+        self._rows: set[bytes] = set()
+        """Leaf hashes of all statements that have a stored row."""
+        self._live: set[bytes] = set()
+        """Leaf hashes of the statements on disk that were also in the in-memory pool at the last update."""
+        self._buried: dict[bytes, int] = {}
+        """Confirmed or rejected statements that stay on disk in case a reorganisation makes them pending again.
+
+        Maps each statement's leaf hash to the tip's height when it left the pool.
+        """
+        self._parked: dict[bytes, int] = {}
+        """Statements that left the pool for lack of space or of a dependency, and are retried at each new tip.
+
+        Maps each statement's leaf hash to the tip's height when it left the pool.
+        """
+
+    @classmethod
+    def open(
+        cls,
+        store: Store,
+        params: Params,
+        network_id: bytes,
+        open_tip: OpenTip,
+        limits: MempoolLimits = DEFAULT_LIMITS,
+    ) -> Self:
+        """Create the mempool and reload its stored statements, dropping those that are no longer valid."""
+        durable = cls(Mempool(params, network_id, limits), store, open_tip)
+        durable._reload()
+        return durable
+
+    def submit(self, statements: Sequence[Statement]) -> tuple[Submission, ...]:
+        """Add a client's statements. Those marked `queued` in the result are on disk.
+
+        Results are in the order of `statements`. All rows are written in one transaction. If that fails, the
+        store's error is raised and nothing is acknowledged.
+        """
+        with self.open_tip() as tip:
+            answers = self._admit_all(statements, tip)
+        # A later statement of the submission may have displaced an earlier one of another author.
+        answers = [self._still_held(answer) for answer in answers]
+        self._persist([answer.statement.leaf for answer in answers if answer.queued])
+        return tuple(answers)
+
+    def keep(self, leaves: Iterable[bytes]) -> None:
+        """Write statements that peers relayed to disk and protect them from eviction, like those of local clients."""
+        self._persist([leaf for leaf in leaves if leaf in self.pool])
+
+    def select(self, *, blocks: int = 1) -> tuple[Statement, ...]:
+        """Select statements for the next `blocks` blocks, in an order in which they are valid."""
+        params = self.pool.params
+        with self.open_tip() as tip:
+            return self.pool.select(
+                tip,
+                max_bytes=blocks * params.max_body_bytes,
+                max_statements=blocks * params.max_statements,
+                max_author_bytes=blocks * params.max_author_bytes,
+            )
+
+    def next_sequence(self, author: bytes) -> int:
+        """Return the sequence that the author's next statement must carry."""
+        with self.open_tip() as tip:
+            return self.pool.next_sequence(author, tip)
+
+    def on_update(self, *, connected: Iterable[Block], disconnected: Iterable[Block]) -> tuple[Drop, ...]:
+        """Update the pool (see `Mempool.on_update`) and the stored rows after a change of the tip."""
+        gone = tuple(disconnected)
+        # Statements that the old branch confirmed or rejected may be valid on the new one.
+        buried = set(self._buried) if gone else set()
+        waiting = self._read({*self._parked, *buried})
+        deep = len(gone) > KEEP_ROWS_BLOCKS
+        before = set(self.pool.leaves()) if deep else set()
+        with self.open_tip() as tip:
+            drops = self.pool.on_update(connected=connected, disconnected=gone, tip=tip, now=time.monotonic())
+            back = [statement for statement in waiting if statement.leaf not in self.pool]
+            tried = self.pool.restore(back, tip)
+            height = tip.height
+        self._settle_rows((*drops, *tried), height, everything=bool(gone))
+        returned = self._rows if gone else [statement.leaf for statement in back]
+        self._persist([leaf for leaf in returned if leaf in self.pool])
+        if deep:
+            self._persist([leaf for leaf in self.pool.leaves() if leaf not in before])
+        if gone:
+            self._forget_left_tip()
+        return drops + tuple(drop for drop in tried if drop.leaf not in buried)
+
+    def _admit_all(self, statements: Sequence[Statement], tip: TipState) -> list[Submission]:
+        """Try to add each statement to the pool in order, and return the outcomes.
+
+        Once one is refused because the pool is full, the same author's later ones get that error too.
+        Otherwise they would get a misleading error about a gap in the sequence numbers.
+        """
+        limits = self.pool.room(time.monotonic())
+        throttled: dict[bytes, MempoolFull] = {}
+        answers: list[Submission] = []
+        for statement in statements:
+            answer = self._admit(statement, tip, limits, throttled.get(statement.author))
+            if isinstance(answer.refusal, MempoolFull):
+                throttled[statement.author] = answer.refusal
+            answers.append(answer)
+        return answers
+
+    def _admit(
+        self, statement: Statement, tip: TipState, limits: SubmissionLimits, full: MempoolFull | None
+    ) -> Submission:
+        pool = self.pool
+        if pool.get_by_id(statement.id) is None:
+            full = full or pool.backpressure(statement.author, limits)
+            if full is not None:
+                return Submission(statement=statement, queued=False, refusal=full)
+        try:
+            admitted = pool.add(statement, tip)
+        except (RuleViolation, MempoolRefusal) as error:
+            return Submission(statement=statement, queued=False, refusal=error)
+        pool.allowance.on_taken(admitted.statement.leaf, statement.author)
+        return Submission(statement=admitted.statement, queued=True, known=admitted.known)
+
+    def _still_held(self, answer: Submission) -> Submission:
+        if not answer.queued or answer.statement.leaf in self.pool:
+            return answer
+        return Submission(statement=answer.statement, queued=False, refusal=self.pool.full())
+
+    def _persist(self, leaves: Sequence[bytes]) -> None:
+        """Write the statements with the hashes `leaves` to disk, and protect them from eviction.
+
+        Their authors' earlier pooled statements are included, because the later ones depend on them.
+        """
+        rows = {
+            item.leaf: item.encode()
+            for item in self.pool.acknowledged_with(leaves)
+            if item.leaf not in self._rows
+        }
+        if rows:
+            self._store.transact(lambda writer: writer.put_many(Table.MEMPOOL, sorted(rows.items())))
+            self._rows.update(rows)
+            self._live.update(rows)
+        self.pool.acknowledge(leaves)
+
+    def _settle_rows(self, drops: Iterable[Drop], height: int, *, everything: bool) -> None:
+        """Decide what happens to the disk copy of each statement that has left the pool.
+
+        It is deleted, kept for a retry at the next tip, or kept in case of a reorganisation. Copies of the
+        last kind are reconsidered only if `everything` is set.
+        """
+        reasons = {drop.leaf: drop.code for drop in drops if drop.leaf in self._rows}
+        gone = set()
+        for leaf in set(self._rows) if everything else {*self._live, *self._parked}:
+            if leaf in self.pool:
+                self._buried.pop(leaf, None)
+                self._parked.pop(leaf, None)
+                self._live.add(leaf)
+                continue
+            self._live.discard(leaf)
+            code = reasons.get(leaf, CONFIRMED)
+            if code in PARKED:
+                self._buried.pop(leaf, None)
+                self._parked.setdefault(leaf, height)
+            else:
+                self._parked.pop(leaf, None)
+                self._buried.setdefault(leaf, height)
+            if code == EXPIRED:
+                gone.add(leaf)
+        self._delete(gone | self._due_for_deletion(height))
+
+    def _due_for_deletion(self, height: int) -> set[bytes]:
+        """Return the leaf hashes of stored statements that left the pool long enough ago to be deleted.
+
+        Nothing is returned until the oldest is several blocks overdue, so that one transaction deletes many.
+        The search relies on the entries being ordered by height, which holds except after a reorganisation.
+        """
+        tables = [table for table in (self._buried, self._parked) if table]
+        if all(
+            next(iter(table.values())) + KEEP_ROWS_BLOCKS + SPARE_ROWS_BLOCKS > height for table in tables
+        ):
+            return set()
+        return {
+            leaf
+            for table in tables
+            for leaf, _ in takewhile(lambda row: row[1] + KEEP_ROWS_BLOCKS <= height, table.items())
+        }
+
+    def _delete(self, leaves: set[bytes]) -> None:
+        def remove(writer: Writer) -> None:
+            for leaf in leaves:
+                writer.delete(Table.MEMPOOL, leaf)
+
+        if leaves:
+            self._store.transact(remove)
+            self._rows -= leaves
+            self._live -= leaves
+            for leaf in leaves:
+                self._buried.pop(leaf, None)
+                self._parked.pop(leaf, None)
+
+    def _read(self, leaves: Iterable[bytes]) -> list[Statement]:
+        """Load stored statements by leaf hash, sorted by sequence number."""
+        with self._store.read() as reader:
+            values = [value for leaf in leaves if (value := reader.get(Table.MEMPOOL, leaf)) is not None]
+        return sorted((Statement.decode(value) for value in values), key=lambda item: item.sequence)
+
+    def _reload(self) -> None:
+        with self._store.read() as reader:
+            rows = list(reader.scan(Table.MEMPOOL))
+            left = _left_branch(reader, self._read_block)
+        statements = []
+        damaged = set()
+        for leaf, value in rows:
+            try:
+                statements.append(Statement.decode(value))
+            except DecodeError:
+                damaged.add(leaf)
+        self._rows = {leaf for leaf, _ in rows}
+        self._delete(damaged)
+        statements.sort(key=lambda item: item.sequence)
+        with self.open_tip() as tip:
+            drops = self.pool.on_update(connected=(), disconnected=left, tip=tip)
+            drops += self.pool.restore(statements, tip)
+            height = tip.height
+        self._settle_rows(drops, height, everything=True)
+        self._persist(self.pool.leaves())
+        self._forget_left_tip()
+
+    def _forget_left_tip(self) -> None:
+        """Delete the store's note that a deep reorganisation has left statements for the mempool to recover."""
+        with self._store.read() as reader:
+            marked = reader.get(Table.META, LEFT_TIP_KEY) is not None
+        if marked:
+            self._store.transact(lambda writer: writer.delete(Table.META, LEFT_TIP_KEY))
+
+    def _read_block(self, block_hash: bytes) -> Block:
+        with self._store.read() as reader:
+            return stored_block(reader, block_hash)
+
+
+def _left_branch(reader: Reader, read: ReadBlock) -> tuple[Block, ...]:
+    """Return the blocks that a deep reorganisation disconnected, so that their statements can be recovered.
+
+    The result is empty unless the node stopped between that reorganisation and the mempool's update.
+    """
+    chain, blocks = ChainReader(reader), list[Block]()
+    block_hash = reader.get(Table.META, LEFT_TIP_KEY)
+    while block_hash is not None and reader.get(Table.BODIES, block_hash) is not None:
+        sealed = chain.sealed_header(block_hash)
+        if sealed is None or chain.block_hash(sealed.height) == block_hash:
+            break
+        blocks.append(StoredBlock(sealed, read))
+        block_hash = sealed.header.previous
+    return tuple(blocks)

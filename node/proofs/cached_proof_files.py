@@ -1,0 +1,84 @@
+"""Builds proof files quickly, by reusing the bytes that are the same for all images of a batch.
+
+Those bytes are cached until the tip changes. `evidence` and `checkpoint_chain` collect the contents.
+"""
+
+from __future__ import annotations
+
+from ...consensus.audit.proof_file_format import Evidence, RecordProof
+from ...consensus.base.encoding import pack
+from ...consensus.base.kv import StateReader
+from ..index.chain_index import ChainReader, RecordPlace
+from .batch_cache import BatchCache, CachedBatch, SharedProofParts
+from .checkpoint_chain import LinkProver
+from .errors import EvidenceUnavailable
+from .evidence_collector import collect_evidence, collect_linked_evidence, prove_counts
+
+
+class ProofFiles:
+    """Builds proof files, with a cache of their shared parts. Thread-safe."""
+
+    def __init__(self, links: LinkProver | None = None, batches: BatchCache | None = None) -> None:
+        """`links` supplies checkpoint proofs and `batches` caches decoded batches. By default, both are created."""
+        self._links = links or LinkProver()
+        self._batches = batches or BatchCache()
+
+    def prove(self, chain: ChainReader, place: RecordPlace, *, linked: bool) -> bytes:
+        """Return the proof file for the image registered at `place`.
+
+        The proof leads to the tip. With `linked`, it leads to the newest checkpoint instead, if the image was
+        registered by then, and includes the checkpoints from the genesis to that one.
+
+        Raises:
+            EvidenceUnavailable: no record is there, or its block's body was pruned.
+        """
+        opened = self._batches.open(chain, place.place)
+        if opened is None or place.record >= len(opened.records):
+            raise EvidenceUnavailable(f"a record at {place}")
+        assembled = self._assemble(chain, opened, place.record, linked=linked)
+        if assembled is not None:
+            return assembled
+        found, is_cacheable = self._links.newest(chain, place.height) if linked else (None, True)
+        evidence = (
+            collect_evidence(chain, place) if found is None else collect_linked_evidence(chain, place, *found)
+        )
+        if is_cacheable and place.record not in opened.named:
+            opened.around[linked] = _around(evidence)
+            self._batches.keep(place.place, opened)
+        return evidence.encode()
+
+    def at_hand(self, chain: ChainReader, place: RecordPlace, *, linked: bool) -> bytes | None:
+        """Return a record's proof file if it can be assembled from cached parts, otherwise None."""
+        opened = self._batches.at_hand(chain, place.place)
+        return None if opened is None else self._assemble(chain, opened, place.record, linked=linked)
+
+    def _assemble(self, chain: ChainReader, opened: CachedBatch, index: int, *, linked: bool) -> bytes | None:
+        """Assemble the proof file for record `index` of a batch from the parts cached in `opened`.
+
+        `linked` selects the variant with a checkpoint chain. Returns None if the parts are not cached or do
+        not apply to this record.
+        """
+        around = None if index in opened.named else opened.around.get(linked)
+        if around is None:
+            return None
+        counts = b""
+        if around.counted_at is not None:
+            state = self._state(chain, around.counted_at)
+            if state is None:
+                return None
+            pixel_hash = opened.records[index].pixel_hash
+            counts = pack(prove_counts(state, opened.statement.id, index, pixel_hash).values())
+        record = RecordProof(record=opened.records.raw(index), index=index, path=opened.tree.prove(index))
+        return around.before + pack(record.values()) + around.after + counts
+
+    def _state(self, chain: ChainReader, block_hash: bytes) -> StateReader | None:
+        """Return the state after `block_hash` if that is the tip or the cached newest checkpoint, otherwise None."""
+        if block_hash == chain.tip_hash():
+            return chain.reader
+        return self._links.state_at_hand(chain, block_hash)
+
+
+def _around(evidence: Evidence) -> SharedProofParts:
+    before, after = evidence.around_record()
+    counted_at = None if evidence.counts is None else evidence.anchor.hash
+    return SharedProofParts(before=before, after=after, counted_at=counted_at)

@@ -1,0 +1,153 @@
+"""Maintains the list of the *runs* that make up the index of registered images.
+
+A run is a sorted list of the image hashes in a range of blocks. Each block with images appends a run of level
+0. Whenever the last `FAN` runs have the same level and few enough rows in total, they are merged into one run
+of the next level. The list thus depends only on how many images each block of the active chain has. Entries
+of merged runs are kept, so that disconnecting a block can undo a merge exactly. Protocol version 2 commits to
+these runs and defines the merge rule.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from ....consensus import pixel_hash_index as rules
+from ..errors import StoreError, describe_damage
+from ..interface import Reader, Writer
+from ..schema import Table, height_key, prefix_stop
+
+FAN: Final = rules.MERGE_FAN_IN
+MAX_RUN_ROWS: Final = rules.MAX_RUN_ROWS
+is_due = rules.is_merge_due
+"""Alias of the consensus rule for when runs are merged, kept for programs written for release 0.1.0."""
+
+LIVE: Final = b"\x00"
+"""First byte of the store keys that list the image index's current runs. The run's first height follows."""
+MERGED: Final = b"\x01"
+"""First byte of the store keys that remember runs which were merged into larger ones.
+
+The run's level (how many rounds of merging produced it) and its first height follow.
+"""
+
+_VALUE: Final = struct.Struct(">BQQ")
+_LIVE_KEY_BYTES: Final = 9
+_MERGED_KEY_BYTES: Final = 10
+
+
+class RunsDamaged(StoreError):
+    """The record index is damaged."""
+
+    code = "store-damaged"
+
+    def __init__(self, place: str, *, expected: str, got: str) -> None:
+        super().__init__(
+            f"{describe_damage(place, expected, got)}; restore a backup, or run 'facechain db reindex'"
+        )
+
+
+class DirectoryRun(rules.Run):
+    """Describes one run of the image index: a sorted list of the image hashes in a range of blocks.
+
+    One description serves both the table of pixel hashes and the table of file hashes.
+    """
+
+    __slots__ = ()
+
+    @property
+    def live_key(self) -> bytes:
+        """The store key under which this run is listed until it is merged into a larger one."""
+        return LIVE + height_key(self.first)
+
+    @property
+    def merged_key(self) -> bytes:
+        """Key of this run's directory row after it was merged into a larger run."""
+        return MERGED + bytes([self.level]) + height_key(self.first)
+
+    def encode(self) -> bytes:
+        """Encode the run's description for the store: merge level u8, last height u64, number of rows u64.
+
+        The first height is part of the key instead.
+        """
+        return _VALUE.pack(self.level, self.last, self.rows)
+
+    @classmethod
+    def decode(cls, key: bytes, value: bytes) -> DirectoryRun:
+        """Decode a run's description from its key and value in the store. Raises RunsDamaged."""
+        if len(value) != _VALUE.size or len(key) not in {_LIVE_KEY_BYTES, _MERGED_KEY_BYTES}:
+            raise RunsDamaged(
+                f"run {key.hex()}", expected=f"{_VALUE.size} bytes under a key of a run", got=value.hex()
+            )
+        level, last, rows = _VALUE.unpack(value)
+        return cls(level=level, first=int.from_bytes(key[-8:], "big"), last=last, rows=rows)
+
+
+def directory_of(leaves: Iterable[DirectoryRun]) -> list[tuple[bytes, bytes]]:
+    """Compute from scratch the (key, value) rows that list the image index's runs, sorted by key.
+
+    `leaves` has one run for each block with images, oldest first. They are merged as they would be if the
+    blocks were connected one by one.
+    """
+    live: list[DirectoryRun] = []
+    rows: dict[bytes, bytes] = {}
+    for leaf in leaves:
+        live.append(leaf)
+        while rules.is_merge_due(group := live[-rules.MERGE_FAN_IN :]):
+            rows.update((run.merged_key, run.encode()) for run in group)
+            live[-rules.MERGE_FAN_IN :] = [DirectoryRun.over(group)]
+    rows.update((run.live_key, run.encode()) for run in live)
+    return sorted(rows.items())
+
+
+def live_runs(reader: Reader) -> list[DirectoryRun]:
+    """Return the sorted runs that the image index currently consists of, oldest first."""
+    return [
+        DirectoryRun.decode(key, value) for key, value in reader.scan(Table.RUNS, start=LIVE, stop=MERGED)
+    ]
+
+
+def newest_runs(reader: Reader, count: int) -> list[DirectoryRun]:
+    """Return the newest `count` of the sorted runs that the image index consists of, oldest first."""
+    rows = reader.scan(Table.RUNS, start=LIVE, stop=MERGED, reverse=True, limit=count)
+    return [DirectoryRun.decode(key, value) for key, value in rows][::-1]
+
+
+def due_runs(reader: Reader) -> list[DirectoryRun]:
+    """Return the newest runs, oldest first, if they are due to be merged. Otherwise return an empty list."""
+    group = newest_runs(reader, rules.MERGE_FAN_IN)
+    return group if rules.is_merge_due(group) else []
+
+
+def put_live(writer: Writer, run: DirectoryRun) -> None:
+    """Add a sorted run to the record index's list of live (not yet merged) runs."""
+    writer.put(Table.RUNS, run.live_key, run.encode())
+
+
+def put_merged(writer: Writer, group: Sequence[DirectoryRun]) -> DirectoryRun:
+    """Update the image index's list of runs to show those in `group` as merged into one, and return that run."""
+    for run in group:
+        writer.delete(Table.RUNS, run.live_key)
+        writer.put(Table.RUNS, run.merged_key, run.encode())
+    whole = DirectoryRun.over(group)
+    put_live(writer, whole)
+    return whole
+
+
+def take_parts(writer: Writer, whole: DirectoryRun) -> list[DirectoryRun]:
+    """Update the image index's list of runs to undo the merge that produced `whole`.
+
+    Returns the runs that it was made of, oldest first. Their rows are not moved. Raises RunsDamaged.
+    """
+    prefix = MERGED + bytes([whole.level - 1])
+    rows = writer.scan(
+        Table.RUNS, start=prefix + height_key(whole.first), stop=prefix_stop(prefix), limit=rules.MERGE_FAN_IN
+    )
+    parts = [DirectoryRun.decode(key, value) for key, value in rows]
+    if not parts or DirectoryRun.over(parts) != whole:
+        raise RunsDamaged(f"parts of the {whole}", expected=str(whole), got=f"{len(parts)} others")
+    writer.delete(Table.RUNS, whole.live_key)
+    for part in parts:
+        writer.delete(Table.RUNS, part.merged_key)
+        put_live(writer, part)
+    return parts

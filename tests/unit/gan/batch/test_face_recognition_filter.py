@@ -1,0 +1,65 @@
+"""The release filter by face embedding, on faces of the embedded generator that stand in for people."""
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+from click.testing import CliRunner
+
+from facechain.cli.production.produce import produce
+from facechain.gan.batch.build_release_filter import calibrate_filter
+from facechain.gan.batch.face_recognition_filter import choose_framing
+from facechain.gan.data.datasets import split_by_identity
+from facechain.gan.errors import FilterError
+from facechain.gan.faces.generation import Renderer
+from facechain.gan.faces.load_generator import open_generator
+from facechain.gan.model.face_embedding import CELEBA_CROP, WHOLE_IMAGE
+from support.faces import made_faces
+
+AROUND = np.ones((32, 32), dtype=bool)
+AROUND[8:, 4:29] = False
+
+
+def elsewhere(images, seed):
+    """The same faces with other surroundings and in less light."""
+    others = made_faces(people=len(images), per_person=1, side=32, seed=seed).images
+    return np.where(AROUND[:, :, None], others, images * 0.8).astype(np.uint8)
+
+
+@pytest.fixture(scope="module")
+def people(cpu):
+    """210 people, of whom the first 16 have a second photograph."""
+    renderer = Renderer(open_generator(None)[0], seed=bytes(32), device=cpu)
+    images = np.stack([pixels for _, pixels in renderer.render(range(210))])
+    names = tuple(f"person_{number}" for number in (*range(210), *range(16)))
+    faces = made_faces(people=len(names), per_person=1)
+    return replace(faces, images=np.concatenate([images, elsewhere(images[:16], 1)]), identities=names)
+
+
+def test_a_training_person_is_rejected_in_another_photograph(people):
+    release = calibrate_filter(people, holdout_share=0.5, false_match_rate=1e-4, kind="face")
+    training, held_out = split_by_identity(people, holdout_share=0.5)
+    assert release.check(elsewhere(training.images[:16], 2)).accepted.mean() < 0.2
+    assert release.check(held_out.images[:16]).accepted.mean() > 0.8
+    facts = release.facts()
+    assert (release.name, facts["framing"]) == ("top-1-face-similarity", CELEBA_CROP.name)
+    assert (facts["references"], facts["impostor_pairs"]) == (len(training), len(training) * len(held_out))
+    assert facts["false_match_rate"] <= 1e-4
+    assert all(
+        isinstance(value, int | float | str) and "person_" not in str(value) for value in facts.values()
+    )
+
+
+def test_tight_crops_are_not_cropped_again(people):
+    tight = people.images[:12, 9:, 5:28]
+    covered = tight.copy()
+    covered[:, 13:] = 128  # what a second crop would keep is mostly hidden
+    pairs = replace(people, images=np.concatenate([tight, covered]), identities=people.identities[:12] * 2)
+    assert choose_framing(pairs) is WHOLE_IMAGE
+
+
+def test_the_filter_needs_reference_faces_with_several_images_of_a_person(tmp_path):
+    with pytest.raises(FilterError, match="two images"):
+        choose_framing(made_faces(people=30, per_person=1))
+    done = CliRunner().invoke(produce, ["--filter", "face", "--no-submit", "--out", str(tmp_path / "batch")])
+    assert "no faces to compare with" in str(done.exception)
