@@ -128,7 +128,7 @@ def _feature_distance(fake: list[Tensor], real: list[Tensor]) -> Tensor:
 def _grid_pattern(faces: Tensor) -> Tensor:
     """Measure the checkerboard that enlarging leaves: the roughness of the mean of neighbouring tiles of 6 x 6 pixels."""
     tiles = functional.pixel_shuffle(functional.avg_pool2d(functional.pixel_unshuffle(faces, 6), 4), 6)
-    tiles = tiles.unflatten(3, (-1, 6)).unflatten(2, (-1, 6))
+    tiles = tiles.reshape(*tiles.shape[:2], -1, 6, tiles.shape[3] // 6, 6)
     return tiles.diff(n=2, dim=3).abs().mean() + tiles.diff(n=2, dim=5).abs().mean()
 
 

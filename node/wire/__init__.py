@@ -11,7 +11,7 @@ validated. Instead, both sides sign a handshake that includes the hash of the se
 exposes a man in the middle (:mod:`.handshake`).
 
 One table, `messages.MESSAGES`, gives each message type its size limit, rate limit and valid replies.
-:mod:`.session` checks each frame against it before parsing, and rejects replies that were not requested. All
+:mod:`.session_rules` checks each frame against it before parsing, and rejects replies that were not requested. All
 queues are bounded and every wait has a deadline (:mod:`.connection`, :mod:`.limits`).
 
 This package delivers well-formed messages from authenticated peers. It does not interpret them, choose peers

@@ -1,6 +1,6 @@
 """The messages that peers exchange, and `MESSAGES`, the table of each type's number, limits and replies.
 
-:mod:`.codec` encodes them, and :mod:`.handshake` and :mod:`.session` enforce their order. Headers and
+:mod:`.codec` encodes them, and :mod:`.handshake` and :mod:`.session_rules` enforce their order. Headers and
 statements are opaque bytes here, which higher layers decode and validate. A *leaf* is the hash that
 identifies a signed statement, and is also its leaf in the Merkle tree of a block's body.
 """
