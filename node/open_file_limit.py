@@ -6,7 +6,7 @@ import resource
 from typing import Final
 
 WANTED: Final = 65_536
-"""The limit of open files that a node requests, or the system's hard limit if that is lower."""
+"""How many open files a node asks to be allowed. It asks for the system's hard limit instead if that is lower."""
 
 RESERVED_DESCRIPTORS: Final = 192
 """File descriptors reserved for the store, logs, miners, peers and health checks, and so not given to the API."""

@@ -60,7 +60,10 @@ def detect_each(
     api: str,
     data_dir: DataDir,
 ) -> None:
-    """Run detection on each image and pass each result to the callback `tell`. Kept for compatibility."""
+    """Check each image for signs that it is AI-generated, and pass each result to the callback `tell`.
+
+    This function is kept for compatibility.
+    """
     with node_client(api, data_dir, trust_network) as node:
         for item in node.detect_many(given, roots=roots, trustmarks=trustmarks):
             tell(item)

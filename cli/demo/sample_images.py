@@ -33,11 +33,11 @@ class DemoBatch:
 
     @property
     def clusters(self) -> int:
-        """The number of distinct clusters among the batch's images."""
+        """The number of clusters (groups of similar faces) that the batch's images belong to."""
         return len({record.cluster for record in self.records})
 
     def one_of_each_cluster(self) -> tuple[Record, ...]:
-        """Return the first record of each cluster, ordered by cluster number."""
+        """Return the ledger record of the first image in each cluster of similar faces, ordered by cluster number."""
         first = {record.cluster: record for record in reversed(self.records)}
         return tuple(first[cluster] for cluster in sorted(first))
 
@@ -97,7 +97,10 @@ def write_noise(target: Path, *, width: int, height: int) -> None:
 
 
 def write_sheet(target: Path, registered: DemoBatch, files: Mapping[bytes, Path]) -> int:
-    """Write a contact sheet with one face per cluster, labelled with block and hash. Return the number of faces."""
+    """Write an overview image with one face from each cluster of similar faces. Return the number of faces.
+
+    Each face is labelled with its block height and pixel hash.
+    """
     import numpy as np
     from PIL import Image
 

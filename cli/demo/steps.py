@@ -35,7 +35,7 @@ NODES: Final = 4
 IMAGES: Final = 1_000
 CLUSTERS: Final = 125
 BLOCKS_WHILE_DOWN: Final = 3
-"""The number of blocks that are mined while the killed validator is down."""
+"""How many blocks are mined between killing a node and restarting it, in the demo's test of crash recovery."""
 PRODUCE_SECONDS: Final = 240.0
 AUDIT_SECONDS: Final = 60.0
 AGREE_SECONDS: Final = 60.0
@@ -89,7 +89,7 @@ class Demonstration:
     """One run of the demo. `run` raises at the first step that fails, and `end` cleans up."""
 
     def __init__(self, *, root: Path, sheet: Path) -> None:
-        """`root` is an empty working folder, and `sheet` is the path for the contact sheet."""
+        """`root` is an empty working folder. `sheet` is where to write the overview image of registered faces."""
         self.root = root
         self.sheet = sheet
         self.outcome = DemoOutcome()
@@ -120,7 +120,10 @@ class Demonstration:
         self.say(f"6/6 contact sheet of {faces} faces with block and hash: {self.sheet}")
 
     def end(self, *, keep: bool) -> None:
-        """Stop the nodes and delete the working folder, unless `keep` is set. Record the total time."""
+        """Finish the demo: stop the nodes, delete the working folder and record the total time.
+
+        With `keep`, nodes that were started keep running, and their folder is kept.
+        """
         try:
             if keep and self._network is not None:
                 say(

@@ -47,7 +47,8 @@ def audit_many(
     """Audit every image that `subjects` name, print or save the results, and return the most severe exit code.
 
     Raises:
-        CommandError: a request failed, or `out` has unrelated content. Results already written are kept.
+        CommandError: a request failed, or the output file `out` already contains something other than audit
+            results. Results already written are kept.
     """
     from ...node.client.auditing.bulk import audit_each
     from ...node.client.base.api_tokens import ask_node

@@ -24,7 +24,10 @@ _TRAINING_DETAILS_MAX: Final = 3
 """The text output lists a model's training settings only if there are at most this many."""
 NONE: Final = "none"
 NONE_SHOWN: Final = "none shown"
-"""Printed for an empty list of withdrawals or attestations if the node did not prove that the list is complete."""
+"""Printed instead of "none" for a list that is empty, but that the node has not proved to be complete.
+
+This applies to the lists of an image's withdrawals and attestations (signed statements about the image).
+"""
 
 HEADLINES: Final = {
     Result.VERIFIED: "claimed synthetic: registered, verified",
@@ -32,7 +35,7 @@ HEADLINES: Final = {
     Result.NOT_FOUND: "not registered on this network",
     Result.FAILED: "the evidence is not valid",
 }
-"""The one-line summary for each audit result, used if the audit has no more detailed `judgement` to take it from."""
+"""The default one-line summary for each audit result. An audit with a `judgement` uses the summary in that."""
 
 _VERIFIED: Final = re.compile(
     f"(?P<claim>claimed synthetic|{REPLACED_FACES})(?P<reproduced> and reproduced [^:]+)?: registered, verified"

@@ -24,7 +24,7 @@ def detection_json(item: Detected) -> dict[str, Any]:
 
 
 def detection_lines(item: Detected) -> list[str]:
-    """Return one image's detection result as text lines, with a table row for each signal."""
+    """Return one image's detection result as text lines, with a table row for each check, such as the watermark."""
     if item.found is None:
         return [_line(item)]
     verdict = item.found

@@ -123,7 +123,10 @@ class _RenderingWorker:
         self._filter = work.make_filter() if work.make_filter is not None else None
 
     def __call__(self, rows: Rows) -> Rows:
-        """Render and filter the micro-batches whose numbers are in `rows["block"]`."""
+        """Render the small groups of faces (micro-batches) whose numbers are in `rows["block"]`.
+
+        Return those numbers, the images, and whether the release filter accepts each image.
+        """
         images = np.stack([self._renderer.render_micro_batch(int(block)) for block in rows["block"]])
         accepted = np.stack([apply_release_filter(self._filter, part) for part in images])
         return {"block": rows["block"], "images": images, "accepted": accepted}

@@ -56,7 +56,10 @@ class IdentityResolver:
         self._tables: list[TableValues[str]] = []
 
     def take(self, file: File) -> bool:
-        """Read `file` if its name is that of an identity table. Return False for any other file."""
+        """Read `file` if it is named like a table of who is in each image: `labels.csv` or CelebA's identity list.
+
+        Return False for any other file.
+        """
         name = PurePosixPath(file.path).name
         if _CELEBA.fullmatch(name):
             lines = read_text(file, MAX_LIST_BYTES).splitlines()

@@ -1,7 +1,10 @@
-"""The classifier: a compact residual trunk to 512 features, then the paper's head.
+"""Defines the neural network that classifies facial expressions.
 
-Head as in the paper: features → convolution module → average pool 2x2 → dropout → two fully connected layers →
-softmax (in `predict`). The trunk is ours: the paper reads features of its generator, which a photograph has not.
+A small residual network (the trunk) computes 512 features. The layers after it follow the PPSA-GAN paper:
+convolution module → average pool 2x2 → dropout → two fully connected layers → softmax (in `predict`).
+
+The paper has no trunk and takes the features from its generator. That would not work for photographs, which
+no generator made.
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ MAX_MEMBERS = 8
 
 
 class ClassifierBlock(nn.Module):
-    """Two 3x3 convolutions with batch normalisation, added to a shortcut (He et al. 2016, shortcut "ResNet-D")."""
+    """A residual block (He et al. 2016): two 3x3 convolutions with batch normalisation, plus a ResNet-D shortcut."""
 
     def __init__(self, channels: int, width: int, *, stride: int) -> None:
         super().__init__()
@@ -40,11 +43,13 @@ class ClassifierBlock(nn.Module):
 
 
 class ExpressionClassifier(nn.Module):
-    """Maps standardised greyscale images (N, 1, view, view) to the logits (N, 7) of the expressions.
+    """Maps standardised, square greyscale images (N, 1, side, side) to the logits (N, 7) of seven expressions.
 
-    The pooling is 2x2 for inputs of the configured side. The smaller inputs of early training are pooled to
-    the same size. `partners` holds the other members of an ensemble, which are saved with this network and
-    averaged by `predict`.
+    For images of the configured size, the last feature map is average-pooled 2x2. Early training uses smaller
+    images, whose feature maps are pooled to the same output size.
+
+    `partners` holds the other networks of an ensemble. They are saved with this network, and `predict`
+    averages the results of all of them.
     """
 
     def __init__(self, config: ClassifierConfig) -> None:

@@ -31,7 +31,7 @@ RECORDS_BYTES_MAX: Final = DOCUMENT_BYTES_MAX
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SubmittedPart:
-    """One batch statement from a submission receipt, with its number of images and its block height."""
+    """One of the signed statements that register a batch's images, with its image count and block height."""
 
     images: int
     statement: str
@@ -91,7 +91,10 @@ def provenance_rows(
     stages: Sequence[StageRecord],
     anchored: Mapping[str, Mapping[str, Any]],
 ) -> tuple[tuple[str, str], ...]:
-    """Return the provenance of the batch's first image as table rows, from its pixels to the data set (figure 11)."""
+    """Return table rows that trace the batch's first image from its pixels back to the training data set.
+
+    The table corresponds to figure 11 of the PPSA-GAN paper.
+    """
     records = read_records(folder)
     part = _part_of(0, parts)
     if not len(records) or part is None:
@@ -114,10 +117,10 @@ def provenance_rows(
 
 
 def expressions(folder: Path) -> Distribution | None:
-    """Summarise the batch folder's predicted expressions, or return None if it has none.
+    """Summarise the facial expressions predicted for a batch folder, or return None if it has no predictions.
 
     Raises:
-        DatasetError: the file describes other images.
+        DatasetError: the stored predictions are for other images than those in the folder.
     """
     if not (folder / EXPRESSIONS_FILE).is_file():
         return None
@@ -136,7 +139,7 @@ def _height(item: Mapping[str, Any]) -> str:
 
 
 def read_records(folder: Path) -> Records:
-    """Return the batch's records, in order."""
+    """Read the ledger record (hashes, number and cluster) of each image in a batch folder, in order."""
     return Records(read_bounded(folder / RECORDS_FILE, RECORDS_BYTES_MAX))
 
 

@@ -8,7 +8,7 @@ from typing import Final
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PaperClaim:
-    """One statement of the paper."""
+    """One claim of the PPSA-GAN paper, which the report compares with this run's measurements."""
 
     topic: str
     paper: str

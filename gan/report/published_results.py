@@ -74,6 +74,6 @@ PUBLISHED: Final = (
 )
 """Published scores of other generators, for comparison with the PPSA-GAN paper.
 
-Three of them have an FID on CelebA that is six times lower than the paper's. Three differentially private
-ones also have a lower FID.
+On CelebA, three of these generators have an FID six times lower (better) than the paper's. Three generators
+trained with differential privacy also have a lower FID than the paper's.
 """

@@ -21,7 +21,7 @@ SCALE_FLOOR = 0.3
 This share of the median of all features' standard deviations is added to each divisor.
 """
 SCALE_MIN = 0.01
-"""The smallest divisor when features are standardised, for the case that almost none of them vary."""
+"""Lower limit for the divisor that standardises a feature. It matters if almost all features are constant."""
 MEAN_IMAGES = 128
 COVARIANCE_IMAGES = 512
 """Number of recent generated images over which the running feature covariance is averaged.
@@ -41,9 +41,12 @@ class RealMoments:
 
     centre: Tensor
     scale: Tensor
-    """`centre` and `scale`, each of shape (D,), standardise the features."""
+    """The divisor of each feature, with shape (D,). Features are standardised as `(features - centre) / scale`."""
     axes: Tensor
-    """The real features' A leading principal axes, as orthonormal columns (D, A)."""
+    """The directions in which the real faces' features vary most (principal axes), as orthonormal columns.
+
+    The shape is (D, A), for D features and A axes.
+    """
     damping: Tensor
     """Scale factors (A,) for the principal axes. Without them, the few largest axes would dominate the loss."""
     deviations: Tensor

@@ -40,9 +40,10 @@ class _JpegTrial:
     errors: float = 0.22
     """The maximum fraction of the watermark's coded bits that may be wrong in the test JPEG copy."""
     agreement: float = 6.0
-    """How clearly the watermark's fixed synchronisation pattern must show in the test copy, in standard deviations.
+    """How clearly the watermark's synchronisation pattern must stand out in the test copy, in standard deviations.
 
-    A cropped copy needs a higher value, because the reader must search for the pattern's position.
+    The reader uses this fixed pattern to locate the watermark. A test with a cropped copy needs a higher
+    limit, because the reader must then search for the position.
     """
     amplitude: float = 0.0
     """The minimum mean strength that the watermark's wave pattern must keep in the test copy.
@@ -83,9 +84,10 @@ FLAT_TRIALS: Final = (
     _JpegTrial(quality=75, reduction=2),
 )
 FLAT_TRIAL_PIXELS: Final = 2**20
-"""Images are scaled down to at most this many pixels before JPEG copies test the watermark.
+"""The largest size, in pixels, at which a watermark that was weakened in flat regions is tested against JPEG.
 
-At this size, JPEG harms the watermark more than in a larger image.
+Larger images are scaled down for the test. That makes it stricter, because JPEG harms the watermark more in a
+smaller image.
 """
 
 STRONGEST: Final = 30.0
@@ -96,10 +98,11 @@ SIMILARITY_FLOOR: Final = 58.5
 MARGIN: Final = 0.1
 """The watermark is also optimised for a copy of the image with this fraction cropped off each side."""
 LONGEST_PUSH: Final = 3.0
-"""Limits how much embedding may change any one of the waves that make up the watermark pattern.
+"""The most that embedding may add to one wave of the watermark pattern, as a multiple of the target amplitude.
 
-The limit is this many times the amplitude that all waves should reach. If the image's own content opposes a
-wave so much that more is needed, its bit may stay wrong, and error correction repairs it.
+Each wave carries a bit in its sign, and embedding pushes all waves towards one target amplitude. If the
+image's own content opposes a wave too strongly, that wave's bit may stay wrong. Error correction then repairs
+it.
 """
 
 Numbers = NDArray[np.float32]
@@ -259,9 +262,10 @@ class _HostImage:
         return self._wrong_signs(carriers)
 
     def may_outlast(self, mark: LumaPlane, trial: _JpegTrial) -> bool:
-        """Return whether the watermark pattern `mark` meets the limits of a JPEG test even before compression.
+        """Return whether the watermark pattern `mark` meets the error limits of `trial` without any JPEG compression.
 
-        This is a cheap filter before `outlasts`; most images already fail here.
+        This cheap check comes before the real JPEG test in `outlasts`. For most images it already fails,
+        which saves that test.
         """
         carriers = _carriers(normalized_detail(self.light + mark)[0], self.tile, trial.margin)
         return self._passes(carriers, trial)

@@ -23,7 +23,7 @@ class Listeners(Generic[P]):
         self._what = what
         self._subscribed: list[Callable[P, None]] = []
         self.slot: Callable[P, None] | None = None
-        """One extra callback, set through a :class:`ListenerSlot` and called last."""
+        """The callback that was registered by assignment (see :class:`ListenerSlot`). It runs after the subscribers."""
 
     def subscribe(self, listener: Callable[P, None]) -> None:
         """Call `listener` at every event from now on."""

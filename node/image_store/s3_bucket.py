@@ -1,4 +1,6 @@
-"""Reads and writes image files in S3-compatible storage through s3fs, named `HEX[0:2]/HEX` by their SHA-256.
+"""Reads and writes image files in S3-compatible storage, through s3fs.
+
+Each file is stored as `HEX[0:2]/HEX`, where HEX is its SHA-256.
 
 Any server or network failure raises `StorageUnavailable` and is never mistaken for a missing file. After a
 failure, calls fail immediately until `probe` succeeds, so that an outage does not tie up the node's threads.

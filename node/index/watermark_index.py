@@ -18,14 +18,18 @@ from ...media.watermark.registration_code import COMMITMENT_BYTES, split_code
 from .chain_index import ChainReader, Place
 
 INDEX_AT: Final = 64
-"""Where an image's number, as assigned by its generator, starts in the image's record: after two hashes."""
+"""Byte offset, in an image's ledger record, of the number that the generator gave it. Two hashes come first."""
 INDEX_BYTES: Final = 4
 ANY_INDEX: Final = (0, 2**32 - 1)
 
 
 @dataclass(frozen=True, slots=True)
 class _SeededBatch:
-    """What the index keeps about a batch that watermarks can point to, because it commits to a generator seed."""
+    """The index entry of one batch.
+
+    Only batches that registered a hash of their generator seed are indexed, because a watermark identifies
+    its batch by that hash.
+    """
 
     place: Place
     block_hash: bytes

@@ -74,7 +74,7 @@ class ChainBridge:
         perform: Callable[[Iterable[Action]], None],
         clock_ms: Callable[[], int],
     ) -> None:
-        """`perform` carries out the actions that the protocol state machines return."""
+        """`perform` carries out the actions, such as sending a message, that block sync and statement relay ask for."""
         self._runner = runner
         self._recent = recent
         self._sync = sync

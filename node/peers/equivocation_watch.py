@@ -52,7 +52,7 @@ class EquivocationWatch:
         return self._chain.tree.tip.height + 1
 
     def on_block(self, block_hash: bytes) -> None:
-        """Check whether the key that signed a block mined by this node has signed another block with the same parent."""
+        """Check a block that this node has mined for double signing: two blocks with the same parent and signer."""
         node = self._chain.tree.get(block_hash)
         if node is not None:
             self.found.on_header(node, self._now_ms())

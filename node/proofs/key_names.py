@@ -42,7 +42,11 @@ def names_of(chain: ChainReader, state: StateView) -> dict[bytes, str]:
 
 
 def naming_statements(chain: ChainReader, state: StateView, key: bytes) -> tuple[PlacedStatement, ...]:
-    """Return the proposal that gave a key its newest name, and its approvals; nothing for a key without a name."""
+    """Return the statements that prove a key's display name, or () if the key has no name.
+
+    They are the role proposal that gave the key its newest name, and the administrators' approvals of that
+    proposal.
+    """
     own = tuple(_namings(chain, state, key))
     if not own or key not in names_of(chain, state):
         return ()
@@ -57,7 +61,7 @@ def naming_statements(chain: ChainReader, state: StateView, key: bytes) -> tuple
 
 
 def _namings(chain: ChainReader, state: StateView, key: bytes) -> Iterator[Naming]:
-    """Yield the approved proposals that named `key`, or those of all keys if `key` is empty."""
+    """Yield each approved role proposal that gave `key` a display name. An empty `key` stands for all keys."""
     prefix = proposal_key(b"")
     for row, value in chain.reader.scan(Table.ROLES, start=prefix, stop=prefix_stop(prefix)):
         if key not in value:

@@ -22,7 +22,7 @@ from ..store.schema import Table
 from .errors import EvidenceUnavailable
 
 ROOT_KEY: Final = sparse_merkle.node_key(0, 0)
-"""Key of a sparse Merkle tree's top node, which determines its root."""
+"""The database key of a sparse Merkle tree's top node. That node alone is enough to compute the root hash."""
 
 AUTHORITY_BUCKETS: Final = frozenset(
     {Bucket.ROLES, Bucket.ROLES_TREE, Bucket.META_STATE, Bucket.RECORD_INDEX}
@@ -62,9 +62,10 @@ class SavedPastState:
     changed: dict[tuple[Bucket, bytes], bytes | None]
 
     def on(self, newer: dict[tuple[Bucket, bytes], bytes | None]) -> SavedPastState:
-        """Return this saved state expressed as a difference from a newer tip.
+        """Return a copy of this saved state that can be used after the chain's tip has moved on.
 
-        `newer` has the entries in which the previous tip's state differs from the newer tip's.
+        A saved state holds only the entries that differ from the tip's state. `newer` has the entries that
+        changed between the previous tip and the new one, with their values at the previous tip.
         """
         return SavedPastState(block=self.block, changed={**newer, **self.changed})
 
@@ -96,9 +97,10 @@ class PastState:
     """A partial view of the ledger state after an earlier active block, reached by rewinding from the tip."""
 
     def __init__(self, chain: ChainReader, whole: frozenset[Bucket] = AUTHORITY_BUCKETS) -> None:
-        """Start with the ledger state at the tip of `chain`, which must stay open.
+        """Start with the ledger state at the tip of `chain`. The reader `chain` must stay open.
 
-        Only the tables in `whole` can be read in full at earlier blocks. Of the others, only the roots can.
+        After rewinding, only the tables in `whole` can be read in full. For the other tables, only the roots
+        of their Merkle trees are available.
         """
         self._chain = chain
         self._whole = whole
@@ -137,7 +139,11 @@ class PastState:
         self._at = _RawHeader.of(self._chain, self._at.previous)
 
     def jump(self, mark: SavedPastState) -> None:
-        """Go straight to a saved earlier state instead of undoing blocks. It must be a difference from the same tip."""
+        """Go straight to the saved earlier state `mark`, instead of undoing blocks one by one.
+
+        `mark` holds only differences from a tip's state. That tip must be the one at which this object
+        started.
+        """
         self._at, self.changed = _RawHeader(mark.block.hash, mark.block.encode()), dict(mark.changed)
 
     def get(self, bucket: Bucket, key: bytes, /) -> bytes | None:
@@ -153,7 +159,7 @@ class PastState:
 
 
 def sealed_header(chain: ChainReader, block_hash: bytes | None) -> SealedHeader:
-    """Return a header of the active chain; raises StoreDamaged."""
+    """Return a block's signed header. Raises StoreDamaged if `block_hash` is None or the header is not stored."""
     sealed = None if block_hash is None else chain.sealed_header(block_hash)
     if sealed is None:
         raise StoreDamaged(block_hash or b"", "header")

@@ -23,7 +23,7 @@ class MapIsFull(StoreFull):
 
 
 class LmdbReader:
-    """Reads all buckets through one LMDB transaction."""
+    """Reads the store's tables (buckets) through one LMDB transaction."""
 
     def __init__(
         self, transaction: lmdb.Transaction[bytes], databases: dict[str, lmdb._Database], folder: Path
@@ -70,8 +70,9 @@ class LmdbReader:
     def end(self) -> None:
         """Invalidate this reader and drop its reference to the transaction.
 
-        py-lmdb frees a reader slot only with the transaction object, and a traceback could keep this reader
-        alive for a long time.
+        LMDB has a limited number of slots for readers, and py-lmdb frees one only when the transaction object
+        is destroyed. A traceback that refers to this reader could otherwise keep the slot occupied for a long
+        time.
         """
         self._ended = True
         del self._transaction
@@ -195,7 +196,7 @@ def _seek_from(cursor: lmdb.Cursor[bytes], start: bytes, after: bytes | None) ->
 
 
 def _seek_below(cursor: lmdb.Cursor[bytes], stop: bytes | None) -> bool:
-    """Put the cursor on the last key that is < stop, or on the last of all."""
+    """Move the cursor to the last key below `stop`, and return whether there is one. None means no upper limit."""
     if stop is None:
         return cursor.last()
     if stop == b"":

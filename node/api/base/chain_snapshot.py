@@ -40,7 +40,10 @@ class BlockCounts:
 
 
 class CountsCache:
-    """Caches `BlockCounts` by block hash. Blocks never change, so entries stay valid; the oldest are evicted."""
+    """Caches each block's numbers of statements, images and bytes, by block hash.
+
+    Blocks never change, so entries stay valid. The oldest entries are evicted when the cache is full.
+    """
 
     def __init__(self) -> None:
         self._counts: dict[bytes, BlockCounts] = {}

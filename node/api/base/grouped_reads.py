@@ -50,7 +50,7 @@ class GroupedReads(Generic[Q, A]):
         self._fast_reads = 0
 
     async def ask(self, question: Q) -> A:
-        """Add a query to the next batch, and wait for its result."""
+        """Add a query to the next group of database reads, and wait for its result."""
         loop = asyncio.get_running_loop()
         answer: asyncio.Future[A] = loop.create_future()
         self._waiting.append((question, answer))

@@ -29,7 +29,8 @@ class ClientError(ReportedError):
     def because(self, cause: Any) -> Self:
         """Append the reason why an image or archive was rejected to this error's message, and return this error.
 
-        `cause` is the original exception. Its attributes `expected` and `got` are copied, but not printed.
+        `cause` is the original exception. The expected and the actual value that it reports (`expected`,
+        `got`) are copied to this error, but are not printed.
         """
         self.message += f": {truncate(cause.message, _REASON_CHARACTERS_MAX)}"
         self.expected, self.got = cause.expected, truncate(cause.got, _REASON_CHARACTERS_MAX)

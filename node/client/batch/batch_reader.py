@@ -47,7 +47,7 @@ SIDECARS: Final = frozenset({MANIFEST_FILE, STAGE_FILE, NUMBERING_FILE})
 MANIFEST_BYTES_MAX: Final = 2**28
 """Size limit of manifest.json. A million images take 150 MiB; the file is compared bytewise, not parsed."""
 JSON_BYTES_MAX: Final = 2**23
-"""Size limit of the JSON files that are parsed. The largest valid list of 64 stages takes 5 MiB."""
+"""Size limit of a batch's JSON files that are parsed. The longest valid provenance (64 steps) takes 5 MiB."""
 HASH_BYTES: Final = 32
 MAX_INDEX: Final = 2**32 - 1
 _PRODUCE_AGAIN: Final = "copy or produce the batch again"
@@ -77,7 +77,10 @@ class BatchFolder:
     model: str | None
     clustering: str | None
     filter: str | None
-    """The provenance stage that filtered the images, as its label in this folder or its statement id in hex."""
+    """A reference to the provenance step (stage) that filtered the images, or None.
+
+    It is the label of one of this batch's own stages, or the hex id of a statement that describes the stage.
+    """
     sizes: tuple[SizeRun, ...] = ()
     """The width and height of the images, for each stretch of consecutive images that share them.
 
@@ -97,7 +100,7 @@ class BatchFolder:
     warnings: tuple[str, ...] = ()
     """Warnings to show the user, for example that an image's registration cannot be found by its watermark."""
     source: Source | None = None
-    """The source of the images, if they were given as a list and so cannot be opened through `path`."""
+    """The reader of the images if the caller passed them as a list, which `path` cannot reopen. Otherwise None."""
     marked_model: Model | None = None
     """The generator model that the C2PA manifests of all images name, if the batch does not name one itself."""
     disclosures: tuple[tuple[str, tuple[str, ...]], ...] = ()
@@ -146,10 +149,10 @@ def read_images(
 def read_objects(
     folder: BatchFolder, wanted: frozenset[bytes] | None = None
 ) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the file hash and bytes of each distinct image of a batch, in record order.
+    """Yield the file hash and bytes of each distinct image of a batch, in the batch's order.
 
-    With `wanted`, read only those file hashes. Raise BatchRejected if a file has changed since the batch was
-    read.
+    With `wanted`, read only the files with those hashes. Raise BatchRejected if a file has changed since the
+    batch was read.
     """
     sent: set[bytes] = set()
     known = folder.source
@@ -242,7 +245,10 @@ def _disclosures(source: Source, images: Sequence[ImageFacts]) -> tuple[tuple[st
 
 
 def _with_marked_model(folder: BatchFolder, models: set[Model | None]) -> BatchFolder:
-    """Add a provenance stage for the model that all images' C2PA manifests name, if the batch has no stages yet."""
+    """Give a batch without provenance the generator model that its images' C2PA manifests name.
+
+    `models` has the model named by each image. If they differ, the batch gets a warning instead.
+    """
     model = next(filter(None, models), None)
     if folder.stages or model is None:
         return folder

@@ -64,7 +64,10 @@ class MarkingClient:
         self._lock = threading.Lock()
 
     def open(self) -> Self:
-        """Check the certificate and start delivering in the background. The node need not be up."""
+        """Check the certificate that signs C2PA manifests, and start sending queued registrations in the background.
+
+        The node need not be running yet.
+        """
         with self._lock:
             if self._thread is None:
                 self._thread = LoopThread(self._client)
@@ -129,5 +132,5 @@ class MarkingClient:
         self._run(self._client.flush(wait=wait, timeout_seconds=timeout_seconds))
 
     def backlog(self) -> int:
-        """Return how many marked images of this key are still queued on disk, unsent or not yet confirmed."""
+        """Return how many images marked with this client's key are still queued on disk, unsent or unconfirmed."""
         return self._run(self._client.backlog())

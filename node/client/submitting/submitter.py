@@ -1,6 +1,7 @@
-"""Runs submissions: drafts a batch, stores it in the outbox and delivers it, or resumes unfinished batches.
+"""Submits batches of images to a node, and resumes submissions that were interrupted.
 
-The commands and the client classes all call `submit_batch` and `resume_batches`.
+Each batch is first saved in the *outbox*, a queue on disk, and then signed and sent. The commands and the
+client classes all call `submit_batch` and `resume_batches`.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ class Submitter:
     """Called before anything is sent, for each warning that is known by then. The receipt lists all warnings."""
 
     async def submit(self, folder: BatchFolder, **options: Unpack[DraftOptions]) -> SubmissionReceipt:
-        """Store a batch in the outbox and deliver it."""
+        """Save a batch in the on-disk queue (the outbox), send it to the node, and return its receipt."""
         folder, draft = draft_batch(folder, **options)
         for warning in folder.warnings:
             self.on_warning(warning)
@@ -110,7 +111,7 @@ class DeliveryOptions(TypedDict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ResumedBatch:
-    """The result of resuming one batch of the outbox: either its receipt or an error."""
+    """The result of resuming one batch's interrupted submission: either a receipt or an error."""
 
     path: str
     """The path from which the batch was first submitted."""
@@ -126,7 +127,7 @@ async def submit_batch(
     delivery: DeliveryOptions,
     **options: Unpack[DraftOptions],
 ) -> SubmissionReceipt:
-    """Store a batch in the outbox, deliver it to the node, and return its receipt."""
+    """Save a batch in the on-disk queue `outbox`, send it to the node, and return its receipt."""
     return await Submitter(client=client, outbox=outbox, open_key=open_key, **delivery).submit(
         folder, **options
     )
@@ -141,10 +142,11 @@ async def resume_batches(
     wait: int,
     author: bytes | None = None,
 ) -> AsyncIterator[ResumedBatch]:
-    """Deliver each unfinished batch of the outbox and yield its result. A failure does not stop the other batches.
+    """Finish submitting each incomplete batch in the on-disk queue `outbox`, and yield its result.
 
-    `open_key` receives the key name that was stored with the batch, which is empty if a program submitted it.
-    With `author`, the batches of all other keys are skipped.
+    A failure does not stop the other batches. `open_key` returns the signing key for the key name saved with
+    a batch. That name is empty if a program submitted the batch. With `author`, only the batches of that
+    public key are resumed.
     """
     for group, wanted in unfinished(outbox, wait):
         draft = group.draft()

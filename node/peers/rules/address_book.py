@@ -61,10 +61,10 @@ class AddressBook:
         They are treated like peers that the operator added with a command, but only for this run of the node.
         """
         self._tests: dict[Endpoint, int] = {}
-        """Working addresses that wait to enter the table of addresses known to work, because their slot is taken.
+        """Addresses that this node has connected to, but whose slot in the table of working addresses is occupied.
 
-        The address in the slot is tested, and loses the slot if it fails. Each value is the Unix time in
-        milliseconds at which the wait began.
+        Each waits while the occupant is tested, and gets the slot if that test fails. The value is the Unix
+        time in milliseconds at which the wait began.
         """
 
     def __len__(self) -> int:
@@ -139,7 +139,7 @@ class AddressBook:
         return not known.manual
 
     def remove_manual(self, host: str, port: int) -> bool:
-        """Remove an address from the manual peers, and return whether it was one."""
+        """Remove an address from the peers that the operator added, and return whether it was among them."""
         entry = self._entries.get((host, port))
         if entry is None or not entry.manual:
             return False
@@ -251,9 +251,9 @@ class AddressBook:
         self._change(host, port, fail)
 
     def forget(self, host: str, port: int) -> None:
-        """Remove an address from the address book.
+        """Remove an address from the address book's tables, so that it is no longer passed on to peers.
 
-        An address that the operator added is still kept and dialed, but is no longer passed on to peers.
+        If the operator added the address, this node still remembers and dials it.
         """
         entry = self._entries.get((host, port))
         if entry is None:
@@ -266,7 +266,10 @@ class AddressBook:
             del self._entries[entry.endpoint]
 
     def drop_terrible(self, now_ms: int) -> int:
-        """Remove the non-manual addresses that are stale or keep failing, and return their number."""
+        """Remove the addresses that are stale or keep failing, and return how many were removed.
+
+        Addresses that the operator added are kept.
+        """
         terrible = [
             entry.endpoint
             for entry in self._entries.values()

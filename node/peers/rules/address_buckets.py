@@ -1,8 +1,10 @@
-"""Assigns addresses to buckets and slots in the address book's new and tried tables.
+"""Assigns peer addresses to buckets and slots in the two tables of the address book.
 
-The assignment is a hash keyed with the node's secret, so an attacker cannot predict which addresses collide.
-Addresses learned from one network group reach only a few buckets of the new table, and addresses within one
-group only a few buckets of the tried table.
+The *new* table holds untested addresses, and the *tried* table those that this node has connected to. The
+assignment is a hash keyed with the node's secret, so an attacker cannot predict which addresses collide.
+
+Addresses reported by peers in one network group (IP prefix) are confined to a few buckets of the new table.
+Addresses that lie in one group are confined to a few buckets of the tried table.
 """
 
 from __future__ import annotations
@@ -41,7 +43,8 @@ class SlotHash:
     def tried_place(self, entry: AddressEntry) -> Place:
         """Return an address's (bucket, slot) in the table of addresses that have been connected to.
 
-        Addresses in one network group (IP prefix) can reach only a few buckets.
+        All addresses of one network group (IP prefix) share a few buckets, so that no group can fill the
+        table.
         """
         policy = self._policy
         share = self._number("address", *_parts(entry)) % policy.group_buckets

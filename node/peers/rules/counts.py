@@ -19,7 +19,7 @@ class PeerCounts:
     """Counters of peer offences, bans, evictions and feeler connections since the node started."""
 
     offences: Counter[str] = field(default_factory=Counter)
-    """Number of offences by reason, including those of manual peers, which are never banned."""
+    """Number of peer offences, by reason. It includes peers that the operator added, which are never banned."""
     bans: Counter[str] = field(default_factory=Counter)
     """Number of bans imposed, by reason."""
     evictions: int = 0
