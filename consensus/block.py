@@ -179,7 +179,7 @@ class Body:
         return sum(statement.size_bytes for statement in self.statements)
 
     def root(self) -> bytes:
-        """Return the body root that the header commits to."""
+        """Return the hash of this body's statements, which the header stores as `body_root`."""
         return body_root(self.leaves(), self.byte_count())
 
     def encode(self) -> bytes:

@@ -1,4 +1,5 @@
-"""Image files, their pixels and the marks that they carry.
+"""Handles image files, their pixels, and the marks (watermarks and metadata) that label them as AI-generated.
 
-Nodes and producers both use this package, so it imports neither. It talks to no node and defines no consensus rule.
+The packages `node` and `gan` both use this package, so it imports neither. It talks to no node and defines no
+consensus rule.
 """

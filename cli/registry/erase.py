@@ -34,9 +34,10 @@ def erase(
 ) -> None:
     """Delete the files of registered images from all nodes.
 
-    Name one image or a whole batch. This cannot be undone. Nodes delete the file, its thumbnail, its manifest
-    and its reference, and never accept or fetch it again. The registration stays valid, and audits say that
-    the file was erased. The key must have registered the file first, or be an administrator's.
+    Name one image or a whole batch. This cannot be undone. Nodes delete the file, its thumbnail, its C2PA
+    manifest and the small copy used to recognise edits of it. They never accept or fetch the file again. The
+    registration stays valid, and audits say that the file was erased. Sign with the key that first registered
+    the file, or with an administrator's key.
     """
     from ...node.client.base.api_tokens import ask_node
     from ...node.client.submitting import erasure

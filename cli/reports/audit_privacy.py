@@ -23,7 +23,11 @@ _GUARANTEE: Final = ("dp_delta", "dp_unit")
 
 
 def privacy_line(stage: Stage) -> str:
-    """Summarise a model's published privacy report in one line: its guarantee, and the attacks that succeeded."""
+    """Summarise a model's published privacy report in one line.
+
+    The line gives the differential privacy guarantee and the membership inference attacks that succeeded.
+    Such an attack tries to tell whether an image or person was in the training data.
+    """
     facts = dict(stage.details)
     parts, shown = [stage.name], 0
     if all(name in facts for name in _GUARANTEE):
@@ -47,7 +51,11 @@ def privacy_line(stage: Stage) -> str:
 
 
 def _attacks(facts: Mapping[str, str]) -> list[tuple[str, str, float]]:
-    """Return the name, the AUC and the lower bound of the AUC's confidence interval for each measured attack."""
+    """Return (name, AUC, lower bound) for each membership inference attack in a privacy report's `facts`.
+
+    The AUC (area under the ROC curve) measures the attack's success, and 0.5 is chance. The lower bound is
+    that of the AUC's confidence interval.
+    """
     attacks = []
     for key, value in sorted(facts.items()):
         name, lower_bound = _INTERVAL.fullmatch(key), _LOWER_BOUND.match(value)

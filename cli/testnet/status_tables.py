@@ -133,7 +133,7 @@ def _line(words: str, style: str) -> Text:
 
 
 def _spans(group: Sequence[str], known: Sequence[str]) -> str:
-    """Format a group's node numbers as ranges, such as "1-3, 5"."""
+    """Format the nodes named in `group` as ranges such as "1-3, 5", numbering them by their position in `known`."""
     numbers = sorted(known.index(name) + 1 for name in group)
     spans: list[list[int]] = []
     for number in numbers:

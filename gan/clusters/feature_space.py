@@ -39,7 +39,10 @@ def project(images: Pixels, mean: Floats, basis: Floats) -> Floats:
 
 
 def _flat(images: Pixels) -> Floats:
-    """Return the pixels in [0, 1] as a new array (N, D). It can be huge, so callers modify it in place."""
+    """Return a new array (N, D) with one row of pixel values per image, scaled to [0, 1].
+
+    The array can be huge, so callers modify it in place.
+    """
     flat: Floats = np.divide(images.reshape(len(images), -1), np.float32(255), dtype=np.float32)
     return flat
 

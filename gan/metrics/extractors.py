@@ -36,7 +36,10 @@ DINOV2 = "dinov2"
 NAMES = (EFFICIENTNET, INCEPTION, DLIB_FACE, RESNET18, DINOV2)
 
 CANONICAL_INCEPTION = "6726825d"
-"""First digits of the SHA-256 of torch-fidelity's conversion of the 2015 TensorFlow weights."""
+"""First digits of the SHA-256 of the standard Inception-v3 weights file, with which FID is defined.
+
+The file is torch-fidelity's conversion of the 2015 TensorFlow weights.
+"""
 INCEPTION_FILE = "weights-inception-2015-12-05-6726825d.pth"
 INCEPTION_RESIZER = "tensorflow1-bilinear-299"
 INCEPTION_BATCH = 32
@@ -148,7 +151,9 @@ class InceptionV3:
 
 
 class DlibFace:
-    """dlib's face embedding, 128 values, of whole images. It serves as features here and identifies nobody.
+    """dlib's face recognition network, which gives 128 features for each whole, uncropped image.
+
+    The features are used only to compute quality metrics, not to identify anyone.
 
     Raises:
         ConfigError: its weights are not installed.
@@ -168,7 +173,9 @@ class DlibFace:
 
 
 class ResNet18:
-    """ResNet-18 trained on ImageNet, with 512 features. No preset uses it to train a generator.
+    """ResNet-18 trained on ImageNet, with 512 features.
+
+    No training preset uses this network, so it is an independent judge of a generator.
 
     Raises:
         ProducerError: see `open_resnet_weights`.
@@ -195,7 +202,9 @@ class ResNet18:
 
 
 class Dinov2Small:
-    """The self-supervised DINOv2-small, with 384 features. It is never used to train a generator.
+    """The self-supervised vision transformer DINOv2-small, with 384 features.
+
+    Training never uses this network, so it is an independent judge of a generator.
 
     Raises:
         ProducerError: see `open_dinov2`.
@@ -210,7 +219,7 @@ class Dinov2Small:
         self._class_tokens = dinov2.open_dinov2(folder)
 
     def features(self, images: Pixels, on_images: OnImages = lambda _: None) -> Features:
-        """Return the class tokens (N, 384)."""
+        """Return the features (N, 384). They are the transformer's class token, which summarises a whole image."""
         return _enlarged_features(self._class_tokens, images, INPUT_SIDE, on_images)
 
 

@@ -1,6 +1,7 @@
-"""Merge an evaluation with an earlier one of the same generator, for example to add a slow network with fewer faces.
+"""Merge an evaluation with an earlier one of the same generator.
 
-Each metric records its own sample size, so one document can hold the results of both.
+For example, the metrics of a slow feature network can be added later, measured on fewer faces. Each metric
+records its own sample size, so one document can hold the results of both evaluations.
 """
 
 from __future__ import annotations

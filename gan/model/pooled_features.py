@@ -1,4 +1,8 @@
-"""Spatially averaged EfficientNet features from several depths, which moment-matching training compares."""
+"""Computes image features from several depths of an EfficientNet, averaged over each image's positions.
+
+They are used in moment matching, which trains a generator to give its images the same feature statistics as
+real ones.
+"""
 
 from __future__ import annotations
 
@@ -16,12 +20,13 @@ Each block is read before its last convolution, where it has the most channels.
 
 
 class PooledFeatures(nn.Module):
-    """Maps images in [-1, 1], upscaled to `side`, to the channel means (N, 6272) of a frozen EfficientNet-Lite1.
+    """Computes 6272 features per image: the means of selected channels of a frozen EfficientNet-Lite1.
 
-    Evaluation uses EfficientNet-Lite0, which has different weights.
+    The images have values in [-1, 1], and are first upscaled to `side` by `side` pixels. Evaluation uses
+    EfficientNet-Lite0, so a generator is not judged by the weights that it was trained against.
 
     Raises:
-        MissingPackageError: its code or weights are not installed.
+        MissingPackageError: the network's code or weights are not installed.
     """
 
     def __init__(self, side: int) -> None:

@@ -32,19 +32,22 @@ Network = Callable[[Tensor], Tensor]
 
 MOMENTS = ("d_loss", "g_loss", "d_real", "d_fake", "penalty")
 MOMENT_MAX = 1e4
-"""A mean loss or score above this counts as divergence. Healthy runs stay far below it."""
+"""Training counts as diverged if a mean loss or discriminator score exceeds this. Healthy runs stay far below it."""
 FLIPPED = 0.5
 
 
 class Trainer:
-    """Holds both networks, their optimisers and the generator's weight average, and runs training steps.
+    """Holds the generator and the discriminator with their optimisers, and runs training steps.
+
+    It also keeps a moving average of the generator's weights.
 
     Args:
         config: the architecture and training settings.
         images: (N, R, R, 3) uint8; moved to the device as a whole.
         device: where to compute.
         group: the processes that train together; the batch is shared among them.
-        compiled: let `torch.compile` make the kernels; only where no penalty differentiates twice.
+        compiled: run the networks through `torch.compile`. This is refused if the loss has the R1 and R2
+            gradient penalties, which need second derivatives.
     """
 
     def __init__(

@@ -1,6 +1,7 @@
-"""Creates a self-issued certificate chain for trying out marking.
+"""Creates a self-issued certificate chain, so that a user can try signing C2PA manifests without a real one.
 
-Other C2PA validators do not know its root, so they report the marks as intact but the signer as unknown.
+Other C2PA validators do not know the chain's root, so they report the manifests as intact but the signer as
+unknown.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EditedFile:
-    """An edited image file, with notes for the user."""
+    """An edited image file, with notes that tell the user what the edit could not preserve."""
 
     data: bytes
     notes: tuple[str, ...] = ()

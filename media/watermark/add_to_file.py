@@ -26,7 +26,7 @@ from ..reencoding.reencode import WRITERS, reencode
 from .interface import BUILT_IN_WATERMARKS, Watermarks
 
 SAVING: Final[Mapping[Format, Mapping[str, Any]]] = MappingProxyType({item: {} for item in WRITERS})
-"""The image formats that can be watermarked, as keys.
+"""A mapping whose keys are the image formats that can be watermarked.
 
 The values (encoder options) are empty, because each file is re-encoded with its own settings.
 """
@@ -47,14 +47,14 @@ TRIAL_QUALITY: Final = 50
 TRIAL_SCALE: Final = 0.9
 """The factor by which an image is scaled before it is saved as a JPEG to test its watermark's robustness.
 
-Without scaling, an image that already was a JPEG of that quality would lose nothing, and the test would be
+Without scaling, an image that already was a JPEG of `TRIAL_QUALITY` would lose nothing, and the test would be
 too easy.
 """
 TRIAL_PIXELS: Final = 2**22
 
 
 def watermark_file(data: bytes, code: bytes, watermarks: Watermarks = BUILT_IN_WATERMARKS) -> bytes:
-    """Validate an image file and return it with the watermark `code`."""
+    """Check that `data` is a valid image file, and return a copy with a watermark that carries `code`."""
     decode_image(data)
     return add_watermark(data, code, watermarks).data
 
@@ -81,7 +81,7 @@ def add_watermark(data: bytes, code: bytes, watermarks: Watermarks = BUILT_IN_WA
 
 
 class _Watermarking:
-    """The `Edit` that adds a watermark to each frame of one file."""
+    """Adds a watermark to each frame of one file while `reencode` rewrites it. Implements the `Edit` protocol."""
 
     def __init__(self, code: bytes, watermarks: Watermarks) -> None:
         self._code = code

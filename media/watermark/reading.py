@@ -1,7 +1,8 @@
 """Reads facechain's watermark from an image, without the original, a key or a trained model.
 
-Most copies were only re-encoded or scaled, so the unshifted pattern is tried first. Then `geometric_search` looks for a
-cropped or rotated pattern, first in the whole image and then at twice the resolution, for an image on a page.
+Most copies were only re-encoded or scaled, so the unshifted pattern is tried first. Then `geometric_search`
+looks for a cropped or rotated pattern. That search is repeated at twice the resolution, in case the
+watermarked image fills only part of the input, as in a screenshot of a page.
 """
 
 from __future__ import annotations
@@ -114,7 +115,10 @@ def _placed_carriers(grey: Image, detail: LumaPlane) -> Iterator[Carriers]:
 
 
 def pilot_correlation(carriers: Carriers) -> float:
-    """Return how well a watermark's synchronisation (pilot) waves match their known phases, in standard deviations."""
+    """Return how well a watermark's synchronisation (pilot) waves match their known phases.
+
+    The result is a correlation, in standard deviations above what an image without a watermark would give.
+    """
     pilots = carriers[DATA:] / local_amplitudes(carriers)[DATA:]
     deviation = math.sqrt(float((np.abs(pilots) ** 2).sum()) / 2 + TINY)
     return float((pilots * PILOTS.conj()).real.sum()) / deviation
@@ -134,10 +138,11 @@ def decode(rows: Carriers) -> Found | None:
 
 
 def local_amplitudes(carriers: Carriers) -> LumaPlane:
-    """Return the typical strength of an image near the frequency of each wave of the watermark pattern.
+    """Return, for each wave of the watermark pattern, the image's typical amplitude at nearby frequencies.
 
-    It is a moving average of the magnitudes in `carriers`. Images are stronger at low frequencies, and
-    dividing by this average gives all waves equal weight.
+    `carriers` has the complex amplitude that was measured for each wave, and the result is a moving average
+    of their magnitudes. Images have larger amplitudes at low frequencies, so dividing by this average gives
+    all waves equal weight.
     """
     around = np.ones(NEIGHBOURS, np.float32)
     counts = np.convolve(np.ones(len(carriers), np.float32), around, "same")

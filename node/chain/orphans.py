@@ -32,7 +32,7 @@ class Orphans:
         return len(self._waiting)
 
     def get(self, leaf: bytes) -> Statement | None:
-        """Return the orphan with this leaf hash, or None."""
+        """Return the waiting statement whose hash (`Statement.leaf`) is `leaf`, or None."""
         entry = self._waiting.get(leaf)
         return None if entry is None else entry[0]
 

@@ -57,7 +57,7 @@ PENDING_BYTES_MAX = 64 * 2**20
 """Maximum number of bytes of unconnected block bodies kept in memory. Beyond this they are flushed to the store."""
 
 MOVE_BYTES_MAX = 4 * 2**20
-"""If more bytes of blocks than this wait in memory, they are stored before a reorganisation, to keep it small."""
+"""Above this many bytes, blocks in memory are stored before a reorganisation, so that its transaction stays small."""
 
 GROUP_BLOCKS_MAX = 256
 """Maximum number of blocks that one transaction connects during catch-up."""
@@ -112,7 +112,7 @@ class ChainState(ChainReading):
         self.tree = BlockTree(self._genesis_block.sealed, genesis.params, versions=versions)
         self.waiting = PendingBlocks()
         self.trees = RunTrees()
-        """Cache of the Merkle trees over the index of registered images. Blocks commit to their roots."""
+        """Cache of the Merkle trees built from registered images' hashes. Each block commits to the trees' roots."""
         self.filters = RunFilters()
         self.erasures = ErasureIndex()
         self.headers_limit = HEADERS_WAITING_MAX
@@ -323,7 +323,7 @@ class ChainState(ChainReading):
     # Changing the tip.
 
     def advance(self, *, verified: VerifiedCache = NOTHING_VERIFIED) -> ChainUpdate:
-        """Move to the best tip, all in this thread; see :meth:`advance_with`."""
+        """Move the tip to the best valid branch. Unlike :meth:`advance_with`, this blocks the calling thread."""
         return run_synchronously(self.advance_with(run_here, verified=verified))
 
     async def advance_with(
@@ -388,13 +388,16 @@ class ChainState(ChainReading):
         return ReorgPlan(fork=plan.fork, disconnect=(), connect=self._first_group(plan.connect))
 
     def refused_candidates(self) -> tuple[HeaderNode, ...]:
-        """Return the tips of branches that have more work or a quorum's votes, but fork too deep to follow."""
+        """Return the tips of branches that this node would switch to, if they did not fork too far back.
+
+        Such a branch has more work than the active chain, or a checkpoint that enough administrators signed.
+        """
         lowest = self.lowest_fork
         found = self.tree.refused_candidates(checkpoint_height=lowest, max_reorg=self.policy.max_reorg)
         return found + self._switch.refused(self.votes.final, lowest)
 
     def _first_group(self, nodes: Sequence[HeaderNode]) -> tuple[HeaderNode, ...]:
-        """Return the leading blocks of `nodes` that fit into one catch-up transaction, at least one."""
+        """Return as many leading blocks of `nodes` as one store transaction may connect, but at least one."""
         count, size = 0, 0
         for node in nodes[:GROUP_BLOCKS_MAX]:
             block = self.waiting.blocks.get(node.hash)
@@ -405,7 +408,9 @@ class ChainState(ChainReading):
         return tuple(nodes[:count])
 
     def execute(self, plan: ReorgPlan, *, verified: VerifiedCache = NOTHING_VERIFIED) -> ExecutedPlan:
-        """Validate and write a plan in one durable transaction, without changing the header tree.
+        """Disconnect and connect the blocks that `plan` lists, validating them, in one durable transaction.
+
+        The header tree is not changed.
 
         Raises:
             InvalidBlock: a block broke a rule; nothing was written.
@@ -425,7 +430,7 @@ class ChainState(ChainReading):
         return self.store.transact(lambda writer: execution.write(writer, plan))
 
     def settle(self, done: ExecutedPlan) -> None:
-        """Update the in-memory tip, schedule and votes after :meth:`execute` has committed a plan."""
+        """Update the tip, upgrade schedule and checkpoint votes in memory, after :meth:`execute` has committed."""
         self.tree.set_tip(done.target)
         self.checkpoint_height = done.checkpoint_height
         self.schedule = done.schedule
@@ -464,7 +469,7 @@ class ChainState(ChainReading):
         return self.waiting.body_bytes > PENDING_BYTES_MAX
 
     def flush_pending(self, writer: Writer, marks: Sequence[ChainworkMark] = ()) -> None:
-        """Write the blocks that wait in memory to the store, with `marks`, rows that record cumulative work."""
+        """Store the blocks that wait in memory, and the rows `marks`, which each record a block's cumulative work."""
         self.waiting.write(writer, self.tree.nodes)
         writer.put_many(Table.META, marks)
 

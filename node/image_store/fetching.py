@@ -273,7 +273,7 @@ class ImageFetcher:
         )
 
     def _forget(self, wanted: WantedFiles) -> None:
-        """Give up downloading images from the block that `wanted` refers to and from older ones: the cache is full."""
+        """Stop downloading the images of all blocks up to height `wanted.height`, because the cache is full."""
         self._agenda.forget(wanted.height + 1)
         self._fetch.drop(range(wanted.height + 1))
 

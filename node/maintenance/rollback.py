@@ -50,7 +50,7 @@ class Rollback:
     statements: int
     """Number of statements returned to the mempool."""
     dropped: tuple[bytes, ...] = ()
-    """Ids of the statements that were discarded, in ascending order."""
+    """Ids of the statements that the options `drop` and `refuse` kept out of the mempool, in ascending order."""
 
 
 def roll_back(

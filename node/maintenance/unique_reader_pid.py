@@ -20,9 +20,9 @@ LOCK_FILE: Final = "lock.mdb"
 FIRST_PROCESS: Final = 1
 TRIES_MAX: Final = 64
 _TAKEN: Final = 75
-"""Exit status (EX_TEMPFAIL) with which a forked child tells its parent that its process id is in use too.
+"""Exit status (EX_TEMPFAIL) of a forked child that finds its own process id used by another reader of the store.
 
-No command exits with this status, so it cannot be mistaken for a result.
+The parent then forks again. No command exits with this status, so it cannot be mistaken for a result.
 """
 
 

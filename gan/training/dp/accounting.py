@@ -33,7 +33,10 @@ LEAST_NOISE = 0.01
 MAX_SAMPLE_RATE = 0.5
 """Highest Poisson sampling rate. Above it, sampling adds little privacy, so the data set is rejected as too small."""
 EPSILON_ERROR = 0.01
-"""Permitted error in the PRV privacy accountant's ε. The upper bound that it reports includes this error."""
+"""Numerical error allowed when ε is computed by the PRV (privacy random variable) method.
+
+The reported ε is an upper bound that includes this error.
+"""
 RDP_LOOSENESS = 0.7
 """Sets the lower end of the search for the least noise that meets a privacy budget.
 
@@ -43,12 +46,19 @@ it.
 NOISE_HALVINGS = 6
 """Number of bisection steps in the search for the noise multiplier. The result is at most 0.5% above the minimum."""
 DISAGREEMENT = 0.02
-"""The relative tolerance when the privacy cost ε is computed by two methods (PRV and RDP) as a cross-check."""
+"""Relative tolerance of the cross-check between the two methods that compute the privacy cost ε.
+
+The tighter method (PRV) may exceed the looser one (RDP) by this fraction, plus twice `EPSILON_ERROR`.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Mechanism:
-    """The parameters of one DP-SGD step: each record is sampled with `sample_rate`, then Gaussian noise is added."""
+    """The parameters of one DP-SGD step.
+
+    Each image or person is sampled with the probability `sample_rate`. Gaussian noise is then added to the
+    sum of their gradients.
+    """
 
     noise_multiplier: float
     sample_rate: float
@@ -67,7 +77,9 @@ class Spending:
 
 
 def sample_rate(*, batch: int, records: int) -> float:
-    """Return the probability with which each record is sampled, for an expected batch size of `batch`.
+    """Return the probability with which to sample each image or person, so that a step draws `batch` on average.
+
+    `records` is the number of protected images or people.
 
     Raises:
         PrivacyError: the data set is too small for this batch.
@@ -178,7 +190,10 @@ def _rounded_up(value: float) -> float:
 
 @contextmanager
 def _quiet_accountants() -> Iterator[None]:
-    """Suppress the accountants' harmless warnings about log(0) and about a loose RDP order."""
+    """Suppress the harmless warnings that Opacus gives while it computes ε.
+
+    They are about log(0), and about the best Rényi order lying at the edge of the range that was tried.
+    """
     with np.errstate(divide="ignore", over="ignore"), warnings.catch_warnings():
         warnings.filterwarnings("ignore", message="Optimal order is the")
         yield

@@ -118,7 +118,7 @@ class PrivateTrainer(Trainer):
 
     Args:
         config: a configuration with a noise multiplier, as `with_noise_multiplier` returns it.
-        faces: the training images with their people.
+        faces: the training images and, where known, the person whom each one shows.
         device: where to compute.
         secret: the key from which sampling and noise are derived. None for a finished run.
     """
@@ -146,14 +146,14 @@ class PrivateTrainer(Trainer):
 
     @property
     def last_step(self) -> int:
-        """The step at which training ends: that of the schedule, or an earlier one if the privacy budget runs out."""
+        """The step at which training ends: `config.steps`, or an earlier step if the privacy budget runs out."""
         return min(self.config.steps, self._allowed)
 
     def run_step(self) -> None:
         """Run one training step, if the privacy budget allows it.
 
         Raises:
-            PrivacyError: the step would exceed the budget, or the run's secret is gone.
+            PrivacyError: the step would exceed the budget, or the run's secret noise key was deleted.
         """
         if self.step >= self._allowed:
             raise PrivacyError(
@@ -178,7 +178,10 @@ class PrivateTrainer(Trainer):
         return self._draws().words(purpose, self.step, len(self._records))[self._members()]
 
     def _uniform(self, purpose: str) -> Tensor:
-        """Return a secret uniform float64 in [0, 1) for each image or person that this step samples."""
+        """Return a secret uniform float64 in [0, 1) for each image or person that this step samples.
+
+        `purpose` names the random choice that the numbers are for, such as "flip".
+        """
         return torch.from_numpy((self._words(purpose) >> np.uint64(64 - UNIT_BITS)) * 2.0**-UNIT_BITS)
 
     def _real_batch(self, draw: torch.Generator) -> Tensor:
@@ -269,7 +272,7 @@ class PrivateTrainer(Trainer):
             self._d_adam.step()
 
     def take_moments(self) -> dict[str, float]:
-        """Return the mean statistics since the last call, leaving out those that depend on real images."""
+        """Return the mean losses and discriminator scores since the last call, except those of real images."""
         values = super().take_moments()
         return {name: values[name] for name in PUBLIC_MOMENTS}
 
@@ -295,7 +298,10 @@ class PrivateTrainer(Trainer):
         }
 
     def state(self) -> dict[str, object]:
-        """Return the training state with the accountant's history and the secret's fingerprint, but not the secret."""
+        """Return the training state that is needed to resume, including the data from which the spent ε is computed.
+
+        The state contains a fingerprint of the secret noise key, but never the key itself.
+        """
         history = [self.mechanism.noise_multiplier, self.mechanism.sample_rate, self.step]
         fingerprint = "" if self._secret is None else self._secret.fingerprint
         return {**super().state(), "dp_history": [history], "dp_secret": fingerprint, DRAWS: self._drawn}

@@ -137,7 +137,11 @@ class ObjectFolder:
         return 0 if self._fetched is None else self._fetched.count
 
     def get(self, digest: bytes, *, size: int = -1) -> bytes | None:
-        """Return an image file, or its first `size` bytes. Return None if it is missing or hidden."""
+        """Return an image file, or its first `size` bytes.
+
+        Return None if the file is missing or must not be served, for example because the operator has hidden
+        it.
+        """
         if digest in self._hidden:
             return None
         data = self.files.get(digest, size=size)

@@ -99,7 +99,7 @@ class Acceptance:
 
 
 def not_public(digest: bytes) -> ApiProblem:
-    """Return the 403 error for an upload of a file that no image batch registers in that form."""
+    """Return the 403 error for an uploaded file that is in no image batch, or is private but not encrypted."""
     return ApiProblem(
         403,
         "not-registered",

@@ -74,7 +74,10 @@ def read_digest(text: str) -> bytes:
 
 
 def read_target(given: AuditSource) -> WithdrawalTarget:
-    """Parse the target of a withdrawal or erasure: an id or hash (32 bytes or hex), or an image (path or bytes)."""
+    """Parse the argument that says which registration to withdraw, or which files to erase.
+
+    It is a statement id or an image's hash (as 32 bytes or in hex), or an image file (as a path or as bytes).
+    """
     if isinstance(given, str) or (isinstance(given, bytes) and len(given) <= HASH_DIGITS // 2):
         return WithdrawalTarget(digest=read_digest(given if isinstance(given, str) else given.hex()))
     data, name = (given, "image") if isinstance(given, bytes) else (_read_file(given).data, str(given))

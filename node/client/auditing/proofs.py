@@ -34,7 +34,7 @@ class Proof:
     absence: JudgedAbsence | None = None
     """The verified result if this is a proof that the image is not registered; otherwise None."""
     awaits_checkpoint: bool = False
-    """True if no checkpoint covers the registration yet, so that others need block headers to verify the file."""
+    """True if no checkpoint covers the registration yet. Verifying this proof then requires the block headers."""
 
 
 async def fetch_proof(
@@ -74,8 +74,9 @@ def verify_proof(
         image: the image file, or its bytes.
         proof: the proof file, or its bytes.
         network: the network to trust, as its genesis file or its id in hex. Default: the data directory's.
-        headers: a file from `facechain headers sync` that the proof's tip must be on.
-        data_dir: a data directory, whose trust store is consulted and updated.
+        headers: a file from `facechain headers sync`. Its chain must contain the proof's newest block.
+        data_dir: a data directory. Its trust store, the headers and checkpoint that were verified earlier, is
+            consulted and updated.
 
     Raises:
         UsageError: a file is malformed.

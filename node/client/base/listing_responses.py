@@ -75,9 +75,10 @@ class ImageStatus:
     headline: str
     claims: int
     file_state: FileState | None = None
-    """The state of the image's file on the nodes, such as published or erased, by its oldest registration.
+    """The state of the image's file on the nodes, such as published or erased.
 
-    None if the hash is not registered, or if the node is of release a9bab1c, which does not report it.
+    If the file was registered several times, the oldest registration decides. None if the hash is not
+    registered, or if the node is of release a9bab1c, which does not report the state.
     """
     file_author: bytes | None = None
     """The key that first registered the image's file."""

@@ -69,7 +69,7 @@ class Fields:
         return value
 
     def is_null(self, name: str) -> bool:
-        """Return whether the field is null or missing."""
+        """Return whether the JSON field `name` is null or missing."""
         return self.content.get(name) is None
 
     def text(self, name: str) -> str:

@@ -37,7 +37,7 @@ class LoopThread:
     """
 
     def __init__(self, context: AbstractAsyncContextManager[object]) -> None:
-        """Start the thread and enter the context in it. Re-raise any error from entering it."""
+        """Start the thread, and enter the context manager `context` in it. Re-raise any error from entering it."""
         ready: Future[tuple[asyncio.AbstractEventLoop, asyncio.Event]] = Future()
         self._thread = threading.Thread(
             target=lambda: asyncio.run(_keep_open(context, ready)), name="facechain-client", daemon=True
@@ -50,7 +50,7 @@ class LoopThread:
             self._thread.join()
             raise
         self.close = weakref.finalize(self, _end, self._thread, self._loop, leave)
-        """Exit the context and end the thread. Further calls do nothing."""
+        """Call this to exit the context manager `context` and end the thread. Further calls do nothing."""
 
     @property
     def is_open(self) -> bool:

@@ -136,7 +136,7 @@ def read_stage_list(value: object, what: str) -> tuple[StageDraft, ...]:
 
 
 def _read(item: Any, where: str) -> StageDraft:
-    """Parse the JSON of one provenance stage, such as a training. Raise BatchRejected if it is invalid.
+    """Parse the JSON of one provenance stage, such as a model's training. Raise BatchRejected if it is invalid.
 
     The stage is encoded and decoded once, to check that it is within the limits that nodes enforce.
     """

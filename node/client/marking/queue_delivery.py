@@ -1,11 +1,11 @@
-"""Sends the marked images that wait in the queue on disk to a node, to be registered.
+"""Registers images with a node after they were marked as AI-generated. Until then, they wait in a queue on disk.
 
 About once per block, the waiting images with the same model, privacy level and dimensions become one batch. A
 batch is deleted from the queue once it has enough confirmations.
 
-Every step can safely be repeated after a crash. The queue fixes a batch's images before anything is signed,
-the same images always get the same outbox folder, and a statement that the node already has is not sent
-again.
+Every step can safely be repeated after a crash. The queue fixes a batch's images before anything is signed.
+The same images always get the same folder in the outbox, where batches are kept for signing and sending. A
+statement that the node already has is not sent again.
 """
 
 from __future__ import annotations
@@ -39,7 +39,11 @@ FIRST_RETRY_SECONDS: Final = 5.0
 REPORT_SECONDS: Final = 600.0
 """The interval at which a persistent delivery failure is logged."""
 REFERENCES_BYTES: Final = 4 * 2**20
-"""Bytes of thumbnails that are uploaded in one request. Published files get one request each instead."""
+"""Bytes of thumbnails that are uploaded in one request.
+
+Thumbnails stand in for images that their author does not publish. A published image is uploaded whole, in a
+request of its own.
+"""
 
 _log: Final = logging.getLogger("facechain.marking")
 
@@ -103,7 +107,7 @@ class Courier:
         )
 
     async def deliver(self, *, up_to: int = 0) -> int | None:
-        """Send the queued images that are due to the node, and check on those that were sent before.
+        """Send the node the queued images whose turn has come, and check the confirmations of those sent before.
 
         Images whose queue id is at most `up_to` are sent at once, without waiting for more to fill their
         batch. Return the lowest number of confirmations among those images, or None if one of them has not
@@ -162,7 +166,7 @@ class Courier:
         return confirmations
 
     async def _complete(self, delivered: dict[PendingBatch, int]) -> None:
-        """Upload the batches' files, and delete the batches that have enough confirmations from the queue.
+        """Upload each delivered batch's files, and remove the batch from the queue if it has enough confirmations.
 
         While the node's image store is unavailable, batches with published files are kept for a retry.
         """
@@ -197,7 +201,10 @@ class Courier:
         return min((status.confirmations for status in found), default=None)
 
     def _keep(self, batch: PendingBatch) -> OutboxBatch:
-        """Save a batch of queued images in the outbox, ready to be signed. An existing copy is reused."""
+        """Save a batch of queued images in the outbox, the folder from which batches are signed and sent.
+
+        If the batch is already there, that copy is reused.
+        """
         from ....consensus.records import Records
         from ....consensus.statement import seed_commitment
 

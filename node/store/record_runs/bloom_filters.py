@@ -54,7 +54,7 @@ class RunFilter:
         return True
 
     def read(self, reader: Reader, table: Table) -> None:
-        """Build the filter from the run's stored rows."""
+        """Fill the filter with the image hashes that `table` stores for this part (run) of the image index."""
         import numpy as np  # noqa: PLC0415
 
         bits, missing = np.zeros(self.size, np.bool_), self.run.rows
@@ -71,16 +71,19 @@ class RunFilter:
 
 @dataclass(frozen=True, slots=True)
 class _TableFilters:
-    """The Bloom filters of one table of the record index, valid while the tip and the table's size are unchanged."""
+    """The Bloom filters for one table of the index of registered images.
+
+    They are valid while the chain's tip and the table's size are unchanged.
+    """
 
     tip_hash: bytes
     chunks: int
     filters: Sequence[RunFilter]
-    """One Bloom filter for each sorted run that the table currently consists of, oldest first."""
+    """One Bloom filter for each run (sorted list of image hashes) in the table, oldest first."""
 
 
 class RunFilters:
-    """A thread-safe cache of the Bloom filters for a chain's record index."""
+    """A thread-safe cache of the Bloom filters for a chain's index of registered images."""
 
     def __init__(self, *, bytes_max: int = FILTER_BYTES_MAX) -> None:
         """`bytes_max` limits the filters' total memory, and 0 disables them."""
@@ -97,9 +100,9 @@ class RunFilters:
     def runs_with(
         self, reader: Reader, table: Table, digest: bytes, *, tip_hash: bytes
     ) -> list[DirectoryRun]:
-        """Return the sorted runs of `table` that may contain the image hash `digest`, oldest first.
+        """Return the runs (sorted lists of hashes) in `table` that may contain the image hash `digest`, oldest first.
 
-        Raises RunsDamaged if the table has the wrong number of stored chunks.
+        The runs are stored in pieces, called chunks. Raises RunsDamaged if the table has too many or too few.
         """
         words = _FIRST_WORDS.unpack_from(digest)
         possible, without_bits = list[DirectoryRun](), list[RunFilter]()
