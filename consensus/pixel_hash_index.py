@@ -170,9 +170,10 @@ class RunSource(Protocol):
 
 
 class NoRuns:
-    """A stand-in for the store of earlier blocks' pixel hashes, for callers that do not have them.
+    """An empty `RunSource`, for callers that validate blocks without the pixel hashes of earlier blocks.
 
-    It works until a new block requires older lists of hashes to be merged, and then raises MissingNode.
+    Validation needs those hashes only when a block causes older lists of hashes to be merged. This class then
+    raises MissingNode.
     """
 
     def runs(self) -> Sequence[Run]:

@@ -82,11 +82,14 @@ class BatchHeader:
     model: bytes
     """Id of the statement that records the training of the images' model, or zeros if it is not stated."""
     clustering: bytes
-    """Id of the statement that records how the images were clustered, or zeros if they were not."""
+    """Id of the statement that records how the images were grouped by similarity, or zeros if they were not."""
     filter: bytes
     """Id of the statement that records how the images were filtered before release, or zeros if they were not."""
     seed_commitment: bytes
-    """Hash of the batch seed (:func:`seed_commitment`); zeros if the images were not generated from a seed."""
+    """Hash of the random seed from which the batch's images were generated, or zeros if there is no seed.
+
+    See :func:`seed_commitment`.
+    """
     micro_batch: int
     """Number of images generated per forward pass (u32); 0 when not stated."""
     manifest_hash: bytes

@@ -67,7 +67,10 @@ def view() -> None:
 @passphrase_file_option
 @json_option
 def key(*, out: Path, no_passphrase: bool, passphrase_file: Path | None, as_json: bool) -> None:
-    """Create a viewer's key, and print the public key that administrators need for the role."""
+    """Create the key with which a viewer decrypts private images.
+
+    The command prints the public key. Administrators need it to grant you the viewer role.
+    """
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
     from ...node.keys.view_keys import public_bytes, write_view_key
@@ -188,7 +191,11 @@ def open_grant(
     data_dir: DataDir,
     as_json: bool,
 ) -> None:
-    """Decrypt the content key in the view grant with the id GRANT, and save it to a file."""
+    """Save the key that decrypts a batch to a file.
+
+    GRANT is the id of the statement by which the batch's author gave you access (`view grant`). That
+    statement holds the batch's key, encrypted for your view key.
+    """
     from ...node.client.base.api_tokens import ask_node
     from ...node.client.decrypting import find_grant
     from ...node.keys import view_keys

@@ -103,7 +103,10 @@ def open_marker(
 
 
 def write_trial_certificate(data_dir: DataDir, made: TrialChain) -> None:
-    """Save a trial certificate and its key in the data directory, where they become the default for signing."""
+    """Save a self-issued certificate for trying out C2PA signing, with its key, in the data directory.
+
+    Commands then sign with that certificate unless another is named.
+    """
     from ...node.keys.private_files import create_private_file, make_private_directory
 
     make_private_directory(data_dir.certificate)

@@ -1,7 +1,7 @@
 """Defines the click options that several commands share.
 
-Besides the environment variable named here, each option also reads the one that click derives from the
-command's name, such as FACECHAIN_KEY_NEW_DATA_DIR.
+An option's definition may name an environment variable, such as FACECHAIN_DATA_DIR. Each option also reads
+the variable that click derives from the command's name, such as FACECHAIN_KEY_NEW_DATA_DIR.
 """
 
 import os

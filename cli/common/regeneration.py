@@ -29,7 +29,10 @@ CANNOT_REGENERATE: Final = "without it the image cannot be generated again or at
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RegenerationOptions:
-    """The options needed to regenerate a registered image: generator, seed, device and TrustMark models."""
+    """The options needed to regenerate a registered image.
+
+    They name the generator, the seed, the device, and the models that read Adobe's TrustMark watermark.
+    """
 
     checkpoint: Path | None
     """The generator's file or run folder, or None for the built-in generator."""

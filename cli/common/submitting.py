@@ -60,14 +60,17 @@ def submit_batch_folder(
     model: Model | None = None,
     on_receipt: Callable[[SubmissionReceipt], object] = lambda _: None,
 ) -> SubmissionReceipt:
-    """Submit a batch and return its receipt.
+    """Register the batch of images at `path` through a node, and return the receipt.
 
-    With `encrypt` the batch is private, and its images are uploaded encrypted. `on_receipt` is also called if
-    the submission fails after the node has acknowledged a part. The receipt then lists what is missing.
+    With `encrypt` the batch is private, and its images are uploaded encrypted.
+
+    `on_receipt` is called with the receipt on success. It is also called after a failure, if the node had
+    already acknowledged a part of the batch. That receipt lists what is missing.
 
     Raises:
         BatchRejected: the batch is invalid.
-        CommandError: the submission failed. The batch stays in the outbox.
+        CommandError: the submission failed. The batch stays in the outbox, the local folder of signed
+            batches.
     """
     from ...node.client.base.api_tokens import ask_node
     from ...node.client.submitting.outbox import Outbox

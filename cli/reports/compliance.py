@@ -13,7 +13,11 @@ INDENT: Final = " " * 7
 
 
 def compliance_lines(report: Compliance) -> list[str]:
-    """Return the verdict, then each measure with its state, its evidence and a command that demonstrates it."""
+    """Return a report on compliance with the EU's Code of Practice on AI-generated content, as text lines.
+
+    The overall verdict comes first. Each measure (requirement) of the Code follows, with whether it is met,
+    the evidence, and a command that demonstrates it.
+    """
     names = [f"{row.name}{' (optional)' * row.is_optional}" for row in report.measures]
     width = max(map(len, names))
     lines = [*_wrapped(report.verdict, ""), ""]

@@ -1,7 +1,8 @@
-"""Describes the node on which an image was not found, and decides whether that answer is conclusive.
+"""Decides whether a node's answer that an image is not registered is conclusive.
 
-The results *not found* and *altered* depend on the node knowing every registration. A node that is syncing,
-isolated, pruned or on another network may not, and the audit then says that it cannot tell.
+Two audit results rest on that answer: *not found*, and *altered* (an unregistered copy of a registered
+image). Both require that the node knows every registration. A node that is syncing, isolated, pruned or on
+another network may lack some, and the audit then says that it cannot tell.
 """
 
 from __future__ import annotations
@@ -27,7 +28,10 @@ OTHER_NODE: Final = "ask another node"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Search:
-    """The status that a node reported when it was asked for an image and did not find it."""
+    """A search that did not find an image, described by the node's status at that time.
+
+    The status shows whether the node may have missed a registration.
+    """
 
     asked: str
     """A description of the node that was asked, such as its address."""

@@ -1,6 +1,6 @@
-"""Writes a produced batch as a folder (layout: docs/batch-folder.md).
+"""Writes a batch of generated images to a folder (layout: docs/batch-folder.md).
 
-The folder is built under another name and renamed, so one that exists is complete.
+The folder is built under a temporary name and then renamed, so an incomplete one never has the final name.
 """
 
 from __future__ import annotations
@@ -43,7 +43,11 @@ Mark = Callable[[bytes], bytes]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EncodedImages:
-    """PNG files with their file, pixel and perceptual hashes, in ascending order of generator index."""
+    """Generated images as PNG files, with their file, pixel and perceptual hashes.
+
+    The images are sorted by generator index: the number that, with the batch's seed, determines an image's
+    latent vector.
+    """
 
     indices: tuple[int, ...]
     width: int

@@ -99,7 +99,8 @@ def open_array(path: Path) -> FaceSet:
     """Memory-map uint8 images (N, H, W, 3) from a NumPy file.
 
     Raises:
-        DatasetError: missing, no such array, or too many images.
+        DatasetError: the file is unreadable, its array has another type or shape, or it has no images or too
+            many.
     """
     try:
         images = np.load(path, mmap_mode="r", allow_pickle=False)

@@ -1,4 +1,4 @@
-"""Load unlabelled faces for the classifier from image files, folders, zip archives and batch folders."""
+"""Load unlabelled faces for the expression classifier from image files, folders, zip archives and batch folders."""
 
 from __future__ import annotations
 
@@ -21,22 +21,22 @@ from ..stages import STAGE_FILE
 from .dataset import UNKNOWN_USAGE, UNLABELLED, LabelledFaces, open_faces, to_grey
 
 PRODUCED_FILES: Final = (BATCH_FILE, MANIFEST_FILE, STAGE_FILE)
-"""File names that identify a folder as the output of the producer's pipeline."""
+"""Names of the files that facechain writes beside generated faces, by which a folder of such faces is recognised."""
 MAX_MANIFEST_BYTES: Final = 2**28
 
 
 def open_images(
     paths: Sequence[Path], *, resolution: int, progress: Callable[[int], object] = lambda _: None
 ) -> LabelledFaces:
-    """Load the images of all `paths`, in order, as greyscale input for the classifier.
+    """Load the images of all `paths`, in order, as greyscale input for the facial expression classifier.
 
     Args:
-        paths: image files, folders or zip archives. In a batch folder, only `images` is read.
+        paths: image files, folders or zip archives. In a batch folder, only the subfolder `images` is read.
         resolution: side length in pixels of the returned images.
         progress: called with the number of images decoded since the last call.
 
     Raises:
-        DatasetError: a path is missing or holds no image, or one cannot be decoded.
+        DatasetError: a path is missing or holds no image, or an image cannot be decoded.
     """
     parts = [_open_one(path, resolution, progress) for path in paths]
     if not parts:

@@ -14,7 +14,11 @@ from ..data.datasets import FaceSet, Pixels
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class VerifierRates:
-    """How often a face verifier matches generated faces, strangers and the same person, all at one threshold."""
+    """How often a face recogniser reports a match, measured in three cases at one threshold.
+
+    The cases are generated faces against the training set, real strangers against the training set, and two
+    photographs of the same person.
+    """
 
     generated_accepted: float
     strangers_accepted: float
@@ -23,7 +27,7 @@ class VerifierRates:
     method: str
 
     def facts(self) -> dict[str, object]:
-        """Return the aggregate statistics for the privacy record."""
+        """Return the match rates and the method, as entries for the report on a model's privacy."""
         return {
             "verifier": self.method,
             "verifier_accepts_generated": round(self.generated_accepted, 4),
@@ -35,10 +39,12 @@ class VerifierRates:
 def verify_faces(
     generated: Pixels, training: FaceSet, held_out: FaceSet, *, false_match_rate: float
 ) -> VerifierRates:
-    """Compare generated faces and held-out people with every training face.
+    """Return how often generated faces match a training face, and how often real strangers do.
+
+    The strangers are the people in `held_out`, on whom the generator was not trained.
 
     Raises:
-        FilterError: there are too few people to calibrate the verifier.
+        FilterError: there are too few people to calibrate the face recogniser.
         MissingPackageError: the face embedding is not installed.
     """
     verifier = FaceFilter(training, held_out, false_match_rate=false_match_rate)

@@ -15,11 +15,11 @@ from ..training.runs import DATASET_FILE, DEFAULT_HOLDOUT_SHARE
 
 
 def pick_held_out_faces(run: Path, open_faces: Callable[[int], FaceSet]) -> Pixels:
-    """Return the first face of each held-out person, in the data set's order.
+    """Return the first face of each person who was held out of training, in the data set's order.
 
     Args:
-        run: the run folder; its `dataset.json` says which people were held out.
-        open_faces: gives the data set at a resolution.
+        run: the folder of a training run. Its `dataset.json` says which people were held out.
+        open_faces: loads the data set, given the side length in pixels that its images should have.
 
     Raises:
         ReportError: the run was trained on other data, or held nobody out.

@@ -77,7 +77,10 @@ def inner_boxes(data: bytes, *path: bytes) -> Iterator[Chunk]:
 
 
 def find_items(data: bytes) -> Iterator[HeifItem]:
-    """Yield the items of an AVIF or HEIC file. Too many boxes raise DecodeError."""
+    """Yield the images and metadata blocks ("items") of an AVIF or HEIC file.
+
+    Raise DecodeError if the file has too many boxes (nested records).
+    """
     boxes = {box.name: box for box in inner_boxes(data, b"meta")}
     if b"iinf" not in boxes or b"iloc" not in boxes:
         return
@@ -99,8 +102,9 @@ def _item_locations(
 ) -> Iterator[tuple[int, tuple[tuple[Extent, ...], bool]]]:
     """Parse the table (`iloc` box) that says where each image or metadata block of an AVIF or HEIC file is stored.
 
-    Yield (item id, (byte ranges, whether their offsets count from the start of the file)). `own_data` is the
-    position from which the other offsets count.
+    Yield (item id, (byte ranges, is_in_file)). If `is_in_file` is true, the table counts the item's offsets
+    from the start of the file. Otherwise it counts them from the content of the `idat` box, which starts at
+    the position `own_data`.
     """
     at, budget = box.end - len(box.content), ITEMS_MAX
 

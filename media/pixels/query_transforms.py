@@ -38,11 +38,11 @@ if TYPE_CHECKING:
     from .pixel_hashing import Pixels
 
 TRANSFORM_DISTANCE: Final = 40
-"""The most bits in which two perceptual hashes may differ and still match, when an edit such as a crop was undone.
+"""Maximum Hamming distance for a match, if an edit such as a crop was undone before the query image was hashed.
 
-Many such edits are tried, and each is another chance for a false match. The limit is therefore stricter than
-the usual `MATCH_DISTANCE`, so that all tries together match no more unrelated images than the unedited image
-alone (tests/bench/bench_readings.py).
+A search tries to undo many edits, and each try is another chance for a false match. The limit is therefore
+stricter than the usual `MATCH_DISTANCE`, so that all tries together match no more unrelated images than the
+unedited image alone (tests/bench/bench_readings.py).
 """
 
 CUT_SHARES: Final = (0.015, 0.04)
@@ -86,9 +86,9 @@ class QueryHash:
 def query_hashes(pixels: Pixels, *, shown: bytes | None = None) -> tuple[QueryHash, ...]:
     """Return the perceptual hashes with which to search for an image: its own, and those with common edits undone.
 
-    The image's own hash comes first. The edits include mirroring, rotating, cropping and adding a border.
-    Hashes that are too plain to search by are omitted. `shown` is the image's hash with its EXIF rotation
-    applied, if that differs.
+    The image's own hash comes first. The edits include mirroring, rotating, cropping and adding a border. A
+    hash with very few bits set is omitted, because it would match any flat image. `shown` is the image's hash
+    with its EXIF rotation applied, if that differs.
     """
     import numpy as np
 

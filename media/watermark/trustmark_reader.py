@@ -1,4 +1,4 @@
-"""Reads TrustMarks if Adobe's package and models are installed, and skips the check if they are not."""
+"""Reads Adobe's invisible watermark, TrustMark. Finds none if Adobe's package or models are not installed."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class TrustMarkReader:
-    """Reads TrustMarks, loading the models only when the first image needs them."""
+    """Reads Adobe's TrustMark watermark from images. The models are loaded when an image first needs them."""
 
     def __init__(self, models: Path | None, warn: Callable[[str], None] = lambda _line: None) -> None:
         """Read with the TrustMark models in the folder `models`; None means the `trustmark` package's own folder.

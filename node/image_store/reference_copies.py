@@ -28,9 +28,10 @@ class References:
         self._is_counted = False
 
     def keep(self, references: Mapping[bytes, bytes], time_s: int) -> bool:
-        """Store small copies of images, given by the originals' file hashes. Return False if they do not fit.
+        """Store small copies of images. Return False if they do not fit in the disk quota.
 
-        `time_s` is the Unix time at which they were received. Raises OSError.
+        `references` maps each original's file hash to its small copy. `time_s` is the Unix time at which the
+        copies were received. Raises OSError.
         """
         if not self._is_counted:
             self._files.count_files()

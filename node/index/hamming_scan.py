@@ -52,8 +52,9 @@ def find_near(
 ) -> tuple[list[HashMatch], int, bool]:
     """Scan batches' perceptual hashes for the `limit` images nearest to `wanted` by Hamming distance.
 
-    `columns` gives each batch's position and concatenated hashes. The scan stops after about `scanned_max`
-    hashes. Returns the matches, the number of hashes compared, and whether all batches were scanned.
+    `columns` has one pair for each batch: its position on the chain, and its images' concatenated hashes. The
+    scan stops after about `scanned_max` hashes. Returns the matches, the number of hashes compared, and
+    whether all batches were scanned.
     """
     best: list[HashMatch] = []
     scanned, is_complete = 0, True
@@ -93,7 +94,10 @@ def scan(hashes: NDArray[np.uint64], wanted: Sequence[HashQuery], limit: int) ->
 def _near(
     held: Sequence[tuple[Place, bytes]], wanted: Sequence[HashQuery], limit: int
 ) -> Iterator[HashMatch]:
-    """Yield the `limit` images nearest to `wanted` by Hamming distance, among the batches in `held`."""
+    """Yield the `limit` images whose perceptual hashes are nearest to the `wanted` ones by Hamming distance.
+
+    `held` has the batches to search, each as (position on the chain, concatenated perceptual hashes).
+    """
     import numpy as np  # noqa: PLC0415 - loaded at the first search
 
     hashes = np.frombuffer(b"".join(column for _, column in held), dtype=np.uint64).reshape(-1, _WORDS)

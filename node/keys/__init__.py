@@ -1,1 +1,5 @@
-"""Storage of private keys (ledger keys, view keys and the node key), and encryption of private images."""
+"""Stores private keys, and encrypts private images.
+
+Ledger keys sign statements, view keys give access to encrypted images, and the node key identifies a node to
+its peers.
+"""

@@ -312,7 +312,8 @@ def _checked_block(imported: _Import, height: int, data: bytes) -> Block:
 def _write_blocks(writer: Writer, *, blocks: list[Block], with_runs: bool) -> None:
     """Write imported blocks and their index rows to the store.
 
-    `with_runs` also indexes their images by hash. It is False for a pruned snapshot, which brings that index.
+    With `with_runs`, the blocks' images are also indexed by hash. It is False for a snapshot of a pruned
+    store, because such a snapshot already contains that index.
     """
     for block in blocks:
         write_header_and_body(writer, block)

@@ -1,8 +1,9 @@
 """The mining loop, which turns block templates into signed blocks and decides when to mine and when to wait.
 
 With an empty mempool, the miner sleeps until an empty *heartbeat* block is due. It also waits while its key
-may not sign blocks, while the clock is wrong, and for its turn among the producers (:mod:`.producer_order`). A new tip
-cancels the search at once. A sole producer submits full, easy blocks several at a time.
+may not sign blocks, while the clock is wrong, and for its turn among the producers (:mod:`.producer_order`).
+A new tip cancels the nonce search at once. If a network's only producer mines several full blocks within a
+fraction of a second, it submits them together.
 
 The chain, the clock and the nonce search are passed in as interfaces, so this module depends on neither the
 store nor the network.

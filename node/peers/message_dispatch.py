@@ -79,7 +79,11 @@ class Inbox:
         clock_ms: Callable[[], int],
         images: ImageExchange | None = None,
     ) -> None:
-        """`links` maps peer ids to the open connections. A peer may disconnect while its message is being handled."""
+        """Set up the dispatch of peers' messages to the given components.
+
+        `links` maps peer ids to the open connections. A peer may disconnect while its message is being
+        handled.
+        """
         self._chain = chain
         self._sync = sync
         self._relay = relay

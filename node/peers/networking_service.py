@@ -1,6 +1,7 @@
-"""Builds and runs the node's peer networking: address book, admission control, hub, dialer and listener.
+"""Builds and runs the components that connect the node to its peers.
 
-It also saves the address book and the bans, periodically and at shutdown.
+They are the address book, admission control, the dialer, the listener, and the hub, which reads and answers
+the peers' messages. This module also saves the address book and the bans, periodically and at shutdown.
 """
 
 from __future__ import annotations

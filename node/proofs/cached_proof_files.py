@@ -1,6 +1,7 @@
-"""Builds proof files quickly, by reusing the bytes that are the same for all images of a batch.
+"""Builds the files that prove an image's registration, reusing the bytes that all images of a batch share.
 
-Those bytes are cached until the tip changes. `evidence` and `checkpoint_chain` collect the contents.
+Those bytes are cached until the tip changes. The modules `evidence_collector` and `checkpoint_chain` read the
+parts of a proof from the chain.
 """
 
 from __future__ import annotations
@@ -16,21 +17,25 @@ from .evidence_collector import collect_evidence, collect_linked_evidence, prove
 
 
 class ProofFiles:
-    """Builds proof files, with a cache of their shared parts. Thread-safe."""
+    """Builds files that prove an image's registration. Thread-safe.
+
+    The parts that are the same for all images of a batch are cached.
+    """
 
     def __init__(self, links: LinkProver | None = None, batches: BatchCache | None = None) -> None:
-        """`links` supplies checkpoint proofs and `batches` caches decoded batches. By default, both are created."""
+        """Use `links` to prove checkpoints and `batches` to cache decoded batches. Each is created if omitted."""
         self._links = links or LinkProver()
         self._batches = batches or BatchCache()
 
     def prove(self, chain: ChainReader, place: RecordPlace, *, linked: bool) -> bytes:
         """Return the proof file for the image registered at `place`.
 
-        The proof leads to the tip. With `linked`, it leads to the newest checkpoint instead, if the image was
-        registered by then, and includes the checkpoints from the genesis to that one.
+        The file proves that the image is in the chain that ends at the tip. With `linked`, the proven chain
+        ends at the newest final block (checkpoint) instead, provided that the image was registered by then.
+        The file then includes the checkpoints from the genesis to that one.
 
         Raises:
-            EvidenceUnavailable: no record is there, or its block's body was pruned.
+            EvidenceUnavailable: no image is registered at `place`, or its block's body was pruned.
         """
         opened = self._batches.open(chain, place.place)
         if opened is None or place.record >= len(opened.records):
@@ -53,10 +58,10 @@ class ProofFiles:
         return None if opened is None else self._assemble(chain, opened, place.record, linked=linked)
 
     def _assemble(self, chain: ChainReader, opened: CachedBatch, index: int, *, linked: bool) -> bytes | None:
-        """Assemble the proof file for record `index` of a batch from the parts cached in `opened`.
+        """Assemble the proof file for image `index` of the batch `opened`, reusing the bytes that its images share.
 
-        `linked` selects the variant with a checkpoint chain. Returns None if the parts are not cached or do
-        not apply to this record.
+        `linked` selects the kind of proof that includes the administrators' checkpoints. Returns None if the
+        shared bytes are not cached or do not apply to this image.
         """
         around = None if index in opened.named else opened.around.get(linked)
         if around is None:

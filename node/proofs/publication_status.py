@@ -70,7 +70,10 @@ class _BatchStatus:
 
 
 class FileStates:
-    """Looks up the publication state of files by hash, with a cache of batches. Thread-safe."""
+    """Looks up by hash whether a file is public, private, unpublished, withdrawn or erased. Thread-safe.
+
+    The facts about the batches that register the files are cached.
+    """
 
     def __init__(self) -> None:
         self._batches: dict[Place, _BatchStatus] = {}
@@ -102,7 +105,7 @@ class FileStates:
         return FileStatus(state=state, author=author)
 
     def state(self, chain: ChainReader, digest: bytes) -> FileState | None:
-        """Return a file's publication state, or None if it is not registered."""
+        """Return whether a file is public, private, unpublished, withdrawn or erased; None if it is not registered."""
         found = self.status(chain, digest)
         return None if found is None else found.state
 

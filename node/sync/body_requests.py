@@ -29,7 +29,10 @@ EMPTY_BODY_ROOT: Final = EMPTY_BODY.root()
 
 
 class BodyRequester:
-    """Schedules requests for block bodies, within the download window and each peer's limits."""
+    """Decides which block bodies to request from which peer.
+
+    It requests only a limited number of blocks beyond the first missing one, and limits each peer's requests.
+    """
 
     def __init__(
         self,

@@ -45,9 +45,10 @@ class BodySync(BodyRequester):
     def on_announced(
         self, peer: PeerId, node: HeaderNode, sealed: SealedHeader, message: AnnounceBlock, now: float
     ) -> list[Action]:
-        """Start collecting the body of a block that a peer announced, and return the resulting actions.
+        """Start to rebuild the body of a block that a peer announced, and return the resulting actions.
 
-        A body that cannot be assembled now is left to the regular block download.
+        Statements that this node already has are reused, and the others are requested. If the body cannot be
+        rebuilt now, it is left to the regular block download.
         """
         self._counts.announcements_known += node.has_body or node.hash in self.downloads.ready
         has_list = bool(message.leaves) or message.byte_count == 0
@@ -219,8 +220,9 @@ class BodySync(BodyRequester):
         """Continue downloading a block body after a peer has answered the request `ask`.
 
         A complete block is passed to the chain. The rest of an incomplete one is requested from the same
-        peer, unless another peer is now responsible or the byte limit is reached. With `whole`, the request
-        is for a consecutive range of statements, even if few are missing.
+        peer. That is skipped if another peer has been asked for it, or if the downloads in progress have
+        reached their total size limit. With `whole`, the request is for a consecutive range of statements,
+        even if few are missing.
         """
         state, assembly, download = self._peers[peer], _assembly_of(ask), ask.download
         since = ask.since + state.clock.waited(ask.asked)
@@ -285,5 +287,5 @@ class BodySync(BodyRequester):
 
 
 def _assembly_of(ask: BodyRequest) -> BodyAssembly | None:
-    """Return the partial body that a request was for, or None if it has since been completed or discarded."""
+    """Return the partly downloaded block body that `ask` requested; None if it is now complete or was discarded."""
     return None if ask.download is None else ask.download.assembly

@@ -24,7 +24,7 @@ attempt makes this node and its peers look on disk for every missing file.
 """
 PAUSE_SECONDS_MAX: Final = 600.0
 TRIES_MAX: Final = 20
-"""Number of attempts in a row to fetch a block's images that may yield no file before the node gives up.
+"""The node gives up fetching a block's images after this many attempts in a row have yielded no file.
 
 Together the attempts span about two hours, which is enough for any upload.
 """
@@ -68,9 +68,9 @@ class ImageFetchSchedule:
     def on_news(self, lowest: int, highest: int, *, age: float, now: float) -> None:
         """Plan to fetch the images of the new blocks at heights `lowest` to `highest`, after a short wait.
 
-        The wait gives the producer time to upload them. It ends when the highest block is `UPLOAD_SECONDS`
-        old; `age` is that block's present age in seconds. Earlier blocks that are still waiting wait no
-        longer than that.
+        The wait gives the producer time to upload the images. It ends when the highest block is
+        `UPLOAD_SECONDS` old; `age` is that block's present age in seconds. The waits of earlier blocks are
+        shortened, if necessary, so that they end by then too.
         """
         due = now + min(max(UPLOAD_SECONDS - age, 0.0), UPLOAD_SECONDS)
         self._new_blocks = [
@@ -138,12 +138,12 @@ class ImageFetchSchedule:
             del self._retries[min(self._retries)]
 
     def on_peer(self, now: float) -> None:
-        """Make the retries of the newest blocks due now, because a new peer may have their missing files."""
+        """Ask again at once for the missing images of the newest blocks, because a new peer may have them."""
         for height in nlargest(RETRIED_FOR_NEW_PEER, self._retries):
             self._retries[height].due = now
 
     def forget(self, below: int) -> None:
-        """Cancel the searches for all blocks below a height, because there is no disk space for their images."""
+        """Stop fetching the images of the blocks below the height `below`, because there is no disk space for them."""
         self._ranges = [(max(low, below), high) for low, high in self._ranges if high >= below]
         self._retries = {height: rest for height, rest in self._retries.items() if height >= below}
 

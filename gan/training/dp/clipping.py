@@ -5,8 +5,9 @@ backward pass to the layers' outputs is enough. The norms come from those two te
 where these are smaller than the weights ("ghost norms", arXiv 2110.05679). The clipped sum is then one weight
 gradient with scaled output gradients ("book-keeping", arXiv 2210.00038).
 
-Opacus has no ghost norms for convolutions. Its ghost clipping is slower than its hooks there, and both are
-slower than this. Sampling and noise are in `step`.
+Opacus, PyTorch's library for DP-SGD, has no ghost norms for convolutions. On convolutions, its ghost clipping
+mode is slower than its default mode (hooks), and both are slower than this module. Sampling and noise are in
+the module `step`.
 """
 
 from __future__ import annotations
@@ -58,7 +59,7 @@ class _LayerPass:
         return squares
 
     def scaled_sum(self, factors: Tensor) -> list[Tensor]:
-        """Return the gradients of weight and bias, summed over the images with one factor for each image."""
+        """Multiply each image's gradient by its entry in `factors`, and return the sums for weight and bias."""
         layer = self.layer
         gradient = self.gradient * factors.view(-1, *[1] * (self.gradient.dim() - 1))
         if isinstance(layer, nn.Linear):

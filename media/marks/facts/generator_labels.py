@@ -90,7 +90,7 @@ _NOVELAI_PROMPT_KEYS: Final = frozenset({"description", "comment", "imagedescrip
 
 
 def read_labels(data: bytes) -> tuple[Label, ...]:
-    """Return one label for each generator that left its metadata in an image file."""
+    """Return the generators that left metadata in an image file, each with the field that identified it."""
     labels: dict[str, Label] = {}
     exif = list(islice(exif_texts(data), EXIF_FIELDS_MAX))
     for place, key, text in (*_fields(data), *(("EXIF", *item) for item in exif)):

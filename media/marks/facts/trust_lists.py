@@ -16,7 +16,7 @@ class TrustLists:
     """The trusted certificate authorities for C2PA manifests, as two PEM lists."""
 
     signers: bytes = b""
-    """Authorities trusted both for manifest signers and for time stamps."""
+    """The certificate authorities, in PEM, that are trusted both for manifest signers and for time stamps."""
     time_stamps: bytes = b""
     """Authorities trusted for time stamps only."""
 

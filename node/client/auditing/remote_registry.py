@@ -24,9 +24,9 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True, kw_only=True)
 class RemoteRegistry:
-    """Answers the questions that the search for one image's registration asks, by sending requests to a node.
+    """Looks up one image's registration by sending requests to a node.
 
-    The search itself, and the `Registry` interface that this class implements, are in `media.verdict.lookup`.
+    This class implements the `Registry` interface of `media.verdict.lookup`, which decides what to look up.
     """
 
     client: NodeApi
@@ -37,7 +37,10 @@ class RemoteRegistry:
     """The image's proofs, if a bulk audit has already fetched or verified them."""
     trustmarks: TrustMarkReader | None = None
     proofs: dict[bytes | None, tuple[bytes, ...]] = field(default_factory=dict)
-    """The proof files fetched so far. The key is None for the image itself, or a similar image's pixel hash."""
+    """The proof files fetched so far.
+
+    Those for the audited image are under the key None. Those for a similar image are under its pixel hash.
+    """
 
     async def judge_exact(self) -> Judgement:
         """Audit the registrations of the image's pixel hash.

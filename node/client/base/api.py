@@ -89,7 +89,7 @@ class NodeApi(NodeSession):
         return Checkpoints.of(await self.get("/v1/checkpoints", {"at": ",".join(map(str, at))}))
 
     async def upgrades(self) -> Upgrades:
-        """Return the current, supported, scheduled and requested protocol versions."""
+        """Return the protocol versions: the current one, those the node supports, and any scheduled or proposed."""
         return Upgrades.of(await self.get("/v1/upgrade"))
 
     async def block(self, reference: int | bytes) -> BlockName:
@@ -282,9 +282,10 @@ class NodeApi(NodeSession):
             ) from error
 
     async def linked_evidence(self, digest: bytes, claim: int) -> bytes:
-        """Return a proof that an image is registered, ending at the newest checkpoint if that includes the image.
+        """Return a proof that an image is registered in the chain up to the newest final block (checkpoint).
 
-        The arguments are those of `evidence`, whose proofs end at the newest block instead.
+        If the image was registered after that block, the proof is the same as that of `evidence`, which
+        covers the chain up to its newest block. Both methods take the same arguments.
         """
         from ....consensus.audit.proof_file_format import VERSION
 
@@ -312,7 +313,7 @@ class NodeApi(NodeSession):
 
         `asked` has pairs of a perceptual hash and the number of bits by which a match may differ from it. A
         request has room for only two such limits, so the second pair's limit also applies to all later pairs.
-        A node of release 7d22a30 is sent one request for each hash.
+        An old node (version 0.1.0) accepts only one hash per request, so it is sent several requests.
         """
         (first, distance), *others = asked
         query = {"max_distance": str(distance), "limit": str(limit)}
@@ -354,7 +355,10 @@ class NodeApi(NodeSession):
         return tuple(item.text("manifestId") for item in Fields.of("manifests", answer).objects("matches"))
 
     async def manifest(self, name: str) -> bytes:
-        """Download a C2PA manifest store by the id of its newest manifest, or raise NotFoundError."""
+        """Download the C2PA manifests of an image, as one block of bytes (a "manifest store").
+
+        `name` is the id of the image's newest manifest. Raise NotFoundError if the node does not have it.
+        """
         content: bytes = await self._request("GET", f"/v1/manifests/{quote(name, safe=':')}", octets=True)
         return content
 
@@ -391,7 +395,8 @@ class NodeApi(NodeSession):
 
         `references` maps each image's file hash to its thumbnail; see
         `media.matching.reference_thumbnail.make_reference`. `key` must be the first key that registered the
-        images. Return how many of the thumbnails the node now has. A node of release a9bab1c stores none.
+        images. Return how many of the thumbnails the node now has. The result is 0 if the node is too old to
+        store thumbnails (commit a9bab1c or earlier).
         """
         from ...wire.reference_upload import REFERENCES_MAX, sign_references
 

@@ -1,4 +1,7 @@
-"""Checks measure 1.2 of the Code of Practice: that marking an image kept the C2PA manifests that it already had."""
+"""Checks that marking an image as AI-generated kept the C2PA manifests that the image already had.
+
+This is measure 1.2 of the EU's Code of Practice on Transparency of AI-Generated Content.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from ..batch.open_input import open_source
 
 
 def manifests_in(data: bytes) -> dict[str, bytes] | None:
-    """Return the manifests of a file by label, the newest last; None if they are damaged."""
+    """Return a file's C2PA manifests by their ids ("labels"), the newest last. Return None if they are damaged."""
     store = find_store(data)
     try:
         return {} if store is None else split_store(store)
@@ -43,10 +46,10 @@ def has_lost_marks(
 
 
 def manifests_of_originals(folder: Path, names: Collection[str]) -> dict[str, frozenset[str]]:
-    """Find the unmarked original of each marked file in `folder`, and return the labels of its C2PA manifests.
+    """Return the ids ("labels") of the C2PA manifests that images had before they were marked as AI-generated.
 
-    The result is keyed by the marked file's name. The original has the same name, or differs only in its
-    extension.
+    `names` are the names of the marked files, and become the keys of the result. `folder` holds the unmarked
+    originals. An original has the same name as its marked file, or differs only in its extension.
     """
     found = {}
     with open_source(folder) as source:

@@ -1,7 +1,7 @@
-"""Checks the marks in a sample of a registered batch's images, taken from the node or from a local folder.
+"""Checks the C2PA manifests and watermarks in a sample of a registered batch's images.
 
-An image of a public batch counts only if its file is the registered one. For a batch whose files are not
-published, no image or copy is sent to the node.
+The files come from the node or from a local folder. For a public batch, a file is checked only if it is
+exactly the registered one. For a batch whose files are not published, no image or copy is sent to the node.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ COPY_QUALITY: Final = 75
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImageMarks:
-    """The marks found in one sampled image, for the compliance report."""
+    """The findings about one image's C2PA manifest and watermark, for the compliance report."""
 
     manifest: dict[str, Any] | None
     """The image's C2PA manifest, as `media.marks.mark_summary` reports it."""
@@ -151,9 +151,10 @@ class _WatermarkRegistry(RemoteRegistry):
 def _read_manifests(
     data: bytes, trust: TrustLists, expected: Collection[str] | None
 ) -> tuple[ImageMarks, Collection[str]]:
-    """Check a file's C2PA manifests, and return the findings and the manifests' labels.
+    """Check a file's C2PA manifests, and return the findings and the manifests' ids ("labels").
 
-    `expected` holds the manifest labels that the file had before it was marked, or None if they are unknown.
+    `expected` holds the ids of the manifests that the file had before it was marked as AI-generated, or None
+    if they are unknown.
     """
     from ....media.errors import MarkError
     from ....media.marks.facts.unverified_manifest import read_signer_chain
@@ -182,9 +183,10 @@ def _read_manifests(
 def _read_pixels(
     data: bytes, record: Record, header: BatchHeader, trustmarks: TrustMarkReader
 ) -> tuple[bool, bytes]:
-    """Check an image's watermark, and make a JPEG copy without metadata for the robustness test.
+    """Check an image's watermark, and make a JPEG copy of the image without metadata.
 
-    Return whether the watermark identifies the image's own registration (`record`), and the JPEG's bytes.
+    Return whether the watermark identifies the image's own registration (`record`), and the JPEG's bytes. The
+    caller uses the JPEG to test whether such a copy can still be traced.
     """
     from PIL import Image
 
