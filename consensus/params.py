@@ -368,7 +368,7 @@ def _read_grant(item: object) -> Grant:
 
 
 def check_genesis(genesis: Genesis) -> None:
-    """Check that a genesis is in canonical order, has valid parameters and is signed by all administrators.
+    """Check that a genesis has valid parameters, sorted administrators and grants, and all administrators' signatures.
 
     Raises:
         DecodeError: names the invalid part, its allowed values and its actual value.

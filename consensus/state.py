@@ -1,9 +1,9 @@
-"""The chain state: roles, sequence numbers, checkpoints, and the stages and batches that can be referenced.
+"""The chain state: roles, sequence numbers, checkpoints, image batches, and stages (steps such as training).
 
-This module defines the keys and values in each bucket of the state, and computes the state root. Every entry
-in the parameters, roles, sequences and stages buckets is also a leaf of that bucket's sparse Merkle tree,
-which :meth:`State.root` updates. A role entry keeps every height interval in which the role was held, so a
-proof against the current root shows who was authorised at any earlier height.
+This module defines the keys and values in each table (bucket) of the state, and computes the state root.
+Every entry in the parameters, roles, sequences and stages tables is also a leaf of that table's sparse Merkle
+tree, which :meth:`State.root` updates. A role entry keeps every height interval in which the role was held,
+so a proof against the current root shows who was authorised at any earlier height.
 
 Source: ``docs/protocol.md``, section "State".
 """
@@ -324,7 +324,7 @@ class FixedView(StateView):
 
 
 def upgrade_prefix(decisions: int) -> bytes:
-    """Return the prefix of the state keys that store the protocol upgrade votes of voting round number ``decisions``."""
+    """Return the state key prefix of the upgrade votes that were cast after ``decisions`` earlier upgrade decisions."""
     return _UPGRADE + decisions.to_bytes(4, "big")
 
 
@@ -359,7 +359,7 @@ class State(StateView):
     def close_role(self, role: Role, key: bytes, height: int, suspect_since: int | None) -> None:
         """Revoke `role` of `key` from block `height` on.
 
-        `suspect_since` is the height of the key's compromise, if any.
+        `suspect_since` is the height from which the key counts as stolen or misused, or None if it does not.
         """
         entry = replace(self.role(role, key), suspect_since=suspect_since)
         if entry.is_open:
@@ -396,9 +396,9 @@ class State(StateView):
         self._put(Bucket.STAGES, statement, entry.encode())
 
     def count_author(self, key: bytes, author: bytes, height: int) -> None:
-        """Add `author` to the number of keys that withdrew an image, or that claim to have reproduced it.
+        """Add one to an image's count of authors who withdrew it, or of authors who claim to have reproduced it.
 
-        `key` is where the chain state stores that number. No author is counted twice.
+        `key` is where the chain state stores the count. Nothing changes if `author` was already counted.
         """
         if self._reader.get(Bucket.STAGES, key + author) is None:
             count = int.from_bytes(self._reader.get(Bucket.STAGES, key) or b"", "big")

@@ -73,7 +73,7 @@ class Schedule:
     """
     version: int = FIRST_VERSION
     following: int = FIRST_VERSION
-    """The version in force from ``activation_height`` on. Equal to ``version`` if no upgrade is scheduled."""
+    """The protocol version that applies from ``activation_height`` on. Without an upgrade, it equals ``version``."""
     activation_height: int = 0
 
     def version_at(self, height: int) -> int:

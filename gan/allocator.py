@@ -1,7 +1,8 @@
-"""Make glibc's allocator keep freed memory, which speeds up networks that run on a CPU.
+"""Make glibc's allocator keep freed memory, which speeds up neural networks that run on a CPU.
 
-Each layer needs some MiB for a moment. By default glibc returns them to the kernel, which zeroes them again
-for the next layer; that takes up to a tenth of the time. A node needs the opposite (`node/malloc_tuning.py`).
+Each layer briefly needs a few MiB of memory. By default glibc then returns that memory to the kernel, which
+zeroes it again for the next layer. This takes up to a tenth of the running time. A ledger node needs the
+opposite setting (`node/malloc_tuning.py`).
 """
 
 from __future__ import annotations

@@ -89,7 +89,10 @@ def propose(
     api: str,
     **sending: Any,
 ) -> None:
-    """Propose to grant or revoke ROLE of SUBJECT, a public key or the name of a key of this machine."""
+    """Propose to grant ROLE to SUBJECT, or to revoke it.
+
+    SUBJECT is a public key, or the name of a key on this machine.
+    """
     from ...consensus.enums_and_permissions import Kind
 
     if grant == revoke:
@@ -131,8 +134,8 @@ def propose(
 def quorum(*, number: int, note: str, passphrase_file: Path | None, **sending: Any) -> None:
     """Propose that NUMBER administrators must agree on future decisions.
 
-    NUMBER must be more than half of them. The present quorum has to approve the change. Needs protocol
-    version 2.
+    NUMBER must be more than half of all administrators. The present quorum has to approve the change. Needs
+    protocol version 2.
     """
     from ...consensus.enums_and_permissions import Kind, Role, RoleAction
     from ...consensus.payloads import RoleProposal

@@ -52,9 +52,9 @@ def detect(
     """Check whether an image is marked or registered as AI-generated.
 
     The result says who claims so, and with what confidence. Five signals are checked: Content Credentials,
-    unsigned metadata, the watermark, and an exact or visual match in a node's registry. You can also name a
-    folder or zip archive. The node receives only hashes, and links in an image are never followed. The rules
-    are in docs/detect.md.
+    unsigned metadata, the watermark, an exact match in a node's registry, and a visual match there. You can
+    also name a folder or zip archive. The node receives only hashes, and links in an image are never
+    followed. The rules are in docs/detect.md.
 
     Exit codes: 0 claimed to be AI-generated, 1 no mark found (which does not prove that a camera took it), 2
     a copy of such an image or one that resembles it, 3 wrong usage, 4 the file has no mark and no node

@@ -26,7 +26,7 @@ class RoleProofReport(JudgedRole):
 
     @property
     def exit_code(self) -> ExitCode:
-        """The exit code: 0 if the key had the role, 1 if it did not, and 8 if there is no trust anchor."""
+        """The exit code: 0 if the key had the role, 1 if not, and 8 if the proof's chain cannot be confirmed as real."""
         if not self.vouched:
             return ExitCode.UNVOUCHED
         return ExitCode.OK if self.held else ExitCode.NOT_FOUND

@@ -80,7 +80,7 @@ class AbsenceProof:
 
     @property
     def records(self) -> int:
-        """Number of image registrations that this proof shows not to have the pixel hash."""
+        """Number of registered images that this proof covers. A valid proof shows that none of them has the hash."""
         return sum(rooted.run.rows for rooted in self.runs)
 
     def check(self, root: bytes, pixel_hash: bytes) -> None:

@@ -1,6 +1,7 @@
-"""Run the whole pipeline for one batch: generate, filter, cluster, store, and write the batch folder.
+"""Run the whole pipeline for one batch: generate, filter and cluster images, and write the batch folder.
 
-No node is contacted. The caller submits the folder afterwards.
+The images can also be uploaded to an image store. No node is contacted. The caller submits the folder
+afterwards.
 """
 
 from __future__ import annotations
@@ -66,12 +67,11 @@ def produce(
     mark: Mark | None = None,
     watermarks: Watermarks | None = None,
 ) -> ProducedBatch:
-    """Write a batch folder at `out`. Without a release filter, the batch records `filter: none`.
+    """Generate a batch folder at `out`. Without a `release_filter` to reject images, it records `filter: none`.
 
-    `engine` does the work with its own filter and store; by default this process does. `annotate` may add
+    If given, `engine` renders, filters and stores the images instead of this process. `annotate` may add
     off-chain files before the folder gets its final name. `watermarks` embeds a watermark in each image.
-    `mark` then adds metadata to each file before it is hashed. Marks are signed, so with them the same seed
-    gives different files.
+    `mark` then adds signed metadata to each file before it is hashed, so the same seed gives different files.
     """
     _check(out, loaded, options, store, watermarks)
     renderer = Renderer(loaded, seed=options.seed, device=device, micro_batch=options.micro_batch)
@@ -123,7 +123,7 @@ def _check(
     store: ImageStore | None,
     watermarks: Watermarks | None,
 ) -> None:
-    """Check the output path, options and store before any time is spent on rendering."""
+    """Check the output path, the options and access to the image store, before any time is spent on rendering."""
     check_new(out)
     options.clustering.check_count(options.count)
     if watermarks is not None:
@@ -155,9 +155,10 @@ def _cluster(
 def _embed_watermarks(
     selection: Selection, seed: bytes, watermarks: Watermarks, on_progress: Progress
 ) -> tuple[Selection, int]:
-    """Embed a watermark in each image of the batch.
+    """Embed a watermark in each image that was selected for the batch.
 
-    Returns the selection with the new pixels, and the number of images in which embedding failed.
+    Returns a copy of `selection` with the watermarked pixels, and the number of images in which embedding
+    failed.
     """
     images, failed = selection.images.copy(), 0
     for number, index in enumerate(selection.indices):

@@ -1,4 +1,4 @@
-"""Build the stage records that describe how a batch was generated, filtered and clustered."""
+"""Build the provenance of a batch: one stage record for each step, such as generating, filtering or clustering."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ HISTOGRAM_BINS = 32
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProduceOptions:
-    """The settings that determine a batch, apart from the generator and the release filter."""
+    """The settings that determine a batch, apart from the generator and the filter that rejects unpublishable images."""
 
     count: int
     seed: bytes
@@ -79,7 +79,7 @@ def generation_only(
     renderer: Renderer,
     device: Device,
 ) -> tuple[StageRecord, ...]:
-    """Return the stage records for images that were rendered but neither filtered nor clustered."""
+    """Return the provenance records of images that were only generated, and neither filtered nor clustered."""
     model = find_label(model_stages, StageType.TRAINING)
     record = StageRecord(
         label="generation",
@@ -151,7 +151,11 @@ def _filter_record(selection: Selection, release_filter: ReleaseFilter, source: 
 
 
 def clustering_record(clustering: Clustering, options: ClusteringOptions, source: str | None) -> StageRecord:
-    """Return the stage record of a clustering. `source` is the label of the record that produced the images, if any."""
+    """Return the provenance record that describes how a batch's images were clustered.
+
+    `source` is the label of the record for the earlier step that produced the images, or None if there is
+    none.
+    """
     sizes = clustering.sizes
     quality = measure_quality(clustering, seed=hashlib.sha256(clustering.encode()).digest())
     return StageRecord(

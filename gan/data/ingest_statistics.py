@@ -1,6 +1,7 @@
 """Count how many files of a data set were used, and why the others were left out.
 
-The counts are stored in a run's `dataset.json`, so they never include a file name.
+The counts are saved with a training run, in `dataset.json`. File names must not end up there, so the counts
+never include one.
 """
 
 from __future__ import annotations

@@ -33,7 +33,7 @@ HASH_DIGITS: Final = 64
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImageExpression:
-    """The predicted expression probabilities of one image."""
+    """A classifier's prediction for one face image: the probability of each facial expression, such as "happy"."""
 
     name: str
     file_hash: bytes
@@ -56,7 +56,7 @@ class ExpressionTable:
     images: tuple[ImageExpression, ...]
 
     def probabilities(self) -> NDArray[np.float32]:
-        """Return the probabilities of all images as an array (N, 7), rounded as in the file."""
+        """Return an array with a row per image and a column for each of the 7 expressions, rounded as in the file."""
         return np.array([image.probabilities for image in self.images], dtype=np.float32)
 
 
@@ -67,7 +67,7 @@ def make_table(
     *,
     classifier: bytes,
 ) -> ExpressionTable:
-    """Combine probabilities (N, 7) with the names and hashes of their images."""
+    """Build a table of predictions. `probabilities` has a row for each image and a column for each of 7 expressions."""
     return ExpressionTable(
         classifier=classifier,
         images=tuple(

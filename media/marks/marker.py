@@ -114,7 +114,8 @@ class Marker:
         """Return the marked file, with notes on what could not be preserved. An already marked file is unchanged.
 
         `watermark` is an 8-byte code to embed in the pixels before they are hashed. `seed` is the seed from
-        which that code was derived. It is published in the manifest, so never pass a generator's seed.
+        which that code was derived, and is published in the C2PA manifest. Never pass the seed that the
+        images were generated from: with it, anyone who has the generator could recreate them.
 
         Raises:
             MarkError: the format cannot be marked, or the file's metadata states a conflicting origin.
@@ -228,7 +229,11 @@ class Marker:
             return None
 
     def _satisfies_options(self, marked: bytes, store: C2paStore, source: str) -> bool:
-        """Return whether an already marked file satisfies this marker's options for source type and prompt removal."""
+        """Return whether an already marked file is as this marker's options require.
+
+        If the options set a source type (wholly or partly generated), the file's manifest must declare
+        `source`. If they ask to remove text prompts, the file's metadata must contain none.
+        """
         actions = (action for content in store.says(ACTIONS) for action in maps_in(content, "actions"))
         if self._options.source_type and all(action.get("digitalSourceType") != source for action in actions):
             return False

@@ -1,6 +1,7 @@
-"""Finds and replaces the metadata blocks of an image file in any format: XMP packets, EXIF and plain text.
+"""Finds and replaces the metadata blocks of an image file: XMP packets, EXIF and plain text.
 
-No pixels are decoded, so the size of the image does not matter.
+The same functions serve all supported image formats. No pixels are decoded, so the size of the image does not
+matter.
 Source: XMP specification, part 3, section 1.
 """
 

@@ -56,7 +56,7 @@ def split_code(code: bytes) -> tuple[bytes, int]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Numbering:
-    """The seed and the serial number of each image from which `facechain mark` derived a folder's watermark codes.
+    """The values from which `facechain mark` derived a folder's watermark codes: one seed, and a number per image.
 
     They are saved in the folder as `facechain-watermarks.json`, because registering the images needs them.
     """
@@ -70,7 +70,7 @@ class Numbering:
         return self.renumbering(name for name in names if name not in self.numbers)
 
     def renumbering(self, names: Iterable[str]) -> Self:
-        """Return a copy in which each image path in `names` has a new, unused watermark number, even if it had one."""
+        """Return a copy in which each image path in `names` gets an unused watermark number, replacing any old one."""
         following = max(self.numbers.values(), default=-1) + 1
         fresh = {name: number for number, name in enumerate(dict.fromkeys(names), following)}
         return type(self)(seed=self.seed, numbers={**self.numbers, **fresh})

@@ -135,7 +135,7 @@ def _check_present(folder: Path) -> None:
 
 
 def _check_published(folder: Path, sums: Mapping[str, str]) -> None:
-    """Verify the model files against the package's checksums, because they determine which code is run."""
+    """Verify the model files against the package's checksums, because an altered model file could run other code."""
     for name in MODELS:
         with (folder / name).open("rb") as file:
             checksum = hashlib.file_digest(file, lambda: hashlib.md5(usedforsecurity=False)).hexdigest()

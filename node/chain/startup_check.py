@@ -136,7 +136,8 @@ def _check_state(reader: Reader, active: Sequence[HeaderNode], marks: StoredHeig
 def _check_counts(reader: Reader, height: int, marks: StoredHeights) -> None:
     """Check that the tables of undo data and of pruned bodies have as many rows as the chain's height implies.
 
-    Each has one row for every block that it covers, so lost rows show without reading the tables.
+    Each table has one row for every block that it covers, so counting the rows detects a loss without reading
+    them.
     """
     undo = height - marks.base + (marks.base == 0)
     dropped = max(marks.pruned_below - 1, 0)
@@ -147,7 +148,7 @@ def _check_counts(reader: Reader, height: int, marks: StoredHeights) -> None:
 
 
 def _check_block(chain: ChainReader, node: HeaderNode, marks: StoredHeights) -> int:
-    """Check body and undo data of an active block; return the body's size."""
+    """Check that a block's stored body matches its header, and that its undo data decodes. Return the body's size."""
     place = f"block {node.hash.hex()} at height {node.height}"
     sealed = chain.sealed_header(node.hash)
     dropped = 0 < node.height < marks.pruned_below

@@ -1,8 +1,9 @@
 """Warns about scheduled protocol versions, and stops the node before an unsupported one takes effect.
 
-The node works normally until the block before the activation height, after which it could not validate
-anything. That block may be on a stale branch, however, and the rest of the network may never have scheduled
-the version. `run` therefore waits briefly for a reorganisation before it raises `UpgradeNeeded`.
+The node works normally up to the last block before an unsupported version takes effect. It cannot validate
+any later block. However, the node may be on a stale branch, and the branch that the rest of the network
+follows may not schedule that version at all. `run` therefore waits briefly for a reorganisation before it
+raises `UpgradeNeeded`.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ class VersionWatch:
         self.on_tip()
 
     def on_blocks(self) -> None:
-        """Record that block bodies arrived, on any branch."""
+        """Record that block bodies arrived, so that the node does not stop while a better branch is downloading."""
         self._bodies += 1
 
     def on_tip(self) -> None:

@@ -1,8 +1,9 @@
-"""Exports and imports the blocks of a snapshot whose image records were deleted by pruning.
+"""Exports and imports the part of a snapshot that covers pruned blocks, whose image records were deleted.
 
-What remains of each block is checked against its header. The deleted records' hashes travel as index rows.
-Their pixel hashes can be checked since protocol version 2, in which the chain commits to them. Their file
-hashes cannot be checked, and are taken on trust from the snapshot's author.
+On import, what remains of each block is checked against its header. The hashes of the deleted images survive
+only in the store's indexes, so the snapshot includes the rows of those indexes. From protocol version 2 on,
+the chain commits to the pixel hashes, so they can be checked. The file hashes cannot be checked, and are
+taken on trust from the snapshot's author.
 """
 
 from __future__ import annotations
@@ -36,9 +37,10 @@ Frames = Iterator[tuple[SnapshotFrame, bytes]]
 
 
 def write_dropped(reader: Reader, writer: SnapshotWriter, hashes: Sequence[bytes]) -> int:
-    """Write a chain's pruned blocks to a snapshot, with the index rows that can no longer be rebuilt from them.
+    """Write a chain's pruned blocks to a snapshot, together with the indexes that find their images by hash.
 
-    Returns the height from which complete bodies must follow, which is 1 if nothing was pruned.
+    Pruning deleted the image records, so the importer could not rebuild those indexes. Returns the height
+    from which the snapshot must continue with complete block bodies, which is 1 if nothing was pruned.
     """
     below = int.from_bytes(reader.get(Table.META, PRUNED_KEY) or b"", "big")
     if not below:
@@ -58,7 +60,10 @@ def _rows(reader: Reader, below: int) -> Iterator[IndexRow]:
 
 
 def read_dropped(store: Store, headers: Sequence[SealedHeader], frames: Frames) -> tuple[int, Frames]:
-    """Import the remains of pruned bodies. Return the first unpruned height and the remaining frames.
+    """Import a snapshot's pruned blocks, which lack their image records, and the indexes of those images.
+
+    `frames` yields the entries of the snapshot file. Returns the height of the first block that was not
+    pruned, and the frames that have not been imported yet.
 
     Raises:
         DecodeError: a frame is malformed.

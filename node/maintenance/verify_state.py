@@ -37,7 +37,7 @@ class AllVerified:
         return True
 
     def get(self, _leaf: bytes, /) -> None:
-        """Return None, since no decoded statement is cached."""
+        """Return None: unlike the real cache, this stand-in stores no decoded statements."""
 
 
 class DictNodes:
@@ -98,7 +98,8 @@ def _header_root(job: VerifyContext, block_hash: bytes) -> bytes:
 def _check_base(job: VerifyContext, state: ScratchState, base: int) -> None:
     """Check the ledger state after it was rewound to `base`, the lowest height that undo data can reach.
 
-    At height 0 it must match the genesis. At any other height, its Merkle trees are rebuilt and compared.
+    At height 0 the state must match the genesis. At any other height, the state's Merkle trees are rebuilt
+    from its entries and compared with the rewound trees.
     """
     place = f"state at height {base}"
     if base == 0:

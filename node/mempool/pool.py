@@ -4,10 +4,10 @@ Each author's statements are queued by sequence number without gaps, starting at
 expects next. A new statement is fully validated: signature, payload, role and expiry in the next block,
 sequence number, and its effect on top of all pooled statements.
 
-When the pool is full, a new statement may evict unacknowledged ones. Eviction takes the highest sequence
-number of the author who uses the most bytes, as long as that author uses at least as much as the new
-statement's author would. Acknowledged statements are never evicted; if nothing can be evicted, `MempoolFull`
-says how long to wait. Statements returned by a reorganisation or reloaded from the store have reserved space.
+When the pool is full, a new statement may evict others, except *acknowledged* ones (those saved to disk).
+Eviction takes the highest sequence number of the author who uses the most bytes, as long as that author uses
+at least as much as the new statement's author would. If nothing can be evicted, `MempoolFull` says how long
+to wait. Statements returned by a reorganisation or reloaded from the store have reserved space.
 
 One thread at a time may change the pool, while others may use `leaves`, `get`, `get_by_id` and iteration.
 """
@@ -114,8 +114,8 @@ class Mempool:
     ) -> MempoolFull | None:
         """Return the error for a client that must wait before submitting, or None if it may submit now.
 
-        `author` is None if not known yet. `coming` counts clients' statements that are about to enter the
-        pool.
+        `author` is None if not known yet. `coming` is the number of statements that clients have already
+        submitted but that are not in the pool yet.
         """
         crowded = len(self._entries) >= limits.all
         if not crowded and self.allowance.room(author, limits, coming=coming) > 0:
@@ -136,7 +136,7 @@ class Mempool:
         return self.allowance.limits(len(self._entries), now)
 
     def add(self, item: Statement | CheckedStatement, tip: TipState) -> Admitted:
-        """Validate and add one statement. Adding it again succeeds, with `known` set.
+        """Validate and add one statement. If the pool already has it, return an `Admitted` whose `known` is true.
 
         Raises:
             RuleViolation: the statement would break a consensus rule in the next block.
@@ -246,7 +246,7 @@ class Mempool:
         return MempoolFull(what=what, limit=limit, retry_after_seconds=self.retry_after_seconds)
 
     def _reserved_room(self, size: int) -> tuple[PoolEntry, ...]:
-        """Raise MempoolFull unless a returning statement of `size` bytes fits into the pool plus its reserve."""
+        """Raise MempoolFull unless the pool plus its reserve can take back a statement from disk or a reorganisation."""
         limits = self.limits
         if self.size_bytes + size > limits.bytes + limits.returned_bytes:
             raise self._full("bytes", limits.bytes + limits.returned_bytes)
@@ -324,7 +324,7 @@ class Mempool:
     def _returned(
         self, gone: Iterable[Block], confirmed: Collection[bytes], tip: TipState
     ) -> tuple[list[Statement], list[Drop]]:
-        """Split the statements that a reorganisation unconfirmed into those that fit the pool and those dropped."""
+        """Split the statements of the disconnected blocks `gone` into those that fit into the pool and those dropped."""
         limits = self.limits
         bytes_left = limits.bytes + limits.returned_bytes
         count_left = limits.statements + limits.returned_statements
@@ -344,7 +344,7 @@ class Mempool:
         return returned, lost
 
     def _remove_confirmed(self, queue: AuthorQueue, confirmed: set[bytes], tip: TipState) -> Iterator[Drop]:
-        """Remove an author's statements whose sequence numbers the chain has used. Yield a `Drop` if not mined."""
+        """Remove an author's statements whose sequence numbers are used up. Yield a `Drop` for each not in a block."""
         base = tip.state.next_sequence(queue.entries[0].statement.author)
         while queue.entries and queue.entries[0].statement.sequence < base:
             entry = queue.pop_first()
@@ -413,9 +413,9 @@ class Mempool:
         return ()
 
     def _on_unusable(self, queue: AuthorQueue, tip: TipState, error: RuleViolation) -> tuple[Drop, ...]:
-        """Drop an author's queue because its first statement is invalid, unless that only lacks a dependency.
+        """Drop all of an author's statements because the first is invalid, unless it only lacks a dependency.
 
-        Then it waits as long as the dependency is in the pool, or else for a limited number of blocks.
+        In that case they stay while the dependency is in the pool, or else for a limited number of blocks.
         """
         entry = queue.entries[0]
         if error.code in FIXABLE and any(item in self._by_id for item in references(entry.checked)):
@@ -429,7 +429,7 @@ class Mempool:
     def _drop_from(
         self, queue: AuthorQueue, index: int, tip: TipState, code: str, message: str
     ) -> tuple[Drop, ...]:
-        """Drop an author's statement at `index` and all later ones, which would otherwise follow a gap."""
+        """Drop an author's statement at `index` and all later ones, since sequence numbers must have no gaps."""
         cause = queue.entries[index].statement
         drops = []
         while len(queue) > index:

@@ -1,9 +1,9 @@
 """Chooses the few high-bandwidth peers, as in Bitcoin's compact block relay (BIP 152).
 
 A high-bandwidth peer announces a block together with the leaf hashes of its statements; other peers send only
-the header. Every list after the first is redundant, so there are few slots. A peer that is first to deliver a
-block takes the slot of the peer that delivered least recently. An inbound peer never replaces the only
-outbound one, because an attacker can easily connect and be fast.
+the header. The node needs those hashes only once for each block, so it has just a few slots for such peers. A
+peer that is first to deliver a block takes the slot of the peer that delivered least recently. An inbound
+peer never replaces the only outbound one, because an attacker can easily connect and be fast.
 """
 
 from __future__ import annotations

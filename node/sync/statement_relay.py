@@ -112,7 +112,7 @@ class _RelayPeer:
 
 @dataclass(slots=True)
 class ReadStatements:
-    """The statements decoded from one peer message.
+    """The result of decoding one peer message: the statements in it, and any error.
 
     Decoding stops at the first statement that is malformed or whose payload does not match its hash.
     """
@@ -156,7 +156,8 @@ class Relay:
 
         `source` finds a statement by leaf hash in the mempool or in recent blocks. `room` returns how many
         more statements the mempool can take in. `waits` returns whether a statement is still in the mempool;
-        confirmed ones are not announced. `counts` and `clocks` can be shared with block sync.
+        confirmed ones are not announced. `counts` has the traffic counters, and `clocks` tracks when each
+        peer last replied. Both can be shared with the code that downloads blocks.
         """
         self._source = source
         self._room = room
@@ -252,7 +253,8 @@ class Relay:
     def _on_answer(self, peer: PeerId, state: _RelayPeer, leaves: Collection[bytes], now: float) -> None:
         """Close the requests answered by a peer's reply, which delivered the statements with the hashes `leaves`.
 
-        Statements that were requested but not delivered are requested from that peer again first.
+        Statements that were requested but not delivered go to the front of that peer's queue, to be requested
+        again.
         """
         for group in self._close(state, lambda item: not item.leaves.keys().isdisjoint(leaves), now):
             self._release(peer, group.leaves)

@@ -1,1 +1,4 @@
-"""Differentially private training: DP-SGD, private adaptation, their secret randomness and the privacy accounting."""
+"""Differentially private training, with its secret random numbers and its accounting of the privacy budget.
+
+There are two methods: DP-SGD, and adapting a public generator to noisy statistics of the private faces.
+"""

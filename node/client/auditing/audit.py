@@ -1,7 +1,8 @@
 """Audits one image or hash, through a node or from a proof file, and defines the `Audit` result.
 
-The steps of the search are in `media.verdict.lookup`. The node only supplies evidence and candidates, and all
-evidence is verified in this process.
+An audit finds out whether an image is registered. The steps of the search are in `media.verdict.lookup`. The
+node is not trusted: it only supplies possible matches and their proofs, and every proof is verified in this
+process.
 """
 
 from __future__ import annotations

@@ -62,8 +62,9 @@ class TrustStore:
         """Download and validate the node's new block headers, save them, and return all that the auditor now trusts.
 
         If no headers are saved yet, or they are far behind, the download starts at the node's newest
-        checkpoint. A node sends its checkpoints only as part of an image's proof, so that needs `digest`, the
-        hash of a registered image. Without a checkpoint, a first download starts at the genesis.
+        checkpoint. A node sends its checkpoints only as part of an image's proof. Starting at a checkpoint
+        therefore requires `digest`, the hash of any registered image. Without a checkpoint, a first download
+        starts at the genesis.
         """
         from ....consensus.audit.judgement import TrustAnchors
         from ....consensus.audit.light_client import LightClient
@@ -184,7 +185,11 @@ async def _start_at_link(
 
 
 async def _trusted_start(node: NodeApi, evidence: Evidence, genesis: Genesis) -> TrustedStart:
-    """Fetch the earlier headers that a light client needs in order to start at the evidence's last checkpoint."""
+    """Fetch what a light client needs in order to start at a checkpoint instead of at the genesis.
+
+    The checkpoint is the newest one in `evidence`, an image's proof. The headers just before it are fetched,
+    because validating later headers depends on them.
+    """
     from ....consensus.audit.light_client import TrustedStart
     from ....consensus.audit.role_and_header_files import decode_frames
     from ....consensus.base import merkle

@@ -13,7 +13,7 @@ from typing import Any, Final, Protocol, Self, TypeVar
 from .responses import BlockName, Fields
 
 BLOCKS_BETWEEN: Final = 64
-"""Blocks from one checkpoint to the next: ten minutes of the standard network."""
+"""Default number of blocks from one checkpoint to the next: about ten minutes at the default block interval."""
 
 MARGIN_BLOCKS: Final = 6
 """By default, administrators vote for a block once this many blocks follow it, so a reorganisation is unlikely."""
@@ -99,9 +99,10 @@ class Checkpoints:
     def due(self, key: bytes, *, every: int, depth: int) -> tuple[int, ...]:
         """Return the block heights that the administrator `key` should now vote for as checkpoints, lowest first.
 
-        A block is voted for only when at least `depth` blocks follow it. Of those, the newest block whose
-        height is a multiple of `every` is due. So is every block that changed the set of administrators: the
-        outgoing ones must sign it while they can, or the checkpoint chain would not lead to their successors.
+        Only blocks with at least `depth` blocks after them qualify. The newest such block whose height is a
+        multiple of `every` is due. So is every such block that changed the set of administrators. The
+        outgoing administrators must sign that block while they can, because their signatures are how an
+        auditor learns to trust their successors.
         """
         deepest = self.height - depth
         wanted = {deepest - deepest % every, *self.changes}
@@ -124,9 +125,9 @@ class Checkpoints:
 
         A vote conflicts if it is for a block of another branch that could still become a checkpoint.
 
-        `votes` is ordered from the highest block down, and `chain` must have the block hashes at their
-        heights. The votes that can still reach a quorum are all for one branch, so the search ends at the
-        first vote for the node's chain.
+        `votes` is ordered from the highest block down. `self.chain` must contain the node's block hash at the
+        height of each vote. The votes that can still reach a quorum are all for one branch, so the search
+        ends at the first vote for the node's chain.
         """
         is_majority = 2 * self.quorum > len(self.administrators)
         for vote in votes:

@@ -1,4 +1,4 @@
-"""Adds the model given with `--model` to a batch, after checking it against the images' manifests."""
+"""Records the model given with `--model` as a batch's generator, unless the images' C2PA manifests name another."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ if TYPE_CHECKING:
 
 
 def with_model(folder: BatchFolder, model: Model | None) -> BatchFolder:
-    """Return the batch with a provenance stage that names `model` as its generator.
+    """Return the batch with an added provenance record, which says that `model` generated the images.
 
-    The images' C2PA manifests may supply the model's version or weights hash.
+    If `model` lacks a version or a weights hash, it is taken from the images' C2PA manifests.
 
     Raises:
-        BatchRejected: the manifests name another model, or the batch has stage records of its own.
+        BatchRejected: the manifests name another model, or the batch has provenance records of its own.
     """
     if model is None:
         return folder

@@ -1,5 +1,5 @@
-"""Marks and registers each image of a generator with one call (docs/service.md).
+"""Lets a program that generates images mark and register each one with a single call (docs/service.md).
 
-`queue` stores pending registrations on disk, and `queue_delivery` groups them into batches and delivers those to a
-node.
+`queue` stores pending registrations on disk, and `queue_delivery` groups them into batches and delivers those
+to a node.
 """

@@ -1,4 +1,7 @@
-"""Validates the withdrawal of a batch, an image or a stage, and builds its payload."""
+"""Checks a user's request to withdraw a registration, and builds the `Retract` payload that announces it.
+
+The target is a batch of images, one image, or a stage (a recorded step in making images, such as training).
+"""
 
 from __future__ import annotations
 

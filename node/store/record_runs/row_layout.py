@@ -1,4 +1,4 @@
-"""Defines the row layout of the record index, and builds rows from a block's records without numpy."""
+"""Defines the rows of the index that finds a registered image by its hash, and builds them without NumPy."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ CHUNK_ROWS: Final = 341
 
 @dataclass(frozen=True, slots=True)
 class PlacedRecords:
-    """The packed records of one batch, and the index of its statement in the block."""
+    """The image records of one batch, concatenated as bytes, and the position of the batch's statement in its block."""
 
     statement: int
     packed: bytes
