@@ -17,7 +17,9 @@ from ..errors import UsageError
 
 if TYPE_CHECKING:
     from ...media.anonymization.anonymize_folder import AnonymizationReport, AnonymizedFile
+    from ...media.anonymization.detection import Detector
     from ...media.anonymization.painter import FacePainter
+    from ...media.anonymization.stand_ins.portraits import StandIns
     from ...media.marks.marker import Marker
     from ...node.settings.data_dir import DataDir
     from ..common.certificate_options import MarkSigner
@@ -28,6 +30,7 @@ if TYPE_CHECKING:
     epilog=examples(
         "facechain anonymize photos/ --out public/",
         "facechain anonymize photos.zip --out public/ --detector yunet.onnx --mark",
+        "facechain anonymize portraits/ --out public/ --stand-ins generated/",
         "facechain anonymize crops/ --out public/ --aligned --no-steering",
         "facechain anonymize crops/ --out public/ --aligned --k 10",
     ),
@@ -68,6 +71,13 @@ if TYPE_CHECKING:
     type=click.Path(path_type=Path, exists=True, file_okay=False),
     help="Folder of a painting model that you trained.  [default: the one that comes with facechain]",
 )
+@click.option(
+    "--stand-ins",
+    type=click.Path(path_type=Path, exists=True),
+    metavar="FOLDER|ZIP",
+    help="20 to 1,000 generated portraits; each large face is taken from a random one that fits. "
+    "You declare that they show no real person.",
+)
 @click.option("--mark", is_flag=True, help="Sign each result with a C2PA manifest (needs the extra 'c2pa').")
 @mark_signer_options
 @data_dir_option
@@ -81,6 +91,7 @@ def anonymize(
     no_steering: bool,
     k: int | None,
     weights: Path | None,
+    stand_ins: Path | None,
     mark: bool,
     mark_signer: MarkSigner,
     data_dir: DataDir,
@@ -103,23 +114,38 @@ def anonymize(
         )
     if not mark and (mark_signer.certificate or mark_signer.sign_command or mark_signer.time_stamp):
         raise UsageError("a certificate or a time stamp is used only for marks", advice="add --mark")
+    if stand_ins and aligned:
+        raise UsageError("--stand-ins needs the face detector", advice="leave out --aligned")
     painter = FacePainter(weights)
     with open_marker(mark_signer, Origin(), data_dir) if mark else nullcontext() as marker:
         if k is not None:
             _release(photos[0], out, k=k, marker=marker, painter=painter, as_json=as_json)
             return
+        finder = ALIGNED if aligned else open_detector(detector)
+        portraits = None if stand_ins is None else _read_stand_ins(stand_ins, finder)
         with bars() as progress:
             report = anonymize_files(
                 photos,
                 out,
-                ALIGNED if aligned else open_detector(detector),
+                finder,
                 steer=not no_steering,
                 marker=marker,
                 painter=painter,
+                stand_ins=portraits,
                 on_progress=progress,
                 on_left_out=say_left_out,
             )
     _print(report, as_json=as_json)
+
+
+def _read_stand_ins(path: Path, detector: Detector) -> StandIns:
+    from ...media.anonymization import open_stand_ins
+
+    with bars() as progress:
+        stand_ins = open_stand_ins(path, detector, on_progress=progress)
+    skipped = "".join(f"; {count:,} skipped ({reason})" for reason, count in stand_ins.skipped.items())
+    say(f"Using {len(stand_ins):,} stand-ins{skipped}")
+    return stand_ins
 
 
 def _release(
@@ -176,7 +202,12 @@ def _file_json(file: AnonymizedFile) -> dict[str, Any]:
         "image": file.source,
         "result": str(file.result),
         "faces": [
-            {"box": list(face.box), "replaced": face.is_replaced, "fill_reason": face.fill_reason}
+            {
+                "box": list(face.box),
+                "replaced": face.is_replaced,
+                "fill_reason": face.fill_reason,
+                "stand_in": face.has_stand_in,
+            }
             for face in file.faces
         ],
         "marked": file.is_marked,
@@ -190,6 +221,8 @@ def _outcome(file: AnonymizedFile) -> str:
 
     replaced = sum(face.is_replaced for face in file.faces)
     phrases = [f"{_counted(replaced, 'face')} replaced"] if replaced else []
+    if stand_ins := sum(face.has_stand_in for face in file.faces):
+        phrases[0] += f" ({stand_ins:,} from stand-ins)"
     phrases += explain_fills(face.fill_reason for face in file.faces if not face.is_replaced)
     return ", ".join(phrases) or "no face found"
 

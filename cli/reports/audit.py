@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
-from ...consensus.audit.content_claims import REPLACED_FACES, claimed_as
+from ...consensus.audit.content_claims import REPLACED_FACES, STAND_INS, STAND_INS_SOURCE, claimed_as
 from ...consensus.audit.privacy_claims import epsilon_warning
 from ...media.verdict.wording import sentence, short, short_hashes
 from ...node.client.auditing.audit import Audit, AuditedRegistration, Result
@@ -352,6 +352,8 @@ def _provenance_rows(story: Provenance, *, trust: str) -> Iterator[tuple[str, ob
     yield "image", f"{header.width} x {header.height}, pixel hash {record.pixel_hash.hex()}"
     yield "cluster", NONE if record.cluster == NO_CLUSTER else record.cluster
     yield "model", _stage_line(story.model, story.author)
+    if story.model is not None and STAND_INS in dict(story.model.stage.details):
+        yield "new faces", _stand_ins_line(story.model.stage)
     for name, kind in (("training data", StageType.DATASET), ("privacy", StageType.PRIVACY)):
         stages = story.of_type(kind)
         for fact in stages:
@@ -374,6 +376,14 @@ def _provenance_rows(story: Provenance, *, trust: str) -> Iterator[tuple[str, ob
     yield "key disputed", "no" if story.disputed_since is None else f"from height {story.disputed_since}"
     yield "reproduced", _attested(story)
     yield "network", f"{story.network_name} {story.network_id.hex()} ({trust})"
+
+
+def _stand_ins_line(stage: Stage) -> str:
+    """Say where stand-ins came from. Batches are read from the stage's inputs, which the chain has checked to exist."""
+    if not stage.inputs:
+        return "from stand-in portraits that the author declared synthetic"
+    batches = ", ".join(batch.hex() for batch in stage.inputs)
+    return f"from stand-in portraits in batch {batches} ({short_hashes(dict(stage.details).get(STAND_INS_SOURCE, ''))})"
 
 
 def _stage_line(fact: StageFact | None, author: bytes) -> str:
@@ -401,7 +411,11 @@ def _stage_summary(stage: Stage) -> str:
     ]
     if stage.stage_type is StageType.TRAINING and len(details) > _TRAINING_DETAILS_MAX:
         details = ["--json shows its training settings"]
-    if stage.stage_type is StageType.TRAINING and not stage.inputs and any(stage.artifact):
+    if (
+        stage.stage_type is StageType.TRAINING
+        and (not stage.inputs or STAND_INS in dict(stage.details))
+        and any(stage.artifact)
+    ):
         details.insert(0, f"weights {stage.artifact.hex()}")
     return f"{name} ({', '.join(details)})" if details else name
 

@@ -11,6 +11,17 @@ from typing import Final
 
 REPLACED_FACES: Final = "photograph with replaced faces"
 REPLACED_FACES_DETAIL: Final = ("content", REPLACED_FACES)
+STAND_INS: Final = "stand_ins"
+"""The key, in a stage or a manifest, for the digests of the sets of generated portraits that supplied new faces."""
+STAND_INS_SOURCE: Final = "stand_ins_source"
+"""The key of the stage detail that says where those portraits came from."""
+DECLARED_SYNTHETIC: Final = "declared synthetic by the author"
+
+
+def stand_in_details(digests: Iterable[str | None]) -> dict[str, str]:
+    """Return the stage details for images with these sets of stand-ins. They are empty if no image has one."""
+    used = ", ".join(sorted(set(filter(None, digests))))
+    return {STAND_INS: used, STAND_INS_SOURCE: DECLARED_SYNTHETIC} if used else {}
 
 
 def has_replaced_faces(model_details: Iterable[tuple[str, str]]) -> bool:

@@ -10,16 +10,28 @@ if TYPE_CHECKING:
     from .anonymize_folder import anonymize_files
     from .detection import ALIGNED
     from .k_anonymous import release_k_anonymous
+    from .painter import FacePainter
     from .photograph import anonymize_image
+    from .stand_ins.portraits import open_stand_ins
     from .yunet import open_detector
 
-__all__ = ("ALIGNED", "anonymize_files", "anonymize_image", "open_detector", "release_k_anonymous")
+__all__ = (
+    "ALIGNED",
+    "FacePainter",
+    "anonymize_files",
+    "anonymize_image",
+    "open_detector",
+    "open_stand_ins",
+    "release_k_anonymous",
+)
 
 _MODULES: Final = {
     "ALIGNED": "detection",
+    "FacePainter": "painter",
     "anonymize_files": "anonymize_folder",
     "anonymize_image": "photograph",
     "open_detector": "yunet",
+    "open_stand_ins": "stand_ins.portraits",
     "release_k_anonymous": "k_anonymous",
 }
 

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from ..marks.marker import Marker
     from .detection import Detector
     from .painter import FacePainter
+    from .stand_ins.portraits import StandIns
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -73,6 +74,7 @@ def anonymize_files(
     steer: bool = True,
     marker: Marker | None = None,
     painter: FacePainter | None = None,
+    stand_ins: StandIns | None = None,
     on_progress: Callable[[str, int, int], object] = lambda *_: None,
     on_left_out: Callable[[LeftOut], object] | None = None,
 ) -> AnonymizationReport:
@@ -88,6 +90,7 @@ def anonymize_files(
         steer: as in `anonymize_image`.
         marker: signs each result that has a face as a composite; see `facechain.media.marks.open_marker`.
         painter: as in `anonymize_image`.
+        stand_ins: as in `anonymize_image`.
         on_progress: called with the name of the step, the number of the image and the total.
         on_left_out: called for each folder or archive that has other files as well. Those are never copied.
 
@@ -99,7 +102,8 @@ def anonymize_files(
         weights=bytes.fromhex(painter.digest), detector=detector.name, is_steered=steer
     )
     folder = RecordedFolder(out, method)
-    signer = None if marker is None else marker.for_replaced_faces(method.model)
+    if stand_ins is not None:
+        folder.stand_in_sets[stand_ins.digest] = stand_ins.file_hashes
     files: list[AnonymizedFile] = []
     failed: list[RefusedFile] = []
     with (
@@ -111,10 +115,10 @@ def anonymize_files(
             try:
                 data = image.read()
                 if folder.has(image.output_name):
-                    files.append(_finished_earlier(folder, image, data, needs_mark=signer is not None))
+                    files.append(_finished_earlier(folder, image, data, needs_mark=marker is not None))
                 else:
-                    done = anonymize_image(data, detector, steer=steer, painter=painter)
-                    files.append(_write(folder, image, done, signer if done.faces else None))
+                    done = anonymize_image(data, detector, steer=steer, painter=painter, stand_ins=stand_ins)
+                    files.append(_write(folder, image, done, marker if done.faces else None, stand_ins))
             except (ExplainedError, ImageRejected) as error:
                 failed.append(RefusedFile(source=image.name, error=error.with_traceback(None)))
     sheet = folder.path / SHEET_FILE
@@ -137,7 +141,10 @@ def _finished_earlier(
         return not lacks_mark and is_result_of(data, entry, photograph)
 
     result, entry = folder.read_existing(image, is_result), folder.entries[name]
-    faces = [CoveredFace(box=box, is_replaced=True) for box in entry.replaced]
+    faces = [
+        CoveredFace(box=box, is_replaced=True, has_stand_in=box in entry.from_stand_ins)
+        for box in entry.replaced
+    ]
     faces += [CoveredFace(box=box, is_replaced=False, fill_reason=reason) for box, reason in entry.fills]
     return AnonymizedFile(
         source=image.name,
@@ -150,16 +157,23 @@ def _finished_earlier(
 
 
 def _write(
-    folder: RecordedFolder, image: FoundImage, done: AnonymizedImage, marker: Marker | None
+    folder: RecordedFolder,
+    image: FoundImage,
+    done: AnonymizedImage,
+    marker: Marker | None,
+    stand_ins: StandIns | None,
 ) -> AnonymizedFile:
+    from_stand_ins = tuple(face.box for face in done.faces if face.has_stand_in)
+    method = replace(folder.method, stand_ins=stand_ins.digest if stand_ins and from_stand_ins else None)
     if marker is not None:
-        marked = marker.mark(done.data)
+        marked = marker.for_replaced_faces(method.model, method.stand_ins).mark(done.data)
         done = replace(done, data=marked.data, notes=(*done.notes, *marked.notes))
     entry = ResultEntry(
         file_hash=sha256(done.data),
         width=done.width,
         height=done.height,
-        method=folder.method,
+        method=method,
+        from_stand_ins=from_stand_ins,
         replaced=tuple(face.box for face in done.faces if face.is_replaced),
         filled=tuple(face.box for face in done.faces if not face.is_replaced),
         fill_reasons=tuple(face.fill_reason or "" for face in done.faces if not face.is_replaced),

@@ -1,7 +1,7 @@
 """Finds the faces of an image at several scales and in four orientations, and decides which can be aligned.
 
-The network that it is given needs to find only upright faces of moderate size. What may be a face but cannot be aligned is
-reported without a placement, so that it gets a solid fill.
+The detection network only has to find upright faces of moderate size. A possible face that cannot be aligned is reported
+without a placement, so that it gets a solid fill.
 """
 
 from __future__ import annotations
@@ -29,29 +29,29 @@ TILE: Final = 1_024
 OVERLAP: Final = 128
 """Large images are searched in tiles. A face that is wider than their overlap is found at the next scale."""
 DIAGONAL_SIDE: Final = 0.48
-"""Of the largest view that is turned by 45 degrees, as a share of the image's mean side: about a third of the scale."""
+"""Side of the largest search view that is rotated by 45 degrees, as a fraction of the image's mean side."""
 DIAGONAL: Final = 0.6
-"""The confidence from which a detection in such a view counts."""
+"""Lowest confidence that counts for a detection in a view rotated by 45 degrees."""
 
 CLEAR: Final = 0.9
-"""A confidence that faces reach only when they are upright for the network."""
+"""The network reaches this confidence only for upright faces, so such a detection shows which way is up."""
 SURE: Final = 0.88
-"""A detection of lower confidence is checked again on an upright crop."""
+"""A detection below this confidence is checked a second time, on an upright crop."""
 CONFIRMED: Final = 0.7
-"""The confidence that this second check must reach to confirm a face."""
+"""The confidence that the second check of a doubtful detection must reach to confirm a face."""
 TILTS_RADIANS: Final = (0.0, math.radians(40), math.radians(-40))
 CORRECTIONS_MAX: Final = 2
 FILLED: Final = 0.5
 FILLED_IF_TURNED: Final = 0.8
-"""The confidence from which a detection that fails the second check gets a solid fill."""
+"""An unconfirmed detection gets a solid fill from this confidence in a rotated view, and from `FILLED` otherwise."""
 UPRIGHT_RADIANS: Final = math.radians(15)
 CHECK_MARGIN: Final = 16
-"""Pixels around the aligned crop in the second check."""
+"""Margin in pixels around the aligned crop on which a doubtful detection is checked again."""
 
 BOX_HEIGHT: Final = 49
-"""Of a detected box in an aligned crop, from the hairline to the chin."""
+"""Typical height of a detected box, from hairline to chin, in pixels of the aligned crop."""
 SCALE_MIN: Final = 0.1
-"""A smaller mask could fall between the pixels of the image."""
+"""Fewest image pixels per crop pixel. A smaller mask could fall between the image's pixels and erase nothing."""
 NOSE_OFFSET_MAX: Final = 10
 """A face is in profile if its nose is more than this many pixels of the crop beside the middle."""
 RIVAL_MARGIN: Final = 0.05
@@ -66,10 +66,10 @@ CELEBA_CROP: Final = (15, 35, 148)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Face:
-    """A face in an image."""
+    """A face that a detector found in an image."""
 
     box: Box
-    """What a solid fill covers."""
+    """The rectangle to cover if the face is not replaced."""
     placement: Placement | None
     """Where its aligned crop lies in the image; None if the face is to be covered."""
     fill_reason: FillReason = FillReason.UNCERTAIN
@@ -79,11 +79,11 @@ class Face:
 
 
 class Detector(Protocol):
-    """Finds faces."""
+    """Finds the faces in an image. `open_detector` and `ALIGNED` provide one."""
 
     @property
     def name(self) -> str:
-        """How a registration names it."""
+        """The detector's name in the record and on the chain."""
         ...
 
     def find(self, image: Array) -> Sequence[Face]:
@@ -92,7 +92,7 @@ class Detector(Protocol):
 
 
 class AlignedCrop:
-    """Takes each image for one face in the framing of CelebA, without looking at it."""
+    """A `Detector` that treats each image as one face crop in CelebA's framing, without examining its pixels."""
 
     name = "none (aligned crops)"
 
@@ -112,24 +112,24 @@ class AlignedCrop:
 
 
 ALIGNED: Final[Detector] = AlignedCrop()
-"""In place of a detector, for images that are aligned face crops."""
+"""Pass this as the detector when each image is already an aligned face crop."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Candidate:
-    """One row of the network, which is about a view of the image."""
+    """One detection by the network in a scaled or rotated view of the image."""
 
     row: Array
     view: Placement
-    """Of that view in the image."""
+    """Where the searched view lies in the image."""
     centre: complex
     height: float
     confidence: float
-    is_cut: bool
-    """Whether it reaches an edge between two tiles."""
+    is_at_tile_edge: bool
+    """Whether the detection touches an edge between two tiles, and so may be incomplete."""
 
     @classmethod
-    def of(cls, row: Array, view: Placement, *, is_cut: bool = False) -> _Candidate:
+    def of(cls, row: Array, view: Placement, *, is_at_tile_edge: bool = False) -> _Candidate:
         left, top, width, height = row[:4].tolist()
         centre = view.origin + view.step * complex(left + width / 2, top + height / 2)
         return cls(
@@ -138,32 +138,32 @@ class _Candidate:
             centre=centre,
             height=height * view.scale,
             confidence=float(row[14]),
-            is_cut=is_cut,
+            is_at_tile_edge=is_at_tile_edge,
         )
 
     def landmarks(self) -> Array:
         return self.view.to_image(self.row[4:14:2] + 1j * self.row[5:14:2])
 
     def placement(self) -> Placement:
-        """The landmarks of a turned head lie close together, so the box sets a lower limit to the size."""
+        """Return the aligned crop's placement. A turned head's landmarks lie close together, so its box sets a minimum size."""
         return Placement.fit(self.landmarks(), min_scale=max(0.95 * self.height / BOX_HEIGHT, SCALE_MIN))
 
     def is_upright(self) -> bool:
-        """Tell whether the face was upright for the network, whose landmarks are unreliable otherwise."""
+        """Return whether the face was upright for the network, whose landmarks are unreliable otherwise."""
         return abs(cmath.phase(self.placement().step / self.view.step)) < UPRIGHT_RADIANS
 
     def is_same(self, other: _Candidate) -> bool:
-        """Tell whether both have about the same size and place."""
+        """Return whether two detections have about the same size and place."""
         smaller, larger = sorted((self.height, other.height))
         return larger < 2 * smaller and abs(self.centre - other.centre) < 0.35 * larger
 
     def is_part_of(self, other: _Candidate) -> bool:
-        """Tell whether this is a doubtful detection within another face."""
+        """Return whether this is a doubtful detection within another face."""
         reach = abs(self.centre - other.centre) + (0 if self.confidence < CONFIRMED else self.height / 4)
-        is_doubtful = self.is_cut or self.confidence < SURE
+        is_doubtful = self.is_at_tile_edge or self.confidence < SURE
         return is_doubtful and self.height < other.height and reach < 0.4 * other.height
 
-    def is_cut_off(self, image: Array) -> bool:
+    def is_beyond_edge(self, image: Array) -> bool:
         """Return whether an eye, the nose or a corner of the mouth lies outside the image."""
         points, (height, width) = self.landmarks(), image.shape[:2]
         return bool(
@@ -171,7 +171,7 @@ class _Candidate:
         )
 
     def may_be_face(self) -> bool:
-        """Tell whether it is filled if the second check fails. Turned views give many more false detections."""
+        """Return whether to cover this detection if it is not confirmed. Rotated views give many more false detections."""
         return self.confidence >= (FILLED if cmath.phase(self.view.step) == 0 else FILLED_IF_TURNED)
 
 
@@ -194,20 +194,22 @@ class FaceSearch:
             return not any(candidate.is_same(other) or candidate.is_part_of(other) for other in kept)
 
         doubtful = []
-        candidates = sorted(self._candidates(image), key=lambda item: (item.is_cut, -item.confidence))
-        for found in candidates:
-            if is_new(found):
-                checked = self._check(image, found)
+        candidates = sorted(
+            self._candidates(image), key=lambda item: (item.is_at_tile_edge, -item.confidence)
+        )
+        for candidate in candidates:
+            if is_new(candidate):
+                checked = self._check(image, candidate)
                 if checked is None:
-                    doubtful.append(found)
+                    doubtful.append(candidate)
                 elif is_new(checked):
                     kept.append(checked)
-        cut_off = [item for item in candidates if item.is_cut_off(image)]
-        faces = [_face(image, found, cut_off, is_confirmed=found.is_upright()) for found in kept]
-        for found in doubtful:
-            if found.may_be_face() and is_new(found):
-                kept.append(found)
-                faces.append(_face(image, found, cut_off, is_confirmed=False))
+        cut_off = [item for item in candidates if item.is_beyond_edge(image)]
+        faces = [_face(image, candidate, cut_off, is_confirmed=candidate.is_upright()) for candidate in kept]
+        for candidate in doubtful:
+            if candidate.may_be_face() and is_new(candidate):
+                kept.append(candidate)
+                faces.append(_face(image, candidate, cut_off, is_confirmed=False))
         return faces
 
     def _candidates(self, image: Array) -> list[_Candidate]:
@@ -217,12 +219,14 @@ class FaceSearch:
         large image, and for one that has a clear upright face.
         """
         full, *smaller = scales = list(_scales(image))
-        found = [item for scale in scales for item in self._search(*scale, (0,))]
-        is_plain = image.size > 3 * LARGE_PIXELS or any(item.confidence >= CLEAR for item in found)
-        turned = smaller if is_plain and smaller else (full, *smaller)
-        found += [item for scale in turned for item in self._search(*scale, (2, 1, 3))]
+        candidates = [item for scale in scales for item in self._search(*scale, (0,))]
+        skips_full_size = image.size > 3 * LARGE_PIXELS or any(
+            item.confidence >= CLEAR for item in candidates
+        )
+        turned = smaller if skips_full_size and smaller else (full, *smaller)
+        candidates += [item for scale in turned for item in self._search(*scale, (2, 1, 3))]
         tilted = (item for scale in _diagonal_scales(image) for item in self._search(*scale, (0, 1)))
-        return found + [item for item in tilted if item.confidence >= DIAGONAL]
+        return candidates + [item for item in tilted if item.confidence >= DIAGONAL]
 
     def _search(self, level: Array, in_image: Placement, turns: Sequence[int]) -> Iterator[_Candidate]:
         height, width = level.shape[:2]
@@ -230,48 +234,54 @@ class FaceSearch:
             turned, in_tile = _turned(level[top : top + TILE, left : left + TILE], quarters)
             in_level = in_tile.within(Placement(origin=complex(left, top), step=1))
             for row in self.network(turned):
-                is_cut = max(height, width) > TILE and _is_cut(_corners(row, in_level), left, top, level)
-                yield _Candidate.of(row, in_level.within(in_image), is_cut=is_cut)
+                is_at_tile_edge = max(height, width) > TILE and _touches_tile_edge(
+                    _corners(row, in_level), left, top, level
+                )
+                yield _Candidate.of(row, in_level.within(in_image), is_at_tile_edge=is_at_tile_edge)
 
-    def _check(self, image: Array, found: _Candidate) -> _Candidate | None:
-        """Return the detection that an upright crop gives; None when it shows no face.
+    def _check(self, image: Array, candidate: _Candidate) -> _Candidate | None:
+        """Confirm a detection on an upright crop. Return the better detection, or None if the crop shows no face.
 
-        The network underestimates how far a head is tilted, so tilted crops are tried too, and a find is turned further.
+        The network underestimates how far a head is tilted, so tilted crops are tried too, and each result is straightened further.
         """
-        if found.confidence >= SURE and not found.is_cut and found.is_upright():
-            return found
+        if candidate.confidence >= SURE and not candidate.is_at_tile_edge and candidate.is_upright():
+            return candidate
         for tilt in TILTS_RADIANS:
-            best = self._look(image, found, found.placement().tilted(tilt))
+            best = self._detect_in_crop(image, candidate, candidate.placement().tilted(tilt))
             for _ in range(CORRECTIONS_MAX):
                 if best is None or best.is_upright():
                     break
-                best = self._look(image, found, best.placement()) or best
+                best = self._detect_in_crop(image, candidate, best.placement()) or best
             if best is not None and best.confidence >= (
-                SURE if tilt or found.confidence < FILLED else CONFIRMED
+                SURE if tilt or candidate.confidence < FILLED else CONFIRMED
             ):
                 return best
         return None
 
-    def _look(self, image: Array, found: _Candidate, crop: Placement) -> _Candidate | None:
+    def _detect_in_crop(self, image: Array, candidate: _Candidate, crop: Placement) -> _Candidate | None:
         view = crop.padded(CHECK_MARGIN)
-        seen = (_Candidate.of(row, view) for row in self.network(view.cut(image, SIDE + 2 * CHECK_MARGIN)))
-        return max(filter(found.is_same, seen), key=lambda item: item.confidence, default=None)
+        detections = (
+            _Candidate.of(row, view) for row in self.network(view.cut(image, SIDE + 2 * CHECK_MARGIN))
+        )
+        return max(filter(candidate.is_same, detections), key=lambda item: item.confidence, default=None)
 
 
-def _face(image: Array, found: _Candidate, cut_off: Sequence[_Candidate], *, is_confirmed: bool) -> Face:
+def _face(image: Array, candidate: _Candidate, cut_off: Sequence[_Candidate], *, is_confirmed: bool) -> Face:
     """Decide whether a detection can be replaced.
 
     The network may read the upper half of a face as a whole face that is upside down. So a face also counts as cut off if
     an equally credible detection of it is among `cut_off`.
     """
-    corners = found.centre + (_corners(found.row, found.view) - found.centre) * (1 + 2 * FILL_MARGIN)
-    box, placement = enclosing(corners, image), found.placement()
-    rivals = (item for item in cut_off if item.confidence > found.confidence - RIVAL_MARGIN)
-    if found.is_cut_off(image) or any(map(found.is_same, rivals)):
+    corners = candidate.centre + (_corners(candidate.row, candidate.view) - candidate.centre) * (
+        1 + 2 * FILL_MARGIN
+    )
+    box, placement = enclosing(corners, image), candidate.placement()
+    rivals = (item for item in cut_off if item.confidence > candidate.confidence - RIVAL_MARGIN)
+    if candidate.is_beyond_edge(image) or any(map(candidate.is_same, rivals)):
         return Face(box=box, placement=None, fill_reason=FillReason.CUT_OFF)
     if not is_confirmed:
         return Face(box=box, placement=None)
-    if abs(placement.to_crop(found.landmarks())[2].real - LANDMARKS[2].real) > NOSE_OFFSET_MAX:
+    if abs(placement.to_crop(candidate.landmarks())[2].real - LANDMARKS[2].real) > NOSE_OFFSET_MAX:
         return Face(box=box, placement=None, fill_reason=FillReason.PROFILE, profile_placement=placement)
     return Face(box=box, placement=placement)
 
@@ -282,7 +292,7 @@ def _corners(row: Array, view: Placement) -> Array:
 
 
 def _scales(image: Array) -> Iterator[tuple[Array, Placement]]:
-    """Yield ever smaller versions of an image, each with its placement in it.
+    """Yield an image pyramid: ever smaller copies, each with its placement in the original.
 
     The last one has a margin, because the network misses a face that fills the image.
     """
@@ -314,7 +324,7 @@ def _tile_starts(length: int) -> range:
 
 
 def _turned(tile: Array, quarters: int) -> tuple[Array, Placement]:
-    """Return a tile turned anticlockwise, with its placement in the tile as it was."""
+    """Rotate a tile anticlockwise by quarter turns. Also return its placement in the unrotated tile."""
     right, bottom = tile.shape[1] - 1, tile.shape[0] - 1
     origin = (0, right, complex(right, bottom), 1j * bottom)[quarters]
     turns = (cv2.ROTATE_90_COUNTERCLOCKWISE, cv2.ROTATE_180, cv2.ROTATE_90_CLOCKWISE)
@@ -322,8 +332,8 @@ def _turned(tile: Array, quarters: int) -> tuple[Array, Placement]:
     return turned, Placement(origin=origin, step=1j**quarters)
 
 
-def _is_cut(corners: Array, left: int, top: int, level: Array) -> bool:
-    """Tell whether a box comes close to an edge of its tile behind which the image goes on."""
+def _touches_tile_edge(corners: Array, left: int, top: int, level: Array) -> bool:
+    """Return whether a box comes close to an edge of its tile behind which the image goes on."""
     box, near = enclosing(corners, level), OVERLAP // 16
     return any(
         (start > 0 and low < start + near) or (start + TILE < length and high > start + TILE - near)

@@ -30,16 +30,16 @@ if TYPE_CHECKING:
 
 GROUPS_FILE: Final = "groups.csv"
 CHUNK: Final = 64
-"""Faces that go through a network together."""
+"""Number of crops that are passed to `FacePainter.describe` at a time."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Group:
-    """People and the face that stands for them."""
+    """One group of a k-anonymous set: its members, and the file of the synthetic face that represents them."""
 
     face: Path
     people: tuple[str, ...]
-    """Their names, which are written nowhere. Whoever publishes them undoes the anonymity."""
+    """The members' names. They are not written to the folder, because publishing them would undo the anonymity."""
 
 
 def release_k_anonymous(
@@ -55,18 +55,18 @@ def release_k_anonymous(
 
     Args:
         images: aligned face crops, (N, 64, 64, 3) RGB of 8 bits.
-        people: who is in each image.
+        people: the name of the person in each image.
         out: a new or empty folder.
         k: the least number of different people in a group.
         marker: signs each face as generated.
         painter: as in `anonymize_image`.
 
     Raises:
-        ConfigError: an image names nobody, or there are fewer than k people.
+        ConfigError: an image has no person's name, or there are fewer than k people.
         TargetExistsError: `out` holds files.
     """
     folder, painter, rng = Path(out), painter or shipped_painter(), np.random.default_rng()
-    _check(images, people, k)
+    _check_arguments(images, people, k)
     check_empty(folder)
     names, person = np.unique(np.array(people, dtype=object), return_inverse=True)
     values = np.concatenate(
@@ -103,12 +103,10 @@ def group_points(points: Array, k: int) -> list[Array]:
     return [*groups, left]
 
 
-def _check(images: Array, people: Sequence[str], k: int) -> None:
+def _check_arguments(images: Array, people: Sequence[str], k: int) -> None:
     if images.dtype != np.uint8 or images.shape != (len(people), SIDE, SIDE, 3):
         raise ConfigError(
-            "the images cannot be used",
-            expected=f"uint8 {(len(people), SIDE, SIDE, 3)}, one for each name",
-            got=f"{images.dtype} {images.shape}",
+            f"the images must be uint8 {(len(people), SIDE, SIDE, 3)}, one for each name, not {images.dtype} {images.shape}"
         )
     if unknown := sum(not name for name in people):
         raise ConfigError(
@@ -117,7 +115,5 @@ def _check(images: Array, people: Sequence[str], k: int) -> None:
         )
     if not 2 <= k <= len(set(people)):
         raise ConfigError(
-            "the size of the groups cannot be used",
-            expected=f"at least 2, and at most the number of people ({len(set(people)):,})",
-            got=str(k),
+            f"k must be at least 2, and at most the number of people ({len(set(people)):,}), not {k}"
         )

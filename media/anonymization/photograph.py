@@ -1,9 +1,10 @@
-"""Anonymises one image in memory: from the bytes of a file to those of a new one."""
+"""Anonymises one image in memory: decodes the file, replaces its faces and encodes it again without metadata."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from functools import cache
+from typing import TYPE_CHECKING
 
 import numpy as np
 
@@ -13,24 +14,27 @@ from .painter import FacePainter
 from .replacement import CoveredFace, replace_faces
 from .strip_metadata import BareImage, read_bare
 
+if TYPE_CHECKING:
+    from .stand_ins.portraits import StandIns
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AnonymizedImage:
-    """An image without its faces and its metadata."""
+    """The result of `anonymize_image`: an image whose faces are replaced and whose metadata is removed."""
 
     data: bytes
-    """A file of the original's format."""
+    """The new file's bytes, in the original's format."""
     width: int
     height: int
     faces: tuple[CoveredFace, ...]
-    """Empty when none was found, which does not prove that there is none."""
+    """The faces that were replaced or covered. An empty tuple does not prove that the image has no face."""
     notes: tuple[str, ...]
-    """Sentences on what could not be kept."""
+    """Messages for the user about properties that were lost, such as a colour profile."""
 
 
 @cache
 def shipped_painter() -> FacePainter:
-    """Return the painter with the weights that come with facechain."""
+    """Return the shared painter with the built-in model."""
     return FacePainter()
 
 
@@ -40,6 +44,7 @@ def anonymize_image(
     *,
     steer: bool = True,
     painter: FacePainter | None = None,
+    stand_ins: StandIns | None = None,
     rng: np.random.Generator | None = None,
 ) -> AnonymizedImage:
     """Replace every face of an image with a synthetic one, or cover it with a solid fill.
@@ -51,7 +56,8 @@ def anonymize_image(
         data: the bytes of an image file.
         detector: from `open_detector`, or `ALIGNED`.
         steer: let pose, light, skin tone and a few attributes of each real face steer the new one.
-        painter: another model than the one that comes with facechain.
+        painter: a `FacePainter` with another model than the built-in one.
+        stand_ins: from `open_stand_ins`. A face wider than 105 pixels is then taken from a random one that fits.
         rng: for repeatable results; by default every call draws new faces.
 
     Raises:
@@ -60,11 +66,12 @@ def anonymize_image(
     image = read_bare(data)
     faces, kept = replace_faces(
         image.rgb,
-        _find(image, detector),
+        _find_faces(image, detector),
         painter or shipped_painter(),
         steer=steer,
         rng=rng or np.random.default_rng(),
         network=detector.network if isinstance(detector, FaceSearch) and detector.checks_results else None,
+        stand_ins=stand_ins,
     )
     if image.alpha is not None:
         image.alpha[kept == 0] = OPAQUE
@@ -72,18 +79,20 @@ def anonymize_image(
     return AnonymizedImage(data=image.encode(), width=width, height=height, faces=faces, notes=image.notes)
 
 
-def _find(image: BareImage, detector: Detector) -> list[Face]:
-    """Return the faces in the colours, and those that only the transparency draws on a white or a black page."""
+def _find_faces(image: BareImage, detector: Detector) -> list[Face]:
+    """Return the faces in an image's colour channels, and any that its transparency shows on a white or black page."""
     faces = list(detector.find(image.rgb))
     if image.alpha is not None:
         on_white = flatten(np.dstack((image.rgb, image.alpha)))
         for shown in (on_white, on_white - (OPAQUE - image.alpha[..., None])):
             faces += [
-                face for face in detector.find(shown) if not any(_is_same(face, other) for other in faces)
+                face
+                for face in detector.find(shown)
+                if not any(_is_same_face(face, other) for other in faces)
             ]
     return faces
 
 
-def _is_same(face: Face, other: Face) -> bool:
+def _is_same_face(face: Face, other: Face) -> bool:
     size = max(face.box[2] - face.box[0], face.box[3] - face.box[1])
     return all(abs(one - two) < size / 3 for one, two in zip(face.box, other.box, strict=True))

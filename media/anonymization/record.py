@@ -10,13 +10,13 @@ of its own, so that a run can append to the file.
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
 from itertools import chain, repeat
 from typing import Any, Final
 
-from ...consensus.audit.content_claims import REPLACED_FACES_DETAIL
-from ...consensus.base.hashing import HASH_BYTES
+from ...consensus.audit.content_claims import REPLACED_FACES_DETAIL, stand_in_details
+from ...consensus.base.hashing import HASH_BYTES, sha256
 from ..errors import FileRejected, MarkError
 from ..marks.anonymized_guard import FORMAT, FORMAT_1
 from ..marks.anonymized_guard import RECORD_FILE as RECORD_FILE  # noqa: PLC0414 - part of this folder's layout
@@ -27,8 +27,15 @@ RECORD_BYTES_MAX: Final = 2**29
 RECORD_END: Final = b"}}\n"
 """The last line of a record. To append an image, overwrite it with the image's line and `RECORD_END`."""
 MODEL_NAME: Final = "facechain face replacement"
+STAND_INS_MAX: Final = 1_000
+"""Most portraits in a set of stand-ins. All are kept in memory, and the record lists their hashes."""
 
 Box = tuple[int, int, int, int]
+
+
+def stand_ins_digest(file_hashes: Iterable[bytes]) -> str:
+    """Return the name of a set of stand-ins: the SHA-256, in hex, of its files' hashes in ascending order."""
+    return sha256(b"".join(sorted(file_hashes))).hex()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -61,6 +68,8 @@ class ResultEntry:
     """The boxes of the faces that were replaced with synthetic ones."""
     filled: tuple[Box, ...]
     """The boxes of the faces that were covered instead of replaced."""
+    from_stand_ins: tuple[Box, ...] = ()
+    """The boxes in `replaced` whose new faces come from stand-ins."""
     fill_reasons: tuple[str, ...] = ()
     """For each box in `filled`, why that face was not replaced. Empty if no reasons were recorded."""
 
@@ -87,6 +96,7 @@ class ResultEntry:
             "replaced": self.replaced,
             "filled": self.filled,
             "fill_reasons": self.fill_reasons,
+            **({"from_stand_ins": self.from_stand_ins} if self.from_stand_ins else {}),
         }
         return f"{'' if is_first else ','}{json.dumps(name)}: {json.dumps(content)}\n".encode()
 
@@ -99,27 +109,33 @@ class AnonymizationRecord:
     """The method of the latest run. All images share its detector and steering, but may have other weights."""
     images: Mapping[str, ResultEntry]
     """The results, keyed by their paths relative to the folder."""
+    stand_in_sets: Mapping[str, tuple[bytes, ...]] = field(default_factory=dict)
+    """The file hashes of each set of stand-ins, keyed by its digest. `submit` looks them up on the chain."""
 
     def details(self, file_hashes: frozenset[bytes]) -> tuple[tuple[str, str], ...]:
         """Return the stage details for a batch of the results with these hashes: options and face counts."""
         entries = [entry for entry in self.images.values() if entry.file_hash in file_hashes]
         steering = "pose, light, skin tone, smile, sex, glasses, age" if self.method.is_steered else "none"
         details = {
-            "method": "faces erased and painted from their surroundings; metadata removed",
+            "method": "faces erased and replaced with synthetic ones; metadata removed",
             "detector": self.method.detector,
             "steering": steering,
             "images": len(entries),
             "faces_replaced": sum(len(entry.replaced) for entry in entries),
             "faces_filled": sum(len(entry.filled) for entry in entries),
         }
-        if stand_ins := {entry.method.stand_ins for entry in entries if entry.method.stand_ins}:
-            details["stand_ins"] = ", ".join(sorted(stand_ins))
+        details |= stand_in_details(entry.method.stand_ins for entry in entries)
         return tuple(sorted((REPLACED_FACES_DETAIL, *((key, str(value)) for key, value in details.items()))))
 
     def encode(self) -> bytes:
         """Return the content of `RECORD_FILE`, in version 2."""
         # Release 4f1e3ac recognises a folder of results by the text FORMAT_1. Without it, it would publish them.
-        head = json.dumps({"format": FORMAT, "extends": FORMAT_1, **_method_json(self.method), "images": {}})
+        content = {"format": FORMAT, "extends": FORMAT_1, **_method_json(self.method)}
+        if self.stand_in_sets:
+            content["stand_in_sets"] = [
+                [file.hex() for file in files] for files in self.stand_in_sets.values()
+            ]
+        head = json.dumps(content | {"images": {}})
         lines = (entry.line(name, is_first=not at) for at, (name, entry) in enumerate(self.images.items()))
         return b"".join((head.removesuffix("}}").encode(), b"\n", *lines, RECORD_END))
 
@@ -132,12 +148,15 @@ class AnonymizationRecord:
                 raise ValueError(f"unknown format {content['format']}")
             method = _method(content)
             images = {name: _entry(item, method) for name, item in content["images"].items()}
+            sets = [tuple(map(_digest, files)) for files in content.get("stand_in_sets", ())]
         except _INVALID as problem:
             raise error(
                 f"{what} is damaged, or from a newer facechain ({type(problem).__name__}: {problem})",
                 advice="anonymise the photographs again, into a new folder",
             ) from problem
-        return cls(method=method, images=images)
+        return cls(
+            method=method, images=images, stand_in_sets={stand_ins_digest(files): files for files in sets}
+        )
 
 
 _INVALID: Final = (AttributeError, KeyError, MarkError, OverflowError, RecursionError, TypeError, ValueError)
@@ -166,9 +185,9 @@ def _method(item: Any) -> AnonymizationMethod:
 
 
 def _entry(item: Any, default: AnonymizationMethod) -> ResultEntry:
-    replaced, filled = (
-        tuple((int(left), int(top), int(right), int(bottom)) for left, top, right, bottom in item[kind])
-        for kind in ("replaced", "filled")
+    replaced, filled, from_stand_ins = (
+        tuple((int(left), int(top), int(right), int(bottom)) for left, top, right, bottom in boxes)
+        for boxes in (item["replaced"], item["filled"], item.get("from_stand_ins", ()))
     )
     return ResultEntry(
         file_hash=_digest(item["sha256"]),
@@ -177,6 +196,7 @@ def _entry(item: Any, default: AnonymizationMethod) -> ResultEntry:
         method=_method(item["method"]) if "method" in item else default,
         replaced=replaced,
         filled=filled,
+        from_stand_ins=from_stand_ins,
         fill_reasons=tuple(map(str, item.get("fill_reasons", ()))),
     )
 

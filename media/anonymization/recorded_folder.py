@@ -46,6 +46,7 @@ class RecordedFolder(ResultFolder):
         super().__init__(path)
         self.method = method
         self.entries: dict[str, ResultEntry] = {}
+        self.stand_in_sets: dict[str, tuple[bytes, ...]] = {}
         self._is_appending = False
 
     @contextmanager
@@ -100,6 +101,7 @@ class RecordedFolder(ResultFolder):
                 hint="use the same options, or choose another --out",
             )
         self.entries = dict(record.images)
+        self.stand_in_sets |= record.stand_in_sets
         self._forget_missing()
 
     def _forget_missing(self) -> None:
@@ -111,7 +113,8 @@ class RecordedFolder(ResultFolder):
         return [name for name in source.names if name not in self.entries and is_image(source, name)]
 
     def _rewrite(self, sheet_end: bytes = b"") -> None:
-        write_file(
-            self.path / RECORD_FILE, AnonymizationRecord(method=self.method, images=self.entries).encode()
+        record = AnonymizationRecord(
+            method=self.method, images=self.entries, stand_in_sets=self.stand_in_sets
         )
+        write_file(self.path / RECORD_FILE, record.encode())
         write_file(self.path / SHEET_FILE, contact_sheet(self.entries, self._unrecorded()) + sheet_end)

@@ -7,8 +7,11 @@ the edge of a mask or from a neighbouring face. A new face that fails the checks
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import cache
+from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 import cv2
@@ -16,23 +19,26 @@ import numpy as np
 
 from .alignment import Array, Box, Placement
 from .detection import Face
-from .face_crop import CROP, MARGIN, PADDED_SIDE, SIDE
+from .face_crop import CROP, DETAIL, MARGIN, PADDED_SIDE, SIDE, enlarged
 from .fill_reasons import FillReason
 from .quality import Network, find_flaw, looks_blurred
 
 if TYPE_CHECKING:
     from .painter import FacePainter
+    from .stand_ins.portraits import StandIns
 
 FILL: Final = 96
 """The grey level of a solid fill."""
 RIM: Final = 0.75
-"""Pixels of the crop around the mask that are erased too, so that rounding leaves none of the mask."""
+"""Margin around the mask, in pixels of the crop, that is also erased so that rounding leaves no real pixel."""
 FEATHER: Final = 2
 """Pixels of the crop, outside the mask, over which the new face fades into the photograph."""
 GREY_SPREAD: Final = 4
 """An image is black and white where the channels of a pixel differ by less than this."""
 DRAWS: Final = 3
-"""New faces that are drawn and checked for one real face before it is covered instead."""
+"""Most attempts to make a new face that passes the checks, with stand-ins and again with the painter."""
+STAND_IN_DETAIL_MAX: Final = 10
+"""Highest resolution at which a stand-in is fitted, in pixels per pixel of the aligned crop."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,11 +46,13 @@ class CoveredFace:
     """A face that was removed from an image."""
 
     box: Box
-    """Left, top, right and bottom of what was erased, in pixels of the result."""
+    """Left, top, right and bottom of the erased area, in pixels of the result."""
     is_replaced: bool
     """True for a synthetic face, and False for a solid fill."""
     fill_reason: str | None = None
     """Why the face got a solid fill, such as `cut-off` or `too-large`; None if it was replaced or no reason is known."""
+    has_stand_in: bool = False
+    """Whether the new face comes from one of the `stand_ins`, and not from the painter."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,9 +85,27 @@ class _FaceMaker:
     kept: Array
     painter: FacePainter
     network: Network | None
+    stand_ins: StandIns | None
     rng: np.random.Generator
 
-    def make(self, patch: _Patch, surroundings: Array, values: Array) -> Array | FillReason:
+    def from_stand_in(self, patch: _Patch, surroundings: Array, values: Array) -> Array | None:
+        """Return a padded crop with the face of a random stand-in; None if the face is small or no stand-in fits."""
+        if self.stand_ins is None or patch.placement.scale <= DETAIL:
+            return None
+        factor = min(math.ceil(patch.placement.scale), STAND_IN_DETAIL_MAX)
+        view, side = patch.placement.enlarged(factor), PADDED_SIDE * factor
+        sharp = view.cut(self.image, side, interpolation=cv2.INTER_CUBIC).astype(np.float32)
+        missing = 1 - view.cut(self.kept, side, interpolation=cv2.INTER_CUBIC)[..., None] / np.float32(255)
+        sharp = cv2.convertScaleAbs(sharp + missing * enlarged(surroundings, side))
+        is_blurred = cache(lambda detail: looks_blurred(self.image, self.kept, patch.placement, detail))
+        drawn = self.stand_ins.draw(values, self.painter, self.rng)
+        for stand_in in islice((item for item in drawn if not is_blurred(int(item.portrait.detail))), DRAWS):
+            crop = _in_colours_of(surroundings, stand_in.fit(sharp, values, self.painter.model.mask))
+            if not (self.network and find_flaw(crop, self.network)):
+                return crop
+        return None
+
+    def paint(self, patch: _Patch, surroundings: Array, values: Array) -> Array | FillReason:
         """Return a padded crop with the first new face that passes the checks, or else the reason to cover the face."""
         if self.network and looks_blurred(self.image, self.kept, patch.placement):
             return FillReason.TOO_LARGE
@@ -99,6 +125,7 @@ def replace_faces(
     steer: bool,
     rng: np.random.Generator,
     network: Network | None = None,
+    stand_ins: StandIns | None = None,
 ) -> tuple[tuple[CoveredFace, ...], Array]:
     """Change an RGB image in place. Return its faces, and a mask that is 255 where real pixels were kept and else 0.
 
@@ -121,21 +148,22 @@ def replace_faces(
     crops = [_surroundings(image, kept, patch.placement) for patch in patches]
     if patches and values is None:
         values = painter.describe(np.stack(crops)[:, *CROP], blind=True)
-    maker = _FaceMaker(image=image, kept=kept, painter=painter, network=network, rng=rng)
+    maker = _FaceMaker(image=image, kept=kept, painter=painter, network=network, stand_ins=stand_ins, rng=rng)
     accepted = []
     for patch, crop, row in zip(patches, crops, () if values is None else values, strict=True):
-        new = maker.make(patch, crop, row)
+        stand_in = maker.from_stand_in(patch, crop, row)
+        new = maker.paint(patch, crop, row) if stand_in is None else stand_in
         if isinstance(new, FillReason):
             box = _union(patch.face.box, _erased_box(patch))
             covered.append(CoveredFace(box=box, is_replaced=False, fill_reason=new))
         else:
-            accepted.append((patch, new))
+            accepted.append((patch, new, stand_in is not None))
 
     for fill in covered:
         _part(image, fill.box)[:], _part(kept, fill.box)[:] = FILL, 0
-    for patch, new in accepted:
+    for patch, new, has_stand_in in accepted:
         _paste(image, patch, new)
-        covered.append(CoveredFace(box=_erased_box(patch), is_replaced=True))
+        covered.append(CoveredFace(box=_erased_box(patch), is_replaced=True, has_stand_in=has_stand_in))
     return tuple(sorted(covered, key=lambda face: face.box)), kept
 
 

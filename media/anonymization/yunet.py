@@ -1,4 +1,4 @@
-"""The face detector YuNet (Wu et al. 2023, MIT licence): one published file, known by its hash, which OpenCV runs."""
+"""Downloads the face detector YuNet (Wu et al. 2023, MIT licence), verifies its hash, and runs it with OpenCV."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ FILE: Final = "face_detection_yunet_2023mar.onnx"
 SHA256: Final = "8f2383e4dd3cfbb4553ea8718107fc0423210dc964f9f4280604804ed2552fa4"
 FILE_BYTES_MAX: Final = 2**20
 CONFIDENCE_MIN: Final = 0.3
-"""Low, because a doubtful detection counts only if a second check confirms it."""
+"""Lowest confidence that YuNet reports. It can be low, because `FaceSearch` checks doubtful detections again."""
 _BY_HAND: Final = f"download {FILE} from huggingface.co/{REPOSITORY} and name it with --detector"
 
 
 def open_detector(path: Path | str | None = None) -> FaceSearch:
-    """Return the detector from YuNet's file; None loads it from huggingface.co, or from the cache on this machine.
+    """Load the face detector from YuNet's file. Without a path, download it from huggingface.co or use the cached copy.
 
     Raises:
         MissingPackageError: no file is named, and the package that downloads it is not installed.
@@ -42,7 +42,7 @@ def open_detector(path: Path | str | None = None) -> FaceSearch:
 
 
 class _YuNet:
-    """A `Network`. Threads take turns."""
+    """Runs YuNet as a `Network`. A lock serialises calls, because OpenCV's detector is not thread-safe."""
 
     def __init__(self, weights: bytes) -> None:
         self._lock = threading.Lock()

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from PIL.Image import Image
 
-from ...consensus.audit.content_claims import REPLACED_FACES
+from ...consensus.audit.content_claims import REPLACED_FACES, STAND_INS
 from ...consensus.base.hashing import sha256
 from ..pixels.perceptual_hashing import perceptual_hash
 from ..pixels.pixel_hashing import Pixels, pixel_hash
@@ -65,6 +65,8 @@ class Origin:
 
     Their manifests omit perceptual hashes, because the original photograph would match them.
     """
+    stand_ins: str | None = None
+    """The digest, in hex, of the set of generated portraits from which an anonymised photograph has new faces."""
 
 
 def describe_registration(
@@ -88,7 +90,7 @@ def describe_registration(
     }
     names = {} if model is None else {MODEL: model.name, MODEL_VERSION: model.version}
     if origin.has_replaced_faces:
-        names[CONTENT] = REPLACED_FACES
+        names |= {CONTENT: REPLACED_FACES, STAND_INS: origin.stand_ins}
     texts = {name: value.hex() for name, value in values.items() if value is not None}
     return texts | {name: text for name, text in names.items() if text is not None}
 
@@ -122,7 +124,12 @@ def define_manifest(
             {"action": "c2pa.edited.metadata", "digitalSourceType": source},
         ]
     if CONTENT in registration:
-        actions.append({"action": FACES_REPLACED, "description": registration[CONTENT]})
+        note = (
+            ", with stand-in portraits that the signer declared synthetic"
+            if STAND_INS in registration
+            else ""
+        )
+        actions.append({"action": FACES_REPLACED, "description": registration[CONTENT] + note})
     if WATERMARK in registration:  # "unbound", because its algorithm is not in C2PA's list
         actions.append({"action": "c2pa.watermarked.unbound"})
     if TRUSTMARKED in registration:

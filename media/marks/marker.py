@@ -190,9 +190,9 @@ class Marker:
         other._origin, other._options = origin, options or self._options  # noqa: SLF001 - its own class
         return other
 
-    def for_replaced_faces(self, model: Model) -> Marker:
-        """Return a marker with the same signer for photographs whose faces `model` replaced."""
-        origin = replace(self._origin, model=model, has_replaced_faces=True)
+    def for_replaced_faces(self, model: Model, stand_ins: str | None = None) -> Marker:
+        """Return a marker with the same signer for photographs whose faces `model` or a set of stand-ins replaced."""
+        origin = replace(self._origin, model=model, has_replaced_faces=True, stand_ins=stand_ins)
         return self.using(origin, MarkOptions(source_type=SourceType.COMPOSITE))
 
     def has_made(self, marked: bytes, data: bytes, watermark: bytes | None = None) -> bool:

@@ -12,7 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from ....consensus.audit.content_claims import REPLACED_FACES_DETAIL
+from ....consensus.audit.content_claims import REPLACED_FACES_DETAIL, stand_in_details
 from ....media.anonymization.record import (
     MODEL_NAME,
     RECORD_BYTES_MAX,
@@ -60,7 +60,9 @@ def select_results(path: Path, source: Source, found: PlainImages) -> tuple[Plai
     details = record.details(frozenset(image.file_hash for image in images))
     methods = [results[image.file_hash] for image in images]
     stage = _stage(path, Counter((method.weights, method.stand_ins) for method in methods), details)
-    return replace(found, images=images, left_out=tuple(left_out)), stage
+    sets = [record.stand_in_sets.get(digest) for digest in {method.stand_ins for method in methods} if digest]
+    portraits = frozenset(file for files in sets if files for file in files) if all(sets) else frozenset()
+    return replace(found, images=images, left_out=tuple(left_out), stand_in_files=portraits), stage
 
 
 def _record_of(path: Path, source: Source, found: PlainImages) -> AnonymizationRecord | None:
@@ -108,7 +110,9 @@ def _by_manifests(path: Path, found: PlainImages) -> tuple[PlainImages, StageDra
             f"{path} has photographs with replaced faces among other images",
             advice="submit those by themselves",
         )
-    return found, _stage(path, Counter((model.weights, None) for model in models), (REPLACED_FACES_DETAIL,))
+    stand_ins = [image.stand_ins for image in found.images]
+    counts = Counter(zip((model.weights for model in models), stand_ins, strict=True))
+    return found, _stage(path, counts, (REPLACED_FACES_DETAIL, *stand_in_details(stand_ins).items()))
 
 
 def _stage(

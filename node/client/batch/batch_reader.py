@@ -110,6 +110,8 @@ class BatchFolder:
 
     This is only set for an ordinary folder of images, not for the output of `facechain produce`.
     """
+    stand_in_files: frozenset[bytes] = frozenset()
+    """For anonymised photographs, the file hashes of the generated portraits that supplied new faces."""
 
     @property
     def omitted(self) -> tuple[str, ...]:
@@ -225,6 +227,7 @@ def _read_plain(
         sizes=sizes if len(sizes) > 1 else (),
         left_out=found.left_out,
         damaged=found.damaged,
+        stand_in_files=found.stand_in_files,
         litter=source.litter,
         seeds=runs if len(runs) > 1 else (),
         warnings=watermarks.warnings,

@@ -15,7 +15,7 @@ from ....media.pixels.pixel_hashing import ImageRejected, Pixels, decode_image, 
 from ....media.pixels.png_batch_decoder import has_only_pixels
 from ....media.pixels.png_batch_hashing import hash_png_batch
 from .errors_and_readers import BatchRejected
-from .watermark_reading import WatermarkFacts, examine_watermark, read_model
+from .watermark_reading import WatermarkFacts, examine_watermark, read_model, read_stand_ins
 
 if TYPE_CHECKING:
     from ....media.marks.generator_model import Model
@@ -43,6 +43,8 @@ class ImageFacts:
     """The image's watermark; None unless a C2PA manifest in the file declares one."""
     model: Model | None = None
     """The generator model that the image's C2PA manifest names."""
+    stand_ins: str | None = None
+    """The digest of the stand-in portraits that the image's C2PA manifest names."""
     disclosures: tuple[str, ...] = ()
     """Descriptions of the kinds of private data found in the image's metadata."""
 
@@ -116,6 +118,7 @@ def _facts(file: _File, pixels: Pixels, look: bytes) -> ImageFacts:
         media_type=pixels.media_type,
         watermark=examine_watermark(file.data, pixels, digest),
         model=read_model(file.data),
+        stand_ins=read_stand_ins(file.data),
         disclosures=_disclosures(file.data),
     )
 

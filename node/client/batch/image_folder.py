@@ -38,6 +38,8 @@ class PlainImages:
     left_out: tuple[str, ...]
     """The files that are not images, and archive members that duplicate a file outside the archive."""
     damaged: tuple[BatchRejected, ...]
+    stand_in_files: frozenset[bytes] = frozenset()
+    """For anonymised photographs, the file hashes of the generated portraits that supplied new faces."""
 
     @property
     def sizes(self) -> tuple[SizeRun, ...]:

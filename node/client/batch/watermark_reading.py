@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
+from ....consensus.audit.content_claims import STAND_INS
 from ....consensus.base.errors import DecodeError
 from ....media.errors import MarkError
 from ....media.pixels.pixel_hashing import Pixels
@@ -68,6 +69,17 @@ def read_model(data: bytes) -> Model | None:
 
     try:
         return model_in(next(iter(_registrations(data)), {}))
+    except (MarkError, TypeError, ValueError):
+        return None
+
+
+def read_stand_ins(data: bytes) -> str | None:
+    """Return the digest of the stand-ins that the file's newest facechain manifest names; None if it names none."""
+    if STAND_INS.encode() not in data:
+        return None
+    try:
+        digest = next(iter(_registrations(data)), {}).get(STAND_INS, "")
+        return digest if re.fullmatch(r"[0-9a-f]{64}", digest) else None
     except (MarkError, TypeError, ValueError):
         return None
 

@@ -47,6 +47,10 @@ class Submitter:
 
     async def submit(self, folder: BatchFolder, **options: Unpack[DraftOptions]) -> SubmissionReceipt:
         """Save a batch in the on-disk queue (the outbox), send it to the node, and return its receipt."""
+        if folder.stand_in_files:
+            from .stand_in_source import with_stand_in_source
+
+            folder = await with_stand_in_source(self.client, folder)
         folder, draft = draft_batch(folder, **options)
         for warning in folder.warnings:
             self.on_warning(warning)

@@ -10,6 +10,7 @@ from facechain.media.anonymization.painter import FacePainter
 from facechain.media.anonymization.photograph import shipped_painter
 from facechain.media.anonymization.replacement import FILL, replace_faces
 from support.photographs import scene
+from support.stand_ins import Frontal, made_stand_ins
 
 MASK = shipped_painter().model.mask[CROP]
 
@@ -47,9 +48,11 @@ class Watched(FacePainter):
         return self.values
 
 
-def replaced(image, faces, painter, *, steer):
+def replaced(image, faces, painter, *, steer, stand_ins=None):
     image = image.copy()
-    covered, kept = replace_faces(image, faces, painter, steer=steer, rng=np.random.default_rng(1))
+    covered, kept = replace_faces(
+        image, faces, painter, steer=steer, rng=np.random.default_rng(1), stand_ins=stand_ins
+    )
     return image, covered, kept
 
 
@@ -68,6 +71,16 @@ def test_the_result_depends_on_the_faces_only_through_the_steering_values(layout
         points = placement.to_image(columns + 1j * rows if placement.scale >= 1 else LANDMARKS).round()
         points = points[(points.real >= 0) & (points.real < 300) & (points.imag >= 0) & (points.imag < 260)]
         assert not kept[points.imag.astype(int), points.real.astype(int)].any()
+
+
+@pytest.mark.parametrize("steer", [False, True])
+def test_a_stand_in_depends_on_the_faces_only_through_the_steering_values(steer):
+    faces, image = [*LAYOUTS["large and tilted"], *LAYOUTS["beside a fill"]], scene(300, 260)
+    options = {"steer": steer, "stand_ins": made_stand_ins()}
+    first, covered, kept = replaced(image, faces, Frontal(), **options)
+    other = np.where(kept[..., None], image, np.random.default_rng(2).integers(0, 256, image.shape, np.uint8))
+    assert sum(item.has_stand_in for item in covered) == 1
+    assert np.array_equal(first, replaced(other, faces, Frontal(), **options)[0])
 
 
 def test_steering_carries_the_skin_tone_over():

@@ -1,0 +1,72 @@
+"""Links anonymised photographs to the registered batches from which their stand-in portraits came.
+
+The folder's record lists the portraits' file hashes. A batch is named only after its signed statement has been fetched and
+found to contain them. It becomes an input of the photographs' model stage, so every node checks that it is on the chain.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from ....consensus.audit.content_claims import STAND_INS_SOURCE
+from ....consensus.base.errors import DecodeError
+from ....consensus.payloads import MAX_STAGE_INPUTS, MAX_VALUE_BYTES, ImageBatch, Stage
+from ....consensus.statement import Statement
+from ..base.errors import ClientError, NotFoundError
+
+if TYPE_CHECKING:
+    from ..base.api import NodeApi
+    from ..batch.batch_reader import BatchFolder
+
+
+async def with_stand_in_source(client: NodeApi, folder: BatchFolder) -> BatchFolder:
+    """Return the batch with its stand-ins' batches named in its stage; unchanged unless all stand-ins are registered."""
+    try:
+        batches = await _find_batches(client, set(folder.stand_in_files))
+        sources = [await _describe(client, batch) for batch in batches]
+    except (ClientError, DecodeError) as error:
+        warning = f"the stand-ins could not be looked up, so the stage says that you declared them synthetic: {error}"
+        return replace(folder, warnings=(*folder.warnings, warning))
+    if not batches:
+        return folder
+    (stage,) = folder.stages
+    source = "; ".join(dict.fromkeys(sources)).encode()[:MAX_VALUE_BYTES].decode(errors="ignore")
+    details = tuple((key, source if key == STAND_INS_SOURCE else text) for key, text in stage.details)
+    return replace(
+        folder, stages=(replace(stage, inputs=tuple(batch.id.hex() for batch in batches), details=details),)
+    )
+
+
+async def _find_batches(client: NodeApi, missing: set[bytes]) -> list[Statement]:
+    """Return batches that together contain all the file hashes, or none. Withdrawn and disputed ones do not count."""
+    batches: list[Statement] = []
+    while missing and len(batches) < MAX_STAGE_INPUTS:
+        wanted = min(missing)
+        found = await client.file_registrations(wanted)
+        batch = next(
+            (item.batch for item in found if item.batch and not item.is_retracted and not item.is_disputed),
+            None,
+        )
+        if batch is None:
+            return []
+        statement = Statement.decode(await client.statement_bytes(batch))
+        payload = statement.decode_payload()
+        if statement.id != batch or not isinstance(payload, ImageBatch):
+            return []
+        missing -= set(payload.records.file_hashes())
+        if wanted in missing:
+            return []
+        batches.append(statement)
+    return [] if missing else batches
+
+
+async def _describe(client: NodeApi, batch: Statement) -> str:
+    """Return who registered a batch and, if its model stage is available, the name of that model."""
+    text, header = f"registered by {batch.author.hex()}", batch.header.batch
+    try:
+        model = Statement.decode(await client.statement_bytes(header.model)) if header else None
+    except NotFoundError:
+        return text
+    stage = model.decode_payload() if model and header and model.id == header.model else None
+    return f"{text}, model {stage.name}" if isinstance(stage, Stage) else text
