@@ -90,12 +90,14 @@ def check_header(
 ) -> None:
     """Check a header against its ancestors. Its signature, its producer's role and the clock are checked elsewhere.
 
-    A header whose version is not in ``versions`` cannot be judged, so it fails only temporarily.
+    A header whose version is not in ``versions`` cannot be judged, so it fails only temporarily. Since
+    version 2, the producer's key must be an Ed25519 point of prime order, as every normally generated key is.
+    Any other key fails with unauthorized-producer.
 
     Raises:
         Temporary: unknown-version.
         RuleViolation: bad-prevblk, bad-height, bad-diffbits, high-hash, time-too-old, unauthorized-producer
-            (the key is of mixed order) or producer-share.
+            or producer-share.
     """
     if header.version not in versions:
         raise Temporary("unknown-version", expected="a version that this node knows", got=header.version)
@@ -154,7 +156,11 @@ def check_time(header: Header, params: Params, *, now_ms: int) -> None:
 
 
 def check_seal(sealed: SealedHeader, network_id: bytes) -> None:
-    """Check the producer's signature of a header. A bad signature does not make the header's hash invalid."""
+    """Check the producer's signature of a header.
+
+    The block hash does not cover this signature. After a failure, the same header may therefore still be
+    accepted with a correct signature.
+    """
     if not sealed.has_valid_seal(network_id):
         raise RuleViolation(
             "bad-seal",

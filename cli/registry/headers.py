@@ -48,7 +48,7 @@ def headers() -> None:
 @data_dir_option
 @json_option
 def sync(*, out: Path, network: str | None, api: str, data_dir: DataDir, as_json: bool) -> None:
-    """Create or update a file of headers from a node.
+    """Download block headers from a node into a new or existing file.
 
     Each header must be signed by a producer, or the command exits with 2. Of two competing chains, the one
     with more work is kept.

@@ -35,7 +35,8 @@ class SavedHeaders:
     chainwork: int
     """Total proof of work of the chain up to the saved header from which the light client resumes.
 
-    It is counted from the block at which the client first started.
+    Any headers before that one are saved only as context for validating later ones. Work is counted from the
+    block at which the client first started.
     """
     headers: tuple[Header, ...]
     """Consecutive headers of the best chain, ending with the tip."""

@@ -11,7 +11,7 @@ class ExitCode(IntEnum):
     NOT_FOUND = 1
     """The requested image or other object was not found."""
     FAILED = 2
-    """A check failed. In an audit, the image or its evidence was altered."""
+    """A check failed. For an audit, this means that the image or its evidence was altered."""
     USAGE = 3
     """The command line, an input file or the configuration is invalid."""
     UNREACHABLE = 4

@@ -15,7 +15,7 @@ from .release_filter import Floats, ReferenceFilter
 
 FRAMINGS = (CELEBA_CROP, WHOLE_IMAGE)
 FRAMING_PEOPLE = 48
-"""Maximum number of people, with two images each, that are used to find the best face crop."""
+"""Maximum number of people used to choose how faces are cropped for the recogniser. Each gives two images."""
 
 
 class FaceEmbedder:

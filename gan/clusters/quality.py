@@ -38,7 +38,7 @@ class ClusterQuality:
 
 
 def measure_quality(clustering: Clustering, *, seed: bytes) -> ClusterQuality:
-    """Compute a clustering's quality scores, ignoring withheld images."""
+    """Compute a clustering's quality scores. Images whose cluster was dropped as too small are ignored."""
     from sklearn.metrics import davies_bouldin_score, silhouette_score
 
     kept = clustering.labels != WITHHELD

@@ -74,7 +74,7 @@ def read_table(file: File, is_header: IsHeader) -> Iterator[CsvRow] | None:
     """Return the rows below the first line that `is_header` accepts, or None if there is no such line.
 
     Raises:
-        DatasetError: the table is too large, or its text cannot be read for certain.
+        DatasetError: the table is too large, or its text is malformed or in an unknown encoding.
     """
     if file.size_bytes > MAX_TABLE_BYTES:
         raise DatasetError(f"{file.path} is too large; the limit is {MAX_TABLE_BYTES} bytes")
@@ -88,7 +88,7 @@ def read_text(file: File, max_bytes: int) -> str:
     """Read a text file of at most `max_bytes`, detecting its encoding.
 
     Raises:
-        DatasetError: it is larger than that, or its text cannot be read for certain.
+        DatasetError: the file is too large, or is not valid in the detected encoding.
     """
     data = file.read(max_bytes)
     encoding = _encoding(data)
@@ -171,7 +171,10 @@ def _rows(file: File, form: _Dialect) -> Iterator[CsvRow]:
 
 
 def _unreadable(file: File, encoding: str, form: str = "CSV") -> DatasetError:
-    """Return an error that shows the first line that is invalid in `encoding`. The real code page cannot be detected."""
+    """Return an error that shows the file's first line that is invalid in `encoding`.
+
+    The file's actual encoding cannot be detected, so the error asks the user to save the file as UTF-8.
+    """
     number, start, line = 1, 0, b""
     with file.open() as opened:
         for number, raw in enumerate(_lines(file, opened, "latin-1"), 1):  # noqa: B007 - used after the loop

@@ -13,14 +13,14 @@ from .datasets import FaceSet
 from .ingest_statistics import COPY
 
 FILES: Final = "files"
-"""The key of the ingest statistics in `dataset.json`. Runs of release 0.1.0 lack it."""
+"""The key in `dataset.json` for the counts of used and skipped files. Release 0.1.0 did not write it."""
 
 IGNORED_DATASET_KEYS: Final = frozenset({FILES, "source"})
 """Keys of `dataset.json` that are ignored when checking whether two data sets are the same."""
 
 
 def describe_split_fault(known: Mapping[str, object], faces: FaceSet) -> str | None:
-    """Return a warning if a training run may have trained on faces that it held out, and None if not.
+    """Return a warning if a run's training faces may overlap with those held out for evaluation, or else None.
 
     `known` is the content of the run's `dataset.json`. `faces` is the data set as it is read now.
     """

@@ -194,10 +194,13 @@ class PrivacyConfig:
     clip: float = 1.0
     """The Euclidean norm to which DP-SGD clips the gradient of each image or person.
 
-    Runs with `adapt` do not use it, because their bound is fixed.
+    Runs with `TrainingConfig.adapt` ignore this value. They limit each face's contribution by a fixed bound.
     """
     noise_multiplier: float = 0.0
-    """Standard deviation of the noise, in units of `clip`. With 0, the smallest that meets the budget is used."""
+    """Standard deviation of the privacy noise, in units of `clip`.
+
+    0 selects the least noise that keeps the run within the privacy budget.
+    """
     fake_steps: int = 0
     """Extra discriminator updates in each step that use only generated images, and so spend no privacy budget."""
 
@@ -245,7 +248,7 @@ class TrainingConfig:
     """Number of images after which learning rate, penalty and β₂ reach their final values. 0 means the whole run."""
     privacy: PrivacyConfig = PrivacyConfig()
     start_sha256: str = ""
-    """Hash of the generator file whose weights the run begins with; empty: random weights."""
+    """Hash of the generator file whose weights the run starts from. Empty if it starts from random weights."""
     start_parts: str = ""
     """Space-separated hashes of several generator files, if the run starts from the mean of their weights.
 
@@ -256,10 +259,10 @@ class TrainingConfig:
     shift: int = 0
     """Data augmentation: each discriminator input is shifted at random by up to this many pixels."""
     matching_side: int = 0
-    """Turns on training by matching the mean and covariance of real faces' features in pretrained networks.
+    """Side length in pixels to which images are upscaled for moment matching, or 0 for adversarial training.
 
-    The value is the side length in pixels to which images are upscaled for that. 0 selects adversarial
-    training.
+    Moment matching trains the generator to reproduce the mean and covariance of the features that pretrained
+    networks compute for real faces.
     """
     adapt: bool = False
     """Whether to train on feature statistics that are computed once from all faces, without a discriminator.

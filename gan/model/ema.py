@@ -12,9 +12,10 @@ class AveragedModel:
     """Keeps a frozen copy of a module, whose weights are an exponential moving average of the module's.
 
     Args:
-        module: what is averaged; never changed.
-        half_life_images: images after which an old weight counts half; 0 copies.
-        ramp: early on the half-life is at most this share of the images seen so far.
+        module: the network whose weights are averaged. It is never changed.
+        half_life_images: the number of training images after which old weights count half. With 0, the newest
+            weights are copied without averaging.
+        ramp: limits the half-life early in training to this share of the images seen so far.
     """
 
     def __init__(self, module: nn.Module, *, half_life_images: int, ramp: float) -> None:

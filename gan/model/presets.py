@@ -65,10 +65,10 @@ PPSA_PLUS = TrainingConfig(
 )
 """A preset for training on a CPU. Its penalty weight and discriminator width were chosen by experiment.
 
-The gradient penalty's weight falls from 0.1 to 0.01. With 0.5 to 0.1, real and fake scores hardly differed,
-and the Fréchet distance `fd_efficientnet_lite0` was 150 instead of 124 after 49,920 training images. (It was
-measured on 1,000 faces; real faces score 13.) The wide discriminator makes training a fifth slower than one
-of 64, 128 and 256 channels.
+The gradient penalty's weight falls from 0.1 to 0.01 during training. When it fell from 0.5 to 0.1 instead,
+real and fake scores hardly differed. The Fréchet distance `fd_efficientnet_lite0` was then 150 instead of 124
+after 49,920 training images. (It was measured on 1,000 faces; real faces score 13.) The wide discriminator
+makes training a fifth slower than one of 64, 128 and 256 channels.
 """
 
 PPSA_PERCEPTUAL = replace(
@@ -89,8 +89,10 @@ PPSA_PERCEPTUAL = replace(
 )
 """A preset that continues training a `ppsa-plus` generator against a perceptual discriminator.
 
-In an experiment, doubling the generator's learning rate made faces more realistic as measured by
-EfficientNet-Lite0, but less so as measured by dlib's face embedding.
+Such a discriminator judges images by the features of a pretrained network.
+
+Doubling the generator's learning rate brought no clear gain in an experiment. Faces became more realistic as
+measured by EfficientNet-Lite0, but less so as measured by dlib's face embedding.
 """
 
 PPSA_MATCHING = replace(
@@ -107,7 +109,8 @@ PPSA_MATCHING = replace(
 )
 """A preset that fine-tunes a generator by moment matching, once adversarial training no longer improves it.
 
-It matches features from several layers. In an experiment with only the last layer and 128-pixel input, faces
+The generator learns to reproduce the mean and covariance of real faces' features in pretrained networks. The
+features come from several layers. In an experiment with only the last layer and 128-pixel input, faces
 improved only as measured by the network used for training.
 """
 

@@ -1,7 +1,8 @@
 """Evaluate a membership inference attack: its AUC, and its true positive rate at low false positive rates.
 
-Intervals come from resampling *people*, since images of one person are not independent. An operating point
-that the number of non-members cannot resolve is refused rather than guessed.
+The attack tries to tell training faces (members) from unseen faces (non-members). Confidence intervals come
+from resampling *people*, since images of one person are not independent. If there are too few non-members to
+measure some false positive rate, no true positive rate is reported for it.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ FALSE_POSITIVE_RATES = (0.001, 0.01)
 RESAMPLINGS = 500
 CONFIDENCE = 0.95
 COARSE_FALSE_POSITIVES = 10
-"""An attack's detection rate is flagged as imprecise if its threshold rests on fewer false positives than this."""
+"""A true positive rate is flagged as imprecise if its false positive rate allows fewer false positives than this."""
 MIN_PEOPLE = 10
 
 Floats = NDArray[np.float64]
@@ -49,7 +50,7 @@ class OperatingPoint:
 
     false_positive_rate: float
     true_positive_rate: float | None
-    """Share of members that the attack detects. None if there are too few non-members to measure it."""
+    """Share of the training faces that the attack detects. None if there are too few unseen faces to measure it."""
     low: float | None
     high: float | None
     note: str

@@ -35,10 +35,10 @@ class Neighbours:
     nearer_to_training: float
     """Share of generated faces that are nearer to a training face than to a held-out one. Chance is 0.5."""
     compared: int
-    """Number of training faces, and equally of held-out faces, from which `nearer_to_training` was computed."""
+    """Size of each of the two equally large groups, training and held-out faces, used for `nearer_to_training`."""
 
     def facts(self) -> dict[str, object]:
-        """Return the aggregate statistics for the privacy record. They describe no single face."""
+        """Return summary statistics of the distances, for the run's privacy record. They identify no face."""
         low, middle = np.quantile(self.rms, [0.01, 0.5])
         return {
             "nearest_training_face_rms_least": round(float(self.rms.min()), 3),

@@ -1,7 +1,8 @@
 """Check that the evaluation, batch and receipt in a report all belong to the run's generator.
 
 A generator is identified by the SHA-256 of its file, which its training record and every evaluation contain.
-A batch is identified by the receipt's `group`, a hash of the Merkle roots of its parts.
+A large batch is submitted in several parts. The receipt's field `group`, a hash of the parts' Merkle roots,
+identifies the whole batch.
 """
 
 from __future__ import annotations
@@ -31,17 +32,24 @@ def generator_hash(run: Path) -> str:
 
 
 def identity(record: StageRecord) -> str:
-    """Return a key that identifies a stage record regardless of its label, which differs between folders."""
+    """Return a key for comparing stage records, which each describe one step such as training.
+
+    The key leaves out the record's label, because the same step is labelled differently in different folders.
+    """
     return json.dumps({**record.to_json(), "label": ""}, sort_keys=True)
 
 
 def check_evaluation(
     folder: Path, document: Mapping[str, Any] | None, stages: Sequence[StageRecord], *, generator: str
 ) -> None:
-    """Check that an evaluation and its stage records belong to the generator with this hash.
+    """Check that the evaluation in `folder` belongs to the generator whose hash is `generator`.
+
+    `document` is the evaluation's JSON, if any. `stages` are the records of the steps that led to it, such as
+    training.
 
     Raises:
-        ReportError: they belong to another generator, or the evaluation predates confidence intervals.
+        ReportError: the JSON or the records name another generator, or the evaluation is from a release that
+            wrote no confidence intervals.
     """
     trained = _trained_generator(stages)
     if trained is not None and trained != generator:

@@ -41,7 +41,7 @@ IMAGES_AT_ONCE = {"cpu": 2, "cuda": 32}
 
 @dataclass(frozen=True, slots=True)
 class Teacher:
-    """A frozen network in whose features the generator matches moments."""
+    """A frozen, pretrained network that computes the features by which generated and real faces are compared."""
 
     network: nn.Module
     _: KW_ONLY

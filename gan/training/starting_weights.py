@@ -38,9 +38,9 @@ class StartingWeights:
     """The pretrained weights that a new run starts from."""
 
     generator: LoadedGenerator
-    """The generator with the moving average of the weights."""
+    """The pretrained generator. Its weights are the moving average that was kept during its training."""
     state: Mapping[str, object] | None
-    """The training state of the same checkpoint, if there is one."""
+    """The training state saved with `generator`, if that came from a run's checkpoint. Otherwise None."""
     parts: str = ""
     """Space-separated hashes of the files that were averaged into `generator`. Empty if it comes from one file."""
     folders: tuple[Path, ...] = ()
@@ -98,7 +98,9 @@ class StartingWeights:
 
 
 def open_start(*names: str) -> StartingWeights:
-    """Load starting weights from a generator file, a run folder or `embedded`. Several generators are averaged.
+    """Load starting weights. If several names are given, the weights of their generators are averaged.
+
+    Each name is a generator file, a run folder, or the word `embedded` for the built-in generator.
 
     Raises:
         CheckpointError: the weights are missing or damaged.

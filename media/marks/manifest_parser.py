@@ -43,7 +43,7 @@ ASSERTION_BYTES_MAX: Final = 2**18
 
 MANIFESTS_MAX: Final = 100
 INFLATED_BYTES_MAX: Final = 2**24
-"""Limit on the total decompressed size of the manifests in one store."""
+"""Limit on the total decompressed size of all C2PA manifests in one block ("manifest store")."""
 
 STORE_BOXES_MAX: Final = 20_000
 STORE_TEXT_BYTES_MAX: Final = 2**21
@@ -54,7 +54,7 @@ STORE_LABEL: Final = "c2pa"
 ACTIONS: Final = "c2pa.actions"
 SOFT_BINDING: Final = "c2pa.soft-binding"
 FACES_REPLACED: Final = "org.facechain.faces_replaced"
-"""facechain's custom C2PA action for a photograph whose faces were replaced."""
+"""The name under which a C2PA manifest's list of edits says that facechain replaced a photograph's faces."""
 REGISTRATION: Final = "org.facechain.registration"
 TIFF_TAG: Final = C2PA_TAG
 MEDIA_BOX: Final = bytes.fromhex("d8fec3d61b0e483c92975828877ec481")
@@ -107,7 +107,7 @@ def embedded_stores(data: bytes) -> Iterator[bytes]:
 
 
 def read_manifest(store: bytes) -> Manifest:
-    """Parse the newest manifest in a store, which is the one that describes the image.
+    """Parse the newest manifest in `store`, a file's block of C2PA manifests. That manifest describes the image.
 
     Raises:
         DecodeError: the manifest is damaged.
@@ -158,7 +158,7 @@ def split_store(store: bytes) -> dict[str, bytes]:
 
 
 def store_with_newest_manifest(store: bytes) -> bytes:
-    """Return a copy of a store with only its newest manifest. Raise DecodeError if the store is damaged."""
+    """Return a copy of a block of C2PA manifests with only the newest one. Raise DecodeError if it is damaged."""
     return store_of(store, _manifests(store)[-1])
 
 

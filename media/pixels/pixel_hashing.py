@@ -225,7 +225,7 @@ def _is_eight_bit(frame: Frame) -> bool:
 def _has_deep_alpha(samples: Samples) -> bool:
     """Return whether a 16-bit alpha channel has more than 8 bits of real precision.
 
-    It has if any value other than full opacity (0xFFFF) has a low byte that is not zero.
+    That is the case if any value other than full opacity (0xFFFF) has a low byte that is not zero.
     """
     alpha = samples[..., 3]
     return bool(((alpha & 0xFF != 0) & (alpha != 0xFFFF)).any())

@@ -23,12 +23,12 @@ def hear_marks(data: bytes, *, roots: bytes = b"") -> tuple[SignalResult, Signal
 
 
 def hear_field(data: bytes) -> SignalResult:
-    """Return the detection signal for a file's unsigned metadata."""
+    """Check whether a file's unsigned metadata says that the image is AI-generated."""
     return check_metadata(read_facts(data))
 
 
 def hear_unchecked(data: bytes) -> SignalResult:
-    """Return the detection signal for a file's C2PA manifest, treating its signature as unchecked."""
+    """Check whether a file's C2PA manifest says that the image is AI-generated, without verifying its signature."""
     manifest = read_manifest_facts(data)
     state = "unchecked" if manifest.steps else manifest.presence.value
     return hear_manifest(state, signer="", sources=manifest.sources)

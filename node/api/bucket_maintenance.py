@@ -18,7 +18,10 @@ _log = logging.getLogger(__name__)
 
 
 async def maintain_bucket(files: UploadedFiles) -> None:
-    """Check the S3 bucket and finish its pending work until cancelled. Return at once if there is no bucket."""
+    """Monitor the S3 bucket until cancelled. Return at once if the node has no bucket.
+
+    Between health checks, finish pending writes and deletions, and move local image files into the bucket.
+    """
     if files.remote is None:
         return
     bucket, probe_at = files.remote.bucket, 0.0

@@ -29,13 +29,16 @@ BLOCKS_MAX: Final = 32
 STATEMENTS_MAX: Final = 128
 """Maximum total number of statements in the blocks that are mined in a row before they are written.
 
-The limit exists because a mined block waits while the statements for the following ones are selected. If two
-full blocks would exceed it, each block is written at once.
+The statements for all these blocks are selected at once, which delays the first block. If even two full
+blocks would exceed the limit, each block is written as soon as it is mined.
 """
 
 
 class SpeculativeTemplates:
-    """Tracks mined but unwritten blocks above the store's tip. The caller must hold the chain's write lock."""
+    """Builds block templates on top of mined blocks that are not yet in the store.
+
+    The caller must hold the chain's write lock.
+    """
 
     def __init__(self, chain: ChainState, mempool: DurableMempool) -> None:
         self._chain = chain

@@ -180,7 +180,8 @@ class AsyncNodeClient:
     ) -> AsyncGenerator[Detected, None]:
         """Check folders, zip archives, files and bytes as `detect` does, and yield an answer for each image.
 
-        `on_left_out` is called for each folder or archive that also holds other files.
+        `on_left_out` is called for each folder or archive in which files were skipped, and receives their
+        paths.
         """
         given = [images] if isinstance(images, Path) else images
         return self._detector(roots, tsa_roots, trustmarks).detect_each(given, on_left_out)
@@ -248,7 +249,8 @@ class AsyncNodeClient:
     def _trust_store(self) -> TrustStore | None:
         """Return the store of block headers and checkpoints that earlier audits verified.
 
-        It is kept in the data directory, or else in a temporary folder. Return None if no network is trusted.
+        It is kept in the data directory, or else in a temporary folder. Return None if the client was not
+        configured with a network to trust.
         """
         if self._trusted is None:
             return None
@@ -461,7 +463,7 @@ class AsyncNodeClient:
         Args:
             subject: the batch's id; or the hash or path of one of its images, to save only that image.
             folder: the output folder. Existing files are never overwritten.
-            key: a viewer's key (`read_view_key`), the author's ledger key, or the content key.
+            key: a viewer's key (`read_view_key`), the author's signing key, or the batch's symmetric key.
         """
         from .decrypting import save_images
 

@@ -56,7 +56,7 @@ class DecryptedImage:
     data: bytes | None
     """The decrypted file; None if the node does not have it, or if `fault` is set."""
     suffix: str = ""
-    """The file name extension for its format, with the dot."""
+    """The file name extension for the image's format, with the dot."""
     fault: str | None = None
     """Why the node's file failed decryption or the hash checks; None if it did not."""
 

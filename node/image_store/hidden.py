@@ -27,7 +27,10 @@ class HiddenImages:
         return self.is_hidden_by_operator(digest)
 
     def is_hidden_by_operator(self, digest: bytes) -> bool:
-        """Return whether the operator has hidden this file. Unlike `in`, this ignores a subclass's other reasons."""
+        """Return whether the operator has hidden this file.
+
+        The `in` test of a subclass may also match other files, such as erased ones. This method does not.
+        """
         return self._folder is not None and os.path.exists(f"{self._folder}/{digest.hex()}")  # noqa: PTH110 - called for each image of a page
 
     def among(self, digests: Collection[bytes]) -> set[bytes]:

@@ -16,7 +16,7 @@ from .hamming_scan import HashMatch, HashQuery, scan
 from .multi_index_hashing import Hashes, MultiIndex
 
 TABLES_FROM_HASHES: Final = 131_072
-"""Number of perceptual hashes from which look-up tables are built. For fewer, comparing them all is as fast."""
+"""Look-up tables are built only for at least this many perceptual hashes. For fewer, a full scan is as fast."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -27,7 +27,7 @@ class Segment:
     anchors: tuple[tuple[int, bytes | None], ...]
     """The height and hash of a few blocks in this range, to detect how much of it a reorganisation replaced.
 
-    The first is the newest block that is still valid. Older ones follow at doubling distances.
+    The first entry is the newest block that the segment covers. Older blocks follow at doubling distances.
     """
     count: int
     """Number of valid rows in `hashes`. After a reorganisation, the rows beyond it are stale."""
@@ -80,9 +80,9 @@ class Segment:
         return None
 
     def nearest(self, wanted: Sequence[HashQuery], limit: int) -> list[HashMatch]:
-        """Return matches that include this segment's `limit` images nearest to `wanted` by Hamming distance.
+        """Search this segment for the `limit` images whose hashes are nearest to `wanted` by Hamming distance.
 
-        The list may be longer than `limit`, and an image may appear more than once.
+        The result may also contain more distant images, and an image may appear more than once.
         """
         found: list[tuple[int, int, int]] = []
         scanned: list[int] = []

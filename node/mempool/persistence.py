@@ -9,12 +9,13 @@ one of three ways:
 - *Parked*: the statement lacks a dependency or space. It is retried at every new tip.
 - Deleted at once: the statement has expired.
 
-Buried and parked rows are deleted after at least `KEEP_ROWS_BLOCKS` blocks. A deeper reorganisation therefore
-returns statements that need new rows. Its transaction records the old tip under `LEFT_TIP_KEY`, and that key
-is removed once the rows are written, so a crash in between loses nothing.
+Buried and parked rows are deleted after at least `KEEP_ROWS_BLOCKS` blocks. If a reorganisation disconnects
+more blocks than that, their statements return to the pool and must be written again. The reorganisation's
+transaction therefore records the old tip under `LEFT_TIP_KEY`. That key is removed only once the rows are
+written, so a crash in between loses nothing.
 
-Each method closes its read of the tip before it writes, as the store requires. Only the thread that writes
-the chain state may call, so the tip cannot move in between.
+Each method closes its read transaction before it writes, as the store requires. Only the thread that writes
+the chain state may call these methods, so the tip cannot move between the read and the write.
 """
 
 from __future__ import annotations
@@ -51,7 +52,10 @@ from .throttle import SubmissionLimits
 PARKED: Final = FIXABLE | {"mempool-full", "sequence-gap", "follows-dropped"}
 """Error codes for which a statement leaves the mempool only for now. It stays on disk and is retried later."""
 CONFIRMED: Final = "bad-sequence"
-"""The error code assumed for a stored statement that left the mempool without an error: it was confirmed."""
+"""The code used for a stored statement that left the mempool with no reported reason, and so was confirmed.
+
+A confirmed statement would be refused with this error, because its sequence number is used up.
+"""
 EXPIRED: Final = "expired-statement"
 """The error code of an expired statement, which is deleted from disk at once and never retried.
 
@@ -60,7 +64,7 @@ A reorganisation is not expected to shorten the chain, so the statement will not
 
 
 OpenTip = Callable[[], AbstractContextManager[TipState]]
-"""Opens the state after the chain's tip for reading."""
+"""A function that opens a read-only view of the chain's current state."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -92,9 +96,10 @@ class DurableMempool:
         Maps each statement's leaf hash to the tip's height when it left the pool.
         """
         self._parked: dict[bytes, int] = {}
-        """Statements that left the pool for lack of space or of a dependency, and are retried at each new tip.
+        """Statements that left the pool for now, and are retried at each new tip.
 
-        Maps each statement's leaf hash to the tip's height when it left the pool.
+        Either the pool was full, or a statement that they depend on is missing. Maps each statement's leaf
+        hash to the tip's height when it left the pool.
         """
 
     @classmethod
@@ -125,7 +130,7 @@ class DurableMempool:
         return tuple(answers)
 
     def keep(self, leaves: Iterable[bytes]) -> None:
-        """Write statements that peers relayed to disk and protect them from eviction, like those of local clients."""
+        """Treat these statements from peers like those of local clients: save them and protect them from eviction."""
         self._persist([leaf for leaf in leaves if leaf in self.pool])
 
     def select(self, *, blocks: int = 1) -> tuple[Statement, ...]:

@@ -60,7 +60,7 @@ class WrongNetworkPeers(ReportedError):
 
 
 class Dialer:
-    """Keeps the node's outbound connection slots filled. `run` works until it is cancelled."""
+    """Keeps the node's outbound connection slots filled while its `run` method is running."""
 
     def __init__(
         self,

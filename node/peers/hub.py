@@ -59,7 +59,7 @@ _log = logging.getLogger(__name__)
 
 
 class PeerHub:
-    """Connects the open peer connections to the protocol state machines. `run` works until it is cancelled."""
+    """Passes messages between the peer connections and the protocol state machines. Start it by calling `run`."""
 
     def __init__(
         self,
@@ -71,10 +71,10 @@ class PeerHub:
         own_address: Endpoint | None = None,
         folders: ImageFolders | None = None,
     ) -> None:
-        """Create the protocol state machines for the runner's chain.
+        """Create the protocol state machines that keep the node's chain in step with its peers.
 
-        `own_key` is this node's public key, `own_address` its reachable address if known, and `folders` the
-        image files to share.
+        `runner` is the object that writes the chain and the mempool. `own_key` is this node's public key,
+        `own_address` its reachable address if known, and `folders` the image files to share.
         """
         self._runner = runner
         self._door = door

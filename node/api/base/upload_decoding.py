@@ -47,7 +47,7 @@ class UploadDecoder:
             yield
 
     async def work(self, compute: Callable[[], T]) -> T:
-        """Run blocking work on an image in a decoding thread. Call this only inside :meth:`turn`."""
+        """Run `compute` in a decoding thread. The caller must hold a decoding slot, obtained from :meth:`turn`."""
         return await asyncio.get_running_loop().run_in_executor(self._executor, compute)
 
     async def run(self, data: bytes, compute: Callable[[bytes], T]) -> T:

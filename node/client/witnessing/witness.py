@@ -1,7 +1,8 @@
-"""The witness, which follows a node and signs an administrator's checkpoint votes as blocks become deep enough.
+"""The witness, which follows a node and votes for checkpoints with an administrator's key.
 
-Its only state is the chain and the vote file, so it can be stopped at any time. If the node goes away, it
-waits.
+A checkpoint is a block that the administrators have confirmed by their signed votes. The witness votes for a
+block once enough later blocks are built on it. Its only state is the chain and the file of its earlier votes,
+so it can be stopped at any time. If the node becomes unreachable, the witness waits.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ class WitnessReport:
     """A status message of the witness: the block that it voted for, or why it is waiting or refusing."""
 
     state: str
-    """One of `vouched` (a vote was signed), `waiting` and `refused`."""
+    """What the witness did: `vouched` (it signed a vote), `waiting` or `refused` (it declined to vote)."""
     text: str
     height: int | None = None
     hash: str | None = None
@@ -41,7 +42,7 @@ class WitnessReport:
 
 
 class Witness:
-    """Follows a node and signs a checkpoint whenever one is due."""
+    """Follows a node's chain, and signs an administrator's votes to confirm blocks as checkpoints."""
 
     def __init__(
         self,

@@ -1,7 +1,7 @@
-"""Builds, sorts and chunks rows of the record index as numpy arrays.
+"""Builds, sorts and chunks rows of the image index as numpy arrays.
 
-The row layout is defined in `row_layout`. Other modules import this one lazily, so that numpy is loaded only when
-needed.
+Each row maps an image's hash to the place of its record on the chain. The row layout is defined in
+`row_layout`. Other modules import this one lazily, so that numpy is loaded only when needed.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ CHUNKS_AT_ONCE: Final = 48
 _PLACE: Final = struct.Struct(">QI")
 
 RowArray = NDArray[np.uint8]
-"""Rows of the record index, as a byte array of shape (rows, 48)."""
+"""Rows of the index of registered images, as a byte array of shape (rows, 48)."""
 
 
 def block_rows(height: int, batches: Sequence[PlacedRecords], column: int) -> RowArray:

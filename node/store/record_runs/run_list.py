@@ -1,10 +1,12 @@
 """Maintains the list of the *runs* that make up the index of registered images.
 
-A run is a sorted list of the image hashes in a range of blocks. Each block with images appends a run of level
-0. Whenever the last `FAN` runs have the same level and few enough rows in total, they are merged into one run
-of the next level. The list thus depends only on how many images each block of the active chain has. Entries
-of merged runs are kept, so that disconnecting a block can undo a merge exactly. Protocol version 2 commits to
-these runs and defines the merge rule.
+A run is a sorted list of the image hashes in a range of blocks. Its level is the number of rounds of merging
+that produced it. Each block with images appends a run of level 0. Whenever the last `FAN` runs have the same
+level and few enough rows in total, they are merged into one run of the next level. The list thus depends only
+on how many images each block of the active chain has.
+
+Entries of merged runs are kept, so that disconnecting a block can undo a merge exactly. Since protocol
+version 2, the chain's state includes hashes of these runs, so the merge rule is part of consensus.
 """
 
 from __future__ import annotations
@@ -24,7 +26,10 @@ is_due = rules.is_merge_due
 """Alias of the consensus rule for when runs are merged, kept for programs written for release 0.1.0."""
 
 LIVE: Final = b"\x00"
-"""First byte of the store keys that list the image index's current runs. The run's first height follows."""
+"""First byte of the store keys that list the image index's current runs (sorted lists of image hashes).
+
+The height of the run's first block follows.
+"""
 MERGED: Final = b"\x01"
 """First byte of the store keys that remember runs which were merged into larger ones.
 
@@ -37,7 +42,7 @@ _MERGED_KEY_BYTES: Final = 10
 
 
 class RunsDamaged(StoreError):
-    """The record index is damaged."""
+    """The index of registered images is damaged."""
 
     code = "store-damaged"
 
@@ -62,7 +67,7 @@ class DirectoryRun(rules.Run):
 
     @property
     def merged_key(self) -> bytes:
-        """Key of this run's directory row after it was merged into a larger run."""
+        """The store key under which this run is remembered once it has been merged into a larger one."""
         return MERGED + bytes([self.level]) + height_key(self.first)
 
     def encode(self) -> bytes:
@@ -86,8 +91,8 @@ class DirectoryRun(rules.Run):
 def directory_of(leaves: Iterable[DirectoryRun]) -> list[tuple[bytes, bytes]]:
     """Compute from scratch the (key, value) rows that list the image index's runs, sorted by key.
 
-    `leaves` has one run for each block with images, oldest first. They are merged as they would be if the
-    blocks were connected one by one.
+    A run is a sorted list of image hashes. `leaves` has one for each block with images, oldest first. They
+    are merged as they would be if the blocks were connected one by one.
     """
     live: list[DirectoryRun] = []
     rows: dict[bytes, bytes] = {}
@@ -114,18 +119,21 @@ def newest_runs(reader: Reader, count: int) -> list[DirectoryRun]:
 
 
 def due_runs(reader: Reader) -> list[DirectoryRun]:
-    """Return the newest runs, oldest first, if they are due to be merged. Otherwise return an empty list."""
+    """Return the runs (sorted lists of image hashes) that must be merged now, oldest first. There may be none."""
     group = newest_runs(reader, rules.MERGE_FAN_IN)
     return group if rules.is_merge_due(group) else []
 
 
 def put_live(writer: Writer, run: DirectoryRun) -> None:
-    """Add a sorted run to the record index's list of live (not yet merged) runs."""
+    """Add a run (a sorted list of image hashes) to the image index's list of runs that are not yet merged."""
     writer.put(Table.RUNS, run.live_key, run.encode())
 
 
 def put_merged(writer: Writer, group: Sequence[DirectoryRun]) -> DirectoryRun:
-    """Update the image index's list of runs to show those in `group` as merged into one, and return that run."""
+    """Replace the runs in `group` by one merged run in the image index's list, and return that run.
+
+    A run is a sorted list of image hashes. Only the list of runs changes; the hashes are not moved.
+    """
     for run in group:
         writer.delete(Table.RUNS, run.live_key)
         writer.put(Table.RUNS, run.merged_key, run.encode())
