@@ -43,7 +43,10 @@ class AbsenceFile:
     sub_roots: tuple[bytes, ...]
     """The six Merkle roots (of roles, block hashes and so on) that are hashed into the `anchor` block's state root."""
     genesis_path: tuple[bytes, ...]
-    """Merkle proof that `anchor`, the block up to which the image is unregistered, descends from block 0."""
+    """Merkle proof that the block `anchor` descends from block 0.
+
+    `anchor` is the block as of which the file proves that the image is not registered.
+    """
     anchor_role: EntryProof
     """Proof that the key that signed the header `anchor` was allowed to mine blocks (had the producer role)."""
     pixel_hash: bytes

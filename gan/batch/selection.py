@@ -1,4 +1,7 @@
-"""Select a batch's images: render candidates in index order, apply the release filter and drop duplicates."""
+"""Generate images in index order, and select those that are fit for a batch.
+
+Duplicates are dropped. So are images that resemble a training face, which the release filter detects.
+"""
 
 from __future__ import annotations
 

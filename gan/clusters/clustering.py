@@ -65,15 +65,17 @@ class ClusteringOptions:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Clustering:
-    """Result of a clustering.
+    """The clusters of N images, and the projection (PCA) in which they were found.
+
+    There are K clusters. Each image has D input values, which are reduced to C principal components.
 
     Attributes:
-        labels: (N,) cluster of each image, 0..K-1, each cluster with at least one member; `WITHHELD` where its
-            cluster was too small.
-        centroids: (K, C) in the feature space.
-        mean: (D,) subtracted from the pixels.
+        labels: (N,) cluster of each image, 0..K-1, each cluster with at least one member; `WITHHELD` where
+            its cluster was too small.
+        centroids: (K, C) centre of each cluster, after the projection.
+        mean: (D,) subtracted from the pixels before the projection.
         basis: (C, D) principal components.
-        points: (N, C) images in the feature space.
+        points: (N, C) images after the projection.
         explained: share of the variance that the components keep.
     """
 
@@ -106,7 +108,10 @@ class Clustering:
         return replace(self, labels=self.labels[~gone], points=self.points[~gone])
 
     def encode(self) -> bytes:
-        """Serialise mean, basis and centroids as safetensors. The clustering's stage record has their SHA-256."""
+        """Serialise the clustering model as safetensors: the PCA mean, the PCA basis and the centroids.
+
+        The batch's provenance on the ledger records the SHA-256 of these bytes.
+        """
         from safetensors.numpy import save
 
         tensors = {"mean": self.mean, "basis": self.basis, "centroids": self.centroids}

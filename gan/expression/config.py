@@ -50,7 +50,7 @@ class ClassifierConfig:
     widths: tuple[int, ...]
     """Number of channels in each residual block. Every block but the first halves the height and width."""
     features: int
-    """Number of channels that the classifier's head receives (512 in the paper)."""
+    """Number of channels that the classifier's head receives (512 in the PPSA-GAN paper)."""
     module: int
     """Number of channels of the convolution in the classifier's head."""
     hidden: int

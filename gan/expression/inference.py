@@ -1,8 +1,10 @@
-"""Predict the probabilities of the seven expressions for greyscale images.
+"""Predict the probabilities of the seven facial expressions for greyscale images.
 
-Each network sees an image six times: three crops of different size, each plain and mirrored. The softmaxes are
-averaged. Batches of a fixed size run side by side, each in float32 on one CPU thread, so that the same images give the same
-numbers on any number of cores.
+A classifier consists of one or more networks. Each network sees an image six times: three crops of different
+size, each plain and mirrored. All the softmax outputs are averaged.
+
+Batches of a fixed size run in parallel, each in float32 on one CPU thread, so that the same images give the
+same numbers on any number of cores.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Render images deterministically from a generator, a seed and an index, and encode them as PNG.
 
-Floating-point results depend on the shape of a batch, so the generator always runs on whole
-micro-batches aligned to the index: index *i* is row *i mod m* of micro-batch *i div m*, whatever
-else is wanted. Each runs in float32 on one thread for the same reason; several run side by side.
+Floating-point results depend on how many images are computed together. The generator therefore always
+computes a fixed group of *m* images (a micro-batch), even if only one of them is wanted. Image *i* is row *i
+mod m* of micro-batch *i div m*. To keep results repeatable, each micro-batch runs in float32 on one thread.
+Several micro-batches run in parallel.
 """
 
 from __future__ import annotations

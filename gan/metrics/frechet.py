@@ -22,10 +22,10 @@ METRIC = "fd_efficientnet_lite0"
 INPUT_SIDE = 224
 RESIZER = "torch-bicubic-antialias-224"
 BATCH = 4
-"""Number of images per forward pass.
+"""Number of images per forward pass, kept small for speed.
 
-With larger batches, glibc returns each layer's memory to the kernel, which zeroes it again. At 32 images that
-takes two thirds of the time.
+With larger batches, glibc returns each layer's memory to the kernel, which must zero it before it is used
+again. At 32 images, that overhead takes two thirds of the time.
 """
 
 Floats = NDArray[np.float64]

@@ -86,7 +86,7 @@ class ResidualDiscriminator(nn.Module):
         _start_as_identity(self, leak=config.leak, config=config)
 
     def features(self, images: Tensor) -> Tensor:
-        """Return the flat features of the last stage, (N, C·16)."""
+        """Return the discriminator's last feature map (C channels of 4x4), flattened to the shape (N, C·16)."""
         return cast("Tensor", self.body(images)).flatten(1)
 
     def forward(self, images: Tensor) -> Tensor:

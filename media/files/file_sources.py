@@ -83,8 +83,9 @@ class FolderSource:
         Symbolic links to files are followed only if `follow_links` is true. Links to folders are never
         followed.
 
-        With `follow_links`, broken links, pipes and devices look empty to `head`, which otherwise raises an
-        error. They then count as images only if their names have an image suffix.
+        Broken links, pipes and devices are listed but never read. The method `head`, which returns a file's
+        first bytes, raises an error for them. With `follow_links` it returns no bytes instead, so they count
+        as images only if their names have an image suffix.
         """
         self._root = root
         self._follow_links = follow_links
@@ -179,7 +180,7 @@ class ZipSource:
         lenient: bool = False,
         error: type[FileRejected] = FileRejected,
     ) -> None:
-        """List the files in a zip archive, and refuse the archive if one is unsafe or cannot be read.
+        """List the files in a zip archive. Raise `error` if any of those files is unsafe or cannot be read.
 
         Pass the archive's `size_bytes` if it is not a file on disk; `path` is then only a name for messages.
 

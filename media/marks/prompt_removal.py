@@ -1,10 +1,11 @@
 """Removes the prompts and workflows that generators leave in an image file.
 
-It searches text chunks, EXIF and XMP, the thumbnails and additional images of a JPEG, earlier manifests, and
-the lowest bits of the pixels. `facts.generator_labels` decides which fields hold a prompt. Generator labels
-and copyright notices are kept.
-Source for the pixels: `nai_meta.py` of NovelAI's `novelai-image-metadata`, and the "stealth pnginfo"
-extension.
+It searches text chunks, EXIF and XMP, the thumbnails and additional images of a JPEG, the file's existing
+C2PA manifests, and the lowest bits of the pixels. `facts.generator_labels` decides which fields hold a
+prompt. Labels that name the generator are kept, as are copyright notices.
+
+Sources for how prompts are hidden in pixels: `nai_meta.py` of NovelAI's `novelai-image-metadata`, and the
+"stealth pnginfo" extension.
 """
 
 from __future__ import annotations
@@ -178,8 +179,8 @@ class _WithoutHiddenText:
     def apply(self, samples: Samples) -> Samples:
         """Overwrite the lowest bits of the pixels in which a prompt is hidden.
 
-        Each bit is set so that the values 0 and 255 are restored, which keeps transparent and opaque pixels
-        as they were.
+        The bit becomes 0 in values below 128, and 1 in the others. Hiding the prompt may have changed an
+        alpha of 0 to 1, or 255 to 254, so this makes such pixels fully transparent or opaque again.
         """
         found = _find_hidden(Frame.of(samples))
         if found is not None:
@@ -189,5 +190,8 @@ class _WithoutHiddenText:
         return samples
 
     def survival(self, samples: Samples) -> Survival:
-        """Report whether the hidden text is still absent after encoding."""
+        """Check that a prompt removed from the pixels' lowest bits is still gone after the image was encoded.
+
+        Return `STURDY` if `samples` hide no prompt, and `LOST` if they do.
+        """
         return Survival.LOST if _find_hidden(Frame.of(samples)) else Survival.STURDY

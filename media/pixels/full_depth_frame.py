@@ -75,7 +75,9 @@ class Frame:
 
 
 def frame_of(picture: ImageFile, reopen: Callable[[], ImageFile]) -> Frame:
-    """Decode the current frame of an open image at full depth. `reopen` must open the same frame again.
+    """Decode the current frame of an open image, keeping its alpha and all bits of 16-bit samples.
+
+    `reopen` must open the same frame again, because 16-bit colour has to be decoded twice.
 
     Raises:
         ImageRejected: ``image-depth``, for samples that cannot be read without loss.

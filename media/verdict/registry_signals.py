@@ -82,7 +82,7 @@ def check_watermark(lookup: Lookup) -> SignalResult:
 
 
 def unregistered_watermark(watermark: Watermark | None) -> SignalResult:
-    """Return the watermark signal for an image whose watermark is absent or refers to no registration."""
+    """Return the watermark check's result for an image with no watermark, or one whose code is not registered."""
     if watermark is not None and watermark.is_trustmark:
         return unknown_trustmark(watermark.code)
     return watermark_result(None if watermark is None else watermark.code)
@@ -152,7 +152,10 @@ def registry_results(result: Result, headline: str, *, is_alike: bool) -> tuple[
 
 
 def registry_skipped(why: str) -> tuple[SignalResult, SignalResult]:
-    """Return the exact-match and visual-match signals for an image that was not looked up in a registry."""
+    """Return "cannot tell" for the exact-match and visual-match checks, when the ledger was not searched.
+
+    `why` is the reason to show to the user.
+    """
     headline = "No mark was found in the file, but the image could not be looked up in a registry."
     text = f"not looked up: {why}"
     return (
@@ -262,7 +265,11 @@ def _caveats(lookup: Lookup) -> str:
 
 
 def _objections(lookup: Lookup) -> str:
-    """Return the problems that the audit found in a registration as text, omitting problems of the search itself."""
+    """Return, as text for the user, the problems that the audit found with an image's registration.
+
+    Three that are not faults of the registration are left out: an incomplete search, a watermark of another
+    image, and a missing trust anchor.
+    """
     return objections([reason for reason in lookup.judgement.reasons if reason.cause not in _OF_THE_SEARCH])
 
 

@@ -1,8 +1,10 @@
 """Rebuilds the header tree from the store at start-up: the recent active chain first, then side branches.
 
 Each header's hash, parent link and height are checked. Work and signatures were checked before the header was
-stored, and `facechain db verify` checks them again. This takes most of a node's start-up time, so tree nodes
-are built directly from the stored bytes.
+stored, and `facechain db verify` checks them again.
+
+Loading the headers takes most of a node's start-up time, so tree nodes are built directly from the stored
+bytes.
 """
 
 from __future__ import annotations
@@ -41,11 +43,11 @@ def load_headers(
     To save memory, pass `past`, which reads old headers from the store on demand. Then only about the newest
     `keep` blocks of the active chain stay in memory, with the branches that fork from them.
 
-    The store records the chain's cumulative work at regular heights (see `evicted_headers`). Returns the rows of
-    that kind that are missing, for the caller to write.
+    The store should have the chain's cumulative work at regular heights (see `evicted_headers`). Return the
+    entries that it lacks, for the caller to write.
 
     Raises:
-        StoreUnsound: a row is damaged, or the active rows do not form one chain.
+        StoreUnsound: a row is damaged, or the blocks stored as the active chain do not link up.
     """
     marks = _load_active(reader, tree, past, keep)
     if reader.count(Table.HEADERS) > len(tree.active):

@@ -58,7 +58,10 @@ def batch_files(statement: Statement) -> list[bytes]:
 
 
 def images_at(chain: ChainReader, state: StateView, height: int) -> BlockImages | None:
-    """Return the images of the active block at a height; None when there is none, or its records were pruned."""
+    """List the image files that the block at `height` of the active chain registers.
+
+    Return None if there is no such block, or if its body was pruned.
+    """
     block_hash = chain.block_hash(height)
     sealed = None if block_hash is None else chain.sealed_header(block_hash)
     body = None if block_hash is None else chain.body(block_hash)

@@ -1,8 +1,8 @@
 """Deletes this node's copies of an image when the chain contains a request to erase it.
 
 That includes the small copy kept for visual comparison. All requests are carried out again at each start,
-since a restored backup may have brought files back. Until a file is deleted, `withheld` keeps it from being
-served.
+since a restored backup may have brought files back. Until a file is deleted, the module `withheld` stops the
+node from serving it.
 """
 
 from __future__ import annotations

@@ -54,7 +54,10 @@ class BucketIndex:
         self.count = 0
         self.size_bytes = 0
         self.changes = [0] * 256
-        """Counts the files added since start-up, in 256 counters chosen by the first byte of the file's hash."""
+        """Counts the files added since start-up, so that a reader can tell where to look for new ones.
+
+        There are 256 counters, one for each first byte of a file's hash.
+        """
 
     def is_listed(self) -> bool:
         """Return whether the index is complete, because the whole bucket has been listed once."""
@@ -83,7 +86,7 @@ class BucketIndex:
         return rows[0][0] if rows else None
 
     def set_head(self, digest: bytes, data: bytes) -> None:
-        """Record the first bytes of a file."""
+        """Record the first bytes of a file, which show whether it is encrypted without a request to S3."""
         self._rows("UPDATE files SET head = ? WHERE digest = ?", data[:HEAD_BYTES], digest)
 
     def stored(self, first: int, *, before_s: float) -> list[bytes]:

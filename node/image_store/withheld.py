@@ -38,7 +38,7 @@ class WithheldFiles(HiddenImages):
         return super().__contains__(digest) or bool(self._by_chain((digest,)))
 
     def among(self, digests: Collection[bytes]) -> set[bytes]:
-        """Return which of these files are withheld."""
+        """Return those of the file hashes `digests` whose files this node must not serve."""
         return super().among(digests) | self._by_chain(digests)
 
     def _by_chain(self, digests: Collection[bytes]) -> set[bytes]:

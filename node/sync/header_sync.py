@@ -1,10 +1,10 @@
 """Downloads block headers from peers and adds those of chains with enough work to the block tree.
 
-A chain with too little work so far goes through `presync` before any of it is stored. `body_sync` downloads
-the bodies.
+If a chain has too little work so far, `low_work_header_check` checks that it reaches enough before any of it
+is stored. `body_sync` downloads the bodies.
 
-A `Headers` message is handled in two steps, so that the caller can verify signatures in between, which is
-slow. :meth:`HeaderSync.sift` selects the headers to store, for a hash or two each, and
+A `Headers` message is handled in two steps, so that the caller can do the slow signature checks in between.
+First :meth:`HeaderSync.sift` selects the headers to store, which costs only a hash or two per header. Then
 :meth:`HeaderSync.store` stores them.
 """
 
@@ -82,7 +82,11 @@ class HeaderSync:
         return max(self._limits.minimum_chainwork, near_tip)
 
     def is_worth_storing(self, sealed: SealedHeader) -> bool:
-        """Return whether an announced header's chain has enough work to store it. True if its parent is unknown."""
+        """Return False if an announced header should not be stored because its chain has too little work.
+
+        A header with an unknown parent or an invalid proof of work gives True, so that `accept_header`
+        reports the problem.
+        """
         parent = self._chain.tree.get(sealed.header.previous)
         if parent is None or self._rules is None or self._chain.tree.get(sealed.hash) is not None:
             return True

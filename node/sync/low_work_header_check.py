@@ -144,9 +144,10 @@ class HeaderCommitments:
 
 
 class Presync:
-    """The two-pass download of one peer's header chain that does not yet have enough work to be stored.
+    """Checks that a peer's header chain has enough work before it is stored, so that cheap headers cannot fill memory.
 
-    Pass each of the peer's `Headers` messages to :meth:`take`, in order, until :attr:`is_done`.
+    The chain is downloaded twice: first to add up its work, then to store it. Pass each of the peer's
+    `Headers` messages to :meth:`take`, in order, until :attr:`is_done`.
     """
 
     def __init__(self, start: HeaderNode, enough_work: int, rules: HeaderRules) -> None:
@@ -184,20 +185,24 @@ class Presync:
 
     @property
     def kept(self) -> tuple[int, int]:
-        """How much memory this check uses, as (number of whole headers kept, number of 1-bit header hashes kept)."""
+        """The memory that this check uses, as (number of whole headers, number of sampled headers).
+
+        Of a sampled header only one bit is kept, to recognise the chain when it is downloaded again.
+        """
         return len(self._ancestors) + len(self._buffered), len(self._commitments)
 
     def take(
         self, headers: Sequence[SealedHeader], *, is_full: bool, now_ms: int
     ) -> tuple[SealedHeader, ...]:
-        """Process the next headers, and return those that may now be stored, oldest first.
+        """Process the peer's next headers, and return those that may now be stored, oldest first.
 
         The caller has checked each header's proof of work. `is_full` means that more headers may follow.
 
         Raises:
             RuleViolation: a header is invalid.
             Temporary: time-too-new, unknown-version.
-            ChainEnded, ChainChanged: presync of this chain must be abandoned.
+            ChainEnded, ChainChanged: the chain has too little work, or the peer switched chains. The caller
+                must abandon this check.
         """
         if self.is_second_pass:
             return self._take_second_pass(headers, is_full=is_full)

@@ -56,9 +56,9 @@ from .status_throttle import StatusThrottle
 from .sync_progress import SyncLag, how_far_behind
 
 UNKNOWN_TO_ANNOUNCERS = frozenset({"bad-prevblk", "unauthorized-producer"})
-"""Codes of the consensus rules that depend on chain state.
+"""Codes of the rule violations for which a peer that announces a block is not blamed.
 
-An honest peer may announce a block before it has checked these rules.
+These rules depend on chain state, and an honest peer may announce a block before it has checked them.
 """
 
 __all__ = ["DEFAULT_LIMITS", "ChainPort", "HeaderRules", "SyncLimits", "Synchronizer"]
@@ -76,15 +76,18 @@ class Synchronizer:
     ) -> None:
         """Create a synchroniser for `chain`. `source` finds a locally available statement by its leaf hash.
 
-        `rules` configures the presync of low-work header chains. With None, all headers go straight to
-        `chain`.
+        `rules` configures the check that a peer's header chain has enough work before it is stored. With
+        None, all headers go straight to `chain`.
         """
         self._chain = chain
         self._limits = limits
         self._peers: dict[PeerId, SyncPeer] = {}
         self.counts = RelayCounts()
         self.clocks: dict[PeerId, ReplyClock] = {}
-        """The reply timing of each peer, shared with statement relay and image fetching."""
+        """Tracks when each peer last replied, so that a request queued behind others does not time out.
+
+        Statement relay and image fetching use the same clocks.
+        """
         self.equivocations = Equivocations()
         self.headers = HeaderSync(chain, self._peers, limits, rules, self.equivocations)
         self._bodies = BodySync(chain, self._peers, source, limits, self.counts)
@@ -101,9 +104,9 @@ class Synchronizer:
     ) -> list[Action]:
         """Start synchronising with a newly connected peer.
 
-        The returned actions report this node's tip to the peer and ask it for headers. If too few peers
-        announce blocks together with their statements' hashes, more are asked to. `version` is the wire
-        protocol version of this connection.
+        The returned actions report this node's tip to the peer and ask it for headers. This node also wants a
+        few peers to list the statements' hashes when they announce a block. If too few do, the actions ask
+        more peers for that. `version` is the wire protocol version of this connection.
         """
         self.clocks[peer] = ReplyClock()
         self._peers[peer] = SyncPeer(
@@ -139,7 +142,7 @@ class Synchronizer:
         return how_far_behind(self._chain.tree.tip, self._bodies.paths, self._peers.values())
 
     def is_behind(self) -> bool:
-        """Return whether some peer has a chain worth downloading and may have its next missing body.
+        """Return whether some peer has a chain worth downloading, and may have the next block body needed for it.
 
         Headers alone do not count, because a peer can withhold the bodies.
         """
@@ -301,8 +304,8 @@ class Synchronizer:
     def on_not_found(self, peer: PeerId, message: NotFound, now: float) -> list[Action]:
         """Handle a peer's reply that it lacks requested data.
 
-        A missing block body is requested from another peer. If single statements are missing, the request is
-        repeated for a consecutive range of the body.
+        A missing block body is requested from another peer. If the peer cannot find statements that were
+        requested by hash, they are requested again by their position in the block's body.
         """
         return self._bodies.on_not_found(peer, message, now)
 
@@ -334,9 +337,10 @@ class Synchronizer:
         return actions
 
     def _has_better(self, state: SyncPeer, work: int) -> bool:
-        """Return whether a peer already has a chain with at least `work`, and so needs no announcement.
+        """Return whether a peer already has a chain with at least `work`, and so needs no block announcement.
 
-        A chain that forks below a checkpoint does not count, because that peer may need to switch to ours.
+        Return False if the peer's chain forks from this node's below a checkpoint. However much work that
+        chain has, the peer may need to switch to this node's.
         """
         return state.has_work(work) and not (state.best and self._bodies.paths.is_refused(state.best))
 

@@ -1,7 +1,7 @@
 """TLS 1.3 for peer connections: the node's self-signed certificate, and the server and client contexts.
 
-Clients do not validate the certificate. Instead, the identity handshake binds the node's key to the
-certificate's hash.
+Clients do not validate the certificate. Instead, peers prove their identity in facechain's own handshake,
+which follows the TLS one and binds the node's key to the certificate's hash.
 """
 
 from __future__ import annotations
@@ -80,7 +80,10 @@ def server_context(identity: TlsIdentity) -> ssl.SSLContext:
 
 
 def client_context() -> ssl.SSLContext:
-    """Return a TLS 1.3 client context that accepts any certificate. The handshake authenticates the peer instead."""
+    """Return a TLS 1.3 client context that accepts any certificate.
+
+    The peer is authenticated afterwards, by its node key, in facechain's own handshake.
+    """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname = False

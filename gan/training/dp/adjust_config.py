@@ -12,10 +12,13 @@ from ...model.config import Family, LossConfig, LossKind, TrainingConfig
 
 
 def private_recipe(config: TrainingConfig) -> TrainingConfig:
-    """Return `config` without the features that private training cannot support. `changes` describes them.
+    """Return `config` without the features that differentially private training (DP-SGD) cannot support.
+
+    The function `changes` describes the differences for the user.
 
     Raises:
-        ConfigError: the discriminator's layers have no gradients per image, or DP-SGD starts from trained weights.
+        ConfigError: per-image gradients cannot be computed for this discriminator, or the run would start
+            from trained weights.
     """
     if config.adapt:
         return replace(config, bf16=False)

@@ -45,7 +45,10 @@ def draft_attestation(found: Audit, *, claim: int, note: str) -> tuple[Provenanc
 
 
 def _verified_provenance(found: Audit, number: int) -> Provenance:
-    """Return the provenance of registration `number`. Raise a ClientError if it is not verified."""
+    """Return the provenance of the registration at index `number` of the audit's `claims`.
+
+    Raise a ClientError if the audit or that registration is not verified, or if the index is too large.
+    """
     if found.result is not Result.VERIFIED:
         kind, reason = _REFUSALS[found.result]
         raise kind(f"the image cannot be attested: {reason}")

@@ -1,6 +1,7 @@
-"""Fetches the evidence for each registration ("claim") of an image, and verifies it against the trust store.
+"""Fetches and verifies the evidence for each registration ("claim") of an image.
 
-This module decides which evidence and headers to request. The verification itself is in
+The evidence is checked against the auditor's trust store, which has the headers and the checkpoint that
+earlier audits saved. This module decides which evidence and headers to request. The verification itself is in
 `consensus.audit.judgement`.
 """
 
@@ -216,7 +217,10 @@ async def _follow(
 
 
 def _genesis_for(keeper: TrustStore | None, claims: Claims) -> Genesis | None:
-    """Return the trusted network's genesis, which each of its proofs contains; None if `claims` has no such proof."""
+    """Return the genesis of the network that the trust store `keeper` follows, taken from a proof in `claims`.
+
+    Return None if there is no trust store, or if none of the proofs belongs to that network.
+    """
     for evidence in claims.values():
         genesis = genesis_of(evidence)
         if keeper is not None and genesis is not None and genesis.network_id == keeper.network_id:

@@ -1,7 +1,7 @@
-"""Evaluates each measure of the EU's Code of Practice for one batch.
+"""Checks one batch against the EU's Code of Practice on Transparency of AI-Generated Content.
 
-Each result has a state, the evidence, and the command that shows it. docs/compliance.md says what each
-measure leaves to the provider.
+The Code calls its requirements "measures". The result for each has a state, the evidence, and the command
+that shows it. docs/compliance.md says what each measure leaves to the provider of the AI system.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ DETECT: Final = "facechain detect IMAGE"
 
 
 class MeasureState(StrEnum):
-    """The extent to which a batch meets a measure of the Code of Practice."""
+    """The extent to which a batch meets one requirement ("measure") of the EU's code on AI-generated content."""
 
     DONE = "done"
     IN_PART = "in part"
@@ -33,7 +33,7 @@ class MeasureState(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Measure:
-    """The result for one measure of the Code of Practice, as a row of the compliance report."""
+    """A row of the compliance report: the result for one requirement of the EU's code on AI-generated content."""
 
     number: str
     name: str
@@ -69,7 +69,7 @@ class ComplianceFacts:
 
 
 def judge_measures(batch: ComplianceFacts) -> Iterator[Measure]:
-    """Yield the result of every measure for providers, in the order of the Code of Practice."""
+    """Yield a result for each requirement that the EU's code on AI-generated content sets for providers, in order."""
     yield from _marking(batch)
     yield from _detection(batch)
     yield from _quality(batch)

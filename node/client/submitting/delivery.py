@@ -40,7 +40,11 @@ if TYPE_CHECKING:
 
 POLL_SECONDS: Final = 0.25
 SIGNINGS_MAX: Final = 8
-"""How often a statement is signed again because another statement of the same key has taken its sequence number."""
+"""Maximum number of attempts to get one statement accepted.
+
+A new attempt, with a new signature, is needed when another statement of the same key takes its sequence
+number.
+"""
 
 SEQUENCE_REFUSALS: Final = frozenset({"bad-sequence", "sequence-taken", "sequence-gap"})
 """A node's error codes for a statement with the wrong sequence number, which is then signed again."""
@@ -170,7 +174,10 @@ class BatchDelivery:
         return self.receipt
 
     async def _submit_all(self) -> None:
-        """Send the batch's provenance stages and then its image statements, skipping those that the node already has."""
+        """Send the statements about how the batch was made (its "stages"), then those that register its images.
+
+        Statements that the node already has are skipped.
+        """
         ids: dict[str, bytes] = {}
         steps = len(self._stage_items) + len(self._part_items)
         for number, (stage, item) in enumerate(zip(self.draft.stages, self._stage_items, strict=True)):
@@ -247,9 +254,9 @@ class BatchDelivery:
     ) -> None:
         """Ensure that the node has a statement with `payload`, and record its status in `item`.
 
-        A new statement is signed only as a last resort. The first choice is `kept`, which an earlier attempt
-        signed and saved. The second is an equivalent statement on the node; calling `others` returns the ids
-        of those.
+        `kept` is a statement that an earlier attempt signed and saved. `others` returns the ids of equivalent
+        statements that the node may have. If the node has `kept` or one of those, nothing is sent. Otherwise
+        `kept` is sent. A new statement is signed only as a last resort.
         """
         if kept is not None and await self._is_held(item, kept.id):
             item.reused = self._was_complete
@@ -280,7 +287,7 @@ class BatchDelivery:
         )
 
     async def _is_all_held(self) -> bool:
-        """Refresh the status of each statement, and return whether the node has them all."""
+        """Ask the node about this batch's statements, update their status, and return whether it has them all."""
         for item in (*self._stage_items, *self._part_items):
             if item.id is None or not await self._is_held(item, item.id):
                 return False
@@ -299,7 +306,10 @@ class BatchDelivery:
         return True
 
     async def _sign(self, slot: str, payload: AnyPayload, header: BatchHeader | None) -> Statement:
-        """Sign with the author's next sequence number and write the statement to the outbox."""
+        """Sign a statement with the author's next sequence number, and save it in the outbox under the name `slot`.
+
+        With a `header`, the statement registers images. With None, it records a step in how they were made.
+        """
         from ....consensus.enums_and_permissions import Kind
         from ....consensus.statement import sign_statement
 

@@ -1,4 +1,7 @@
-"""Uploads a batch's image files ("objects") to a node: plain ones for its explorer, encrypted ones for viewers.
+"""Uploads a batch's image files ("objects") to a node.
+
+Plain files are shown in the node's explorer. Encrypted files are for the keys that are granted access to
+them.
 
 Only files that the node lacks are sent, so an upload can be repeated. A file that the node refuses does not
 stop the others; a failure of the node does. Either is reported in the result and not raised.

@@ -27,9 +27,9 @@ if TYPE_CHECKING:
     from .vote_file import VoteLog
 
 VOTES_COMPARED_MAX: Final = 150
-"""Maximum number of an administrator's earlier checkpoint votes that are compared with the node's chain.
+"""Only this many of an administrator's newest checkpoint votes are compared with the node's chain.
 
-To be safe, any further vote for a block that is not final yet is treated as a vote for a conflicting branch.
+If the check reaches an older vote whose block is not final yet, it assumes a conflict, to be safe.
 """
 
 
