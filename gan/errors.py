@@ -10,7 +10,7 @@ from ..media.errors import MissingPackageError as MissingPackageError  # noqa: P
 FAILED = ExitCode.FAILED
 
 ProducerError = ExplainedError
-"""The base class of the errors that the producer's pipeline and marking raise."""
+"""The base class of the errors raised while training a model, generating images or marking them as synthetic."""
 
 
 class DatasetError(ProducerError):
@@ -18,7 +18,7 @@ class DatasetError(ProducerError):
 
 
 class CheckpointError(ProducerError):
-    """A checkpoint is missing, damaged, or belongs to another network."""
+    """A saved model or training state is missing, damaged, or belongs to another neural network."""
 
 
 class TrainingDivergedError(ProducerError):
@@ -28,7 +28,7 @@ class TrainingDivergedError(ProducerError):
 
 
 class FilterError(ProducerError):
-    """The release filter cannot be built or calibrated."""
+    """The filter that rejects generated images resembling a training face cannot be built or calibrated."""
 
 
 class PrivacyError(ProducerError):
@@ -38,11 +38,11 @@ class PrivacyError(ProducerError):
 
 
 class StageError(ProducerError):
-    """A stage record breaks a limit or refers to a step that is not there."""
+    """The provenance record of a pipeline step is invalid, for example too large or based on an unknown step."""
 
 
 class ImageStoreError(ProducerError):
-    """An image store refused, lost or altered an object."""
+    """An image file cannot be written to or read from an image store, or the stored file was altered."""
 
     exit_code = REFUSED
 

@@ -41,7 +41,11 @@ class Submit(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StageRecord:
-    """The unsigned description of one pipeline step. `inputs` are labels of earlier records or hex statement ids."""
+    """The unsigned provenance record of one pipeline step, such as training.
+
+    `inputs` names the steps that this one builds on. Each is the `label` of an earlier record, or the hex id
+    of a statement on the chain.
+    """
 
     label: str
     stage_type: StageType
@@ -103,7 +107,7 @@ def make_details(facts: Mapping[str, object]) -> tuple[tuple[str, str], ...]:
 
 
 def is_statement_id(reference: str) -> bool:
-    """Return whether an input of a provenance record is a hex statement id rather than another record's label."""
+    """Return whether an item of `StageRecord.inputs` is a statement id in hex. Otherwise it is a record's label."""
     return _STATEMENT_ID.fullmatch(reference) is not None
 
 
@@ -130,7 +134,7 @@ def find_label(stages: Iterable[StageRecord], kind: StageType) -> str | None:
 
 
 def write_stages(folder: Path, stages: Sequence[StageRecord]) -> Path:
-    """Write `stage.json` into `folder`."""
+    """Save the provenance records `stages` as `stage.json` in `folder`, and return that file's path."""
     data = canonical_json({"format": FORMAT, "stages": [record.to_json() for record in extend(stages)]})
     path = folder / STAGE_FILE
     write_atomically(path, lambda temporary: temporary.write_bytes(data))

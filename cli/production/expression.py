@@ -113,7 +113,10 @@ def train(
     device: str,
     as_json: bool,
 ) -> int:
-    """Train a classifier on usage Training and keep the checkpoint that is best on usage PublicTest.
+    """Train a classifier of facial expressions.
+
+    It learns from the images that the data set assigns to the split "Training", and keeps the checkpoint that
+    scores best on the split "PublicTest".
 
     A run that was interrupted continues with --resume exactly as if it had not been. Its --images and
     --decay-share may be changed as long as the learning rate has not begun to fall.

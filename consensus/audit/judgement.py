@@ -113,7 +113,7 @@ class JudgedClaim:
     as_of_ms: int
     """Timestamp of the newest block in the proof, which tells how up to date the audit result is.
 
-    The proof shows nothing that happened after this time, except possibly withdrawals.
+    A proof may also include later statements that withdraw the registration. It shows no other later event.
     """
     reasons: tuple[Reason, ...]
     """Problems with this registration, for example that it was withdrawn or its author's key was compromised."""
@@ -217,12 +217,11 @@ def judge_copy(
     Args:
         original: the result for the registered image.
         how: a description of the match, such as `distance 12, mirrored`.
-        search: the node on which the image itself was not found.
-        gaps: reasons why that search may have missed it.
-        is_confirmed: a pixel comparison shows that it is a copy. Otherwise it only resembles the registered
-            image.
-        may_be_copy: False if a comparison found differences and nothing else ties the two. A withdrawal is
-            then reported, but does not become this image's result.
+        search: the node on which the unregistered image was not found.
+        gaps: reasons why that node may have missed a registration.
+        is_confirmed: a pixel comparison shows that the image is a copy. Otherwise the two only look similar.
+        may_be_copy: False if a pixel comparison found differences and nothing else suggests a copy. If the
+            registered image was withdrawn, that is then mentioned, but is not this image's result.
     """
     story = None if original.primary is None else original.primary.story
     if story is None or original.result is Result.UNVOUCHED:
@@ -342,9 +341,9 @@ def has_trusted_checkpoints(evidence: Anchored, own: TrustAnchors) -> bool:
 
 
 def newest_link(evidence: Anchored, own: TrustAnchors) -> SeenLink:
-    """Return the newest checkpoint that the auditor can trust after seeing `evidence`.
+    """Return the newest checkpoint that the auditor can trust after seeing the proof `evidence`.
 
-    The evidence must have a checkpoint chain. Raises ProofError if that chain does not continue from
+    The proof must include checkpoints (`evidence.links`). Raises ProofError if they do not continue from
     `own.seen`, the checkpoint that the auditor verified before.
     """
     genesis = read_known_genesis(evidence.genesis)

@@ -32,7 +32,7 @@ def read_faces(file: File) -> Iterator[PixelRow] | None:
     """Return the faces in a CSV file with a `pixels` column, or None for any other file.
 
     Raises:
-        DatasetError: a row is no square of grey levels, or has an unknown class.
+        DatasetError: a row's pixels do not form a square greyscale image, or its expression is unknown.
     """
     if not file.path.lower().endswith(TABLE_SUFFIX):
         return None

@@ -16,10 +16,12 @@ NORM_EPSILON: Final = 1e-5
 
 
 class ResNetTrunk(nn.Module):
-    """Maps greyscale images (N, 1, S, S) to ResNet-18 features. Stage 1 has side S/4, and each later stage halves it.
+    """Maps greyscale images (N, 1, S, S) to ResNet-18 features.
 
-    The stem and the first stage never learn. They find edges, in faces as in anything else, and their large maps would
-    take a quarter of a step's time.
+    The feature maps of stage 1 have side S/4, and each later stage halves the side.
+
+    The input convolution (`stem`) and stage 1 are frozen. They detect edges, which look the same in faces as
+    in other images. Training them would take a quarter of each step's time, because their maps are large.
     """
 
     def __init__(self, stages: int) -> None:

@@ -19,12 +19,15 @@ from torch import Tensor
 from torch.nn import functional
 
 TILE = 4
-"""Side of a Winograd tile. The side of the smaller feature map must be a multiple of it."""
+"""Side of a Winograd tile, in positions of a convolution's low-resolution feature map.
+
+The side of that map must be a multiple of this.
+"""
 CELLS = TILE + 1
 POINTS = ((0.0, 1.0), (1.0, 1.0), (-1.0, 1.0), (0.5, 1.0), (1.0, 0.0))
 """The interpolation points as (numerator, denominator). The last is infinity. Small values limit rounding errors."""
 TILES_MIN = 64
-"""Minimum number of tiles per batch at which the Winograd algorithm outweighs the cost of transforming weights."""
+"""Minimum number of tiles per batch for which the Winograd algorithm saves more than transforming weights costs."""
 CHANNELS_MIN = 64
 """Minimum number of channels for which the Winograd algorithm saves more than rearranging the tiles costs."""
 
@@ -46,7 +49,10 @@ _INTERPOLATION = _evaluation(CELLS).inverse()
 
 
 def is_faster(weight: Tensor, count: int, side: int) -> bool:
-    """Return whether the Winograd algorithm is faster for `count` images whose smaller feature map has this side."""
+    """Return whether the Winograd algorithm is faster than PyTorch's convolution for a batch of `count` images.
+
+    `side` is the side of the low-resolution feature map: the output of `halve`, or the input of `double`.
+    """
     across, rest = divmod(side, TILE)
     return rest == 0 and count * across**2 >= TILES_MIN and min(weight.shape[:2]) >= CHANNELS_MIN
 

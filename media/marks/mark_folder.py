@@ -103,7 +103,8 @@ def mark_files(
 def _check_not_anonymized(image: FoundImage, others: frozenset[str]) -> None:
     """Raise MarkError if an image is in an output folder of `facechain anonymize`.
 
-    `others` lists the non-image files of the folder or archive in which the image was found.
+    Such a folder is recognised by the record file that the command leaves in it. `others` lists the non-image
+    files of the folder or archive in which the image was found.
     """
     is_packed = bool(image.inside) and image.given.is_file()
     path = image.given if is_packed else image.given / image.inside

@@ -98,9 +98,10 @@ def _image(samples: Samples, inks: Samples | None, *, is_grey: bool) -> Image.Im
 
 
 def _finer(table: Sequence[int], largest: int, frequency: int) -> list[int]:
-    """Return a JPEG quantisation table with its low-frequency steps divided down to at most `largest`.
+    """Return a copy of a JPEG quantisation table in which no low-frequency step exceeds `largest`.
 
-    A step counts as low-frequency if its row and column indices add up to at most `frequency`.
+    A larger step is divided by a whole number. A step counts as low-frequency if its row and column indices
+    add up to at most `frequency`.
     """
     return [
         max(step // -(-step // largest), 1) if step and sum(divmod(index, 8)) <= frequency else step

@@ -41,9 +41,9 @@ SAMPLED_FROM_ROWS: Final = 256
 SAMPLE_BANDS: Final = 4
 SAMPLE_BAND_ROWS: Final = 12
 RUNS_LARGER_MAX: Final = 1.05
-"""Fast run-length compression is used for a PNG if its output is at most this many times the default's size.
+"""How much larger a PNG may become, as a factor, by using fast run-length compression instead of the default.
 
-The sizes are compared on a sample of rows.
+The two methods are compared on a sample of rows.
 """
 _DISPOSAL_AT: Final = 24
 

@@ -26,7 +26,7 @@ TILE: Final = 80
 SMALL_TILE: Final = 96
 """The side length in pixels of the watermark's repeating tile for small images.
 
-Their finest detail is easily lost, so they get longer waves.
+A small image easily loses its finest detail, so it gets a larger tile and thus longer waves.
 """
 
 SMALL_SIDE: Final = 400

@@ -26,9 +26,10 @@ from ..store.interface import Reader
 from ..store.schema import Table
 
 SEARCHED_KEPT: Final = 1_024
-"""Number of blocks that are remembered as already searched for erasure requests.
+"""Number of block hashes remembered as points up to which the chain has been searched for erasure requests.
 
-Remembering more than the newest avoids a new search after a reorganisation, or for an older snapshot.
+After a reorganisation, or in an older view of the chain, the newest point may not be on the chain. The search
+then continues from an older point instead of starting over.
 """
 SAVED_EVERY_BLOCKS: Final = 256
 
@@ -59,7 +60,7 @@ class ErasureSource(Protocol):
         """Return a stored header."""
 
     def statements_at(self, height: int) -> tuple[Statement | None, ...]:
-        """Return the statements of an active block."""
+        """Return the statements of the active chain's block at `height`, with None for each pruned batch."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,7 +71,7 @@ class SignedErasure:
     erasure: Erasure
 
     def encode(self) -> bytes:
-        """Encode the request as one row of the erasures file."""
+        """Encode the request as one row of the file in which `ErasureIndex` saves requests."""
         record = _ALL_RECORDS if self.erasure.record is None else self.erasure.record
         return _ROW.pack(_REQUEST, self.statement, self.erasure.batch, record)
 
@@ -79,7 +80,7 @@ class ErasureIndex:
     """A thread-safe index of the requests to erase image files. Each query first looks for them in new blocks."""
 
     def __init__(self) -> None:
-        """Create an empty index, which stays in memory only until `keep_in` is called."""
+        """Create an empty index. Nothing is saved to disk unless `keep_in` is called."""
         self._lock = Lock()
         self._path: Path | None = None
         self._requests: list[SignedErasure] = []

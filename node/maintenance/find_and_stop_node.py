@@ -52,7 +52,7 @@ def stop_node(store: Path, *, seconds: float) -> bool | None:
     """Send SIGTERM to the node that uses `store`, and wait up to `seconds` for it to exit.
 
     Returns True if it exited, False on timeout, and None if no node is running. Raises MaintenanceRefused if
-    the store's user is not a node, or is in another container or machine.
+    the process that has the store open is not a node, or runs in another container or on another machine.
     """
     user = user_of(store)
     if user is None:

@@ -37,7 +37,10 @@ class SnapshotFrame(IntEnum):
     ROW = 7
     """One row of the image index, which only a snapshot of a pruned chain needs: MessagePack [table, key, value]."""
     DROPPED = 8
-    """What remains of one pruned block body. These frames ascend from height 1, before the complete bodies."""
+    """A pruned block body: its statements without their image records.
+
+    These frames come in order of height, starting at 1, and before the `BODY` frames.
+    """
 
 
 _KINDS: Final = frozenset(map(int, SnapshotFrame))
@@ -47,7 +50,7 @@ class SnapshotWriter:
     """Writes the frames of a snapshot file, and computes its checksum."""
 
     def __init__(self, file: BinaryIO) -> None:
-        """Write the magic line to `file`."""
+        """Start a snapshot in `file` by writing `MAGIC`, the line that identifies the format."""
         self._file = file
         self._digest = hashlib.sha256()
         self._write(MAGIC)
@@ -67,7 +70,9 @@ class SnapshotWriter:
 
 
 def read_frames(file: BinaryIO) -> Iterator[tuple[SnapshotFrame, bytes]]:
-    """Yield the (kind, content) of each frame, then verify the checksum. Raises DecodeError.
+    """Yield the (kind, content) of each frame, then verify the checksum.
+
+    Raises DecodeError if the file is not a snapshot, or is truncated or damaged.
 
     `file` must be seekable. Each frame's length is compared with the remaining file size before it is read,
     so that a forged length cannot allocate much memory.

@@ -58,7 +58,7 @@ def pruned_rows(height: int, block_hash: bytes, body: PrunedBody) -> Iterator[In
 
 
 def read_body(reader: Reader, block_hash: bytes) -> Body:
-    """Return a stored body; raises StoreDamage."""
+    """Return a stored block body. Raises StoreDamage if it is missing or cannot be decoded."""
     with damage_at(f"body of block {block_hash.hex()}"):
         return Body.decode(reader.get(Table.BODIES, block_hash) or b"", max_bytes=BODY_DECODE_BYTES_MAX)
 
@@ -116,8 +116,8 @@ def _check_rows(reader: Reader, height: int, rows: Iterable[IndexRow]) -> Counte
 def _check_dropped(job: VerifyContext, found: RowSum) -> Counter[str]:
     """Check the index rows of pruned images, which cannot be rebuilt, against the checksum saved at pruning.
 
-    `found` already covers their pixel and file hashes. The rows of perceptual hashes are added here, and
-    their number is returned.
+    `found` is the checksum of those images' rows for pixel and file hashes. This function adds their rows for
+    perceptual hashes before comparing. It returns how many rows it added, by table.
     """
     counted: Counter[str] = Counter()
     if not job.report.pruned_below:

@@ -14,7 +14,7 @@ from .pending_state import Key
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
 class PoolEntry:
-    """One pooled statement."""
+    """A statement that waits in the mempool, with the data that the mempool tracks for it."""
 
     checked: CheckedStatement
     size_bytes: int

@@ -26,7 +26,7 @@ On a network with slow blocks, two block intervals are used instead if that is l
 """
 BACKLOG_SPACINGS: Final = 2
 OWN_MIN: Final = 32
-"""Number of unconfirmed statements that a node's clients may have in the mempool however slow the chain is."""
+"""Lowest limit on the number of waiting statements from this node's clients, even if the chain confirms none."""
 IDLE_STATEMENTS: Final = 256
 """Number of extra statements that clients may submit at once while the network is idle.
 
@@ -34,15 +34,15 @@ Each statement that was confirmed recently, or that another node relayed and sti
 """
 IDLE_SECONDS: Final = 10.0
 POOL_BACKLOG_FACTOR: Final = 4.0
-"""How many times the normal backlog the mempool may hold before this node refuses all its clients.
+"""This node accepts no statements from clients once the mempool holds this many times the normal backlog.
 
 The normal backlog is what the chain confirms in a few seconds, but at least 256 statements. Statements
-relayed by peers count too.
+relayed by peers count towards the mempool's size too.
 """
 RESERVE: Final = 0.5
-"""Fraction by which a node's limit on its clients' waiting statements may be exceeded for light users.
+"""Extra room beyond the limit on waiting statements from this node's clients, as a fraction of that limit.
 
-Only authors with few waiting statements may use this reserve, so that a busy one cannot lock them out.
+Only authors with few waiting statements may use this reserve, so that a busy author cannot lock them out.
 """
 RATE_BLOCKS: Final = 6
 """Number of recent blocks over which confirmation rates are measured."""

@@ -65,9 +65,9 @@ After that, it is answered without that chain.
 """
 
 CHANGES_MAX: Final = 200_000
-"""Maximum number of entries in which a rewound state may differ from the tip's.
+"""Maximum number of entries in which a reconstructed past ledger state may differ from the current one.
 
-That many take about 60 MB of memory.
+That many entries take about 60 MB of memory.
 """
 
 
@@ -105,7 +105,7 @@ class PlannedLink:
 
     @property
     def key(self) -> tuple[bytes, AdministratorSet]:
-        """The key under which this checkpoint's proof is cached: its block hash and the administrators who count."""
+        """The key under which this checkpoint's proof is cached: its block hash, and the administrators `known`."""
         return self.block_hash, self.known
 
 
@@ -126,15 +126,17 @@ def plan_links(
     *,
     for_every_auditor: bool = False,
 ) -> tuple[PlannedLink, ...]:
-    """Choose the fewest checkpoints with which an auditor can get from the genesis to the newest possible one.
+    """Choose the fewest checkpoints that lead an auditor from the genesis to the newest checkpoint within reach.
 
-    Each must be signed by a quorum of the administrators in office at the previous one. The result is lowest
-    first.
+    Each must be signed by a quorum of the administrators in office at the previous one. They are returned in
+    order of height.
 
     `endorsed` lists the blocks that received votes, by ascending height. `quorums` maps the height of each
-    change of the quorum to the new value. `for_every_auditor` also serves auditors who start from a later
-    checkpoint. A checkpoint is then left out only if a quorum of its administrators signed the next chosen
-    one too (see `SeenLink.accept`).
+    change of the quorum to the new value.
+
+    With `for_every_auditor`, the result also suits auditors who start from a later checkpoint than the
+    genesis. A checkpoint is then left out only if a quorum of the administrators in office at it also signed
+    the next chosen checkpoint (see `SeenLink.accept`).
     """
     ways: CheckpointPaths = {(AdministratorSet.of(genesis), frozenset()): ()}
     highest: tuple[PlannedLink, ...] = ()
@@ -168,9 +170,10 @@ def plan_links(
 
 
 def _skipping(ways: CheckpointPaths, board: AdministratorSet) -> CheckpointPaths:
-    """Return the candidate sequences of checkpoints in `ways`, updated to leave out one more checkpoint.
+    """Update the candidate sequences in `ways` for the case that a proof leaves out the checkpoint being considered.
 
-    `board` are the administrators in office at that checkpoint. They must approve whichever one comes next.
+    `board` are the administrators in office at the omitted checkpoint. The returned table requires a quorum
+    of them to have signed the next checkpoint that a sequence includes.
     """
     found: CheckpointPaths = {}
     for (known, skipped), steps in ways.items():
@@ -200,10 +203,10 @@ class LinkProver:
         self._lock = Lock()
         self._file = kept
         self._planned: tuple[bytes | None, list[tuple[PlannedLink, ...]]] = (None, [])
-        """The cached choices of checkpoints to include in proofs, best first.
+        """The cached result of `_plans`, as (state hash, result).
 
-        They are paired with the hash of the state that holds the votes, and are recomputed when that hash
-        changes.
+        The hash covers the part of the ledger state that holds the checkpoint votes. When it changes, the
+        result is computed again.
         """
         self._links: LinkCache | None = None
         self._kept: tuple[SealedHeader, SavedPastState] | None = None
@@ -260,10 +263,11 @@ class LinkProver:
         return None
 
     def _plans(self, chain: ChainReader) -> list[tuple[PlannedLink, ...]]:
-        """Return the possible choices of checkpoints to include in a proof, best first.
+        """Return one or two sequences of checkpoints that a proof could include, the preferred one first.
 
-        The best choice also serves auditors who start from a later checkpoint. It is offered only if it ends
-        at the same height as the fallback, the shortest sequence for auditors who start from the genesis.
+        The last is the shortest sequence for auditors who start from the genesis. Another sequence also suits
+        auditors who start from a later checkpoint. That one is put first if it differs and ends at the same
+        height.
         """
         root = chain.reader.get(Table.PARAMETERS_TREE, ROOT_KEY)
         if self._planned[0] != root or not self._planned[1]:

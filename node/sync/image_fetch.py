@@ -52,7 +52,7 @@ class FetchLimits:
 DEFAULT_LIMITS = FetchLimits()
 
 Place = tuple[bytes, int]
-"""Identifies one search for image files, as (block hash, position in the block of the first image covered)."""
+"""Identifies the search for one list of missing image files. See `WantedFiles.place`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,7 +66,7 @@ class WantedFiles:
     start: int
     height: int
     time_s: int
-    """The block's Unix time. Files of older blocks are evicted first."""
+    """The block's time in Unix seconds. When the cache of fetched files is full, those of older blocks go first."""
     missing: Mapping[int, bytes]
     """The SHA-256 hashes of the missing image files, each listed once.
 
@@ -84,7 +84,8 @@ class WantedFiles:
     def place(self) -> Place:
         """The key under which the search for these image files is tracked.
 
-        It is (block hash, `start`) for a block's files, and (file hash, -1) for a single file.
+        For a block's files, it is (block hash, position in the block at which this list starts). For a single
+        file, it is (file hash, -1).
         """
         return (self.missing[0], -1) if self.is_single else (self.block_hash, self.start)
 
@@ -145,7 +146,7 @@ class _ImageRequest:
     files: dict[bytes, int]
     """The hashes of the requested image files, in the order of the request.
 
-    Each maps to the file's key in `WantedFiles.missing`.
+    Each maps to the image's position, as used for the keys of `WantedFiles.missing`.
     """
     asked: float
     is_late: bool = False
@@ -424,7 +425,7 @@ class FileFetch:
         return (Send(peer, GetFiles(files=tuple(files), start=start)),)
 
     def _finish(self) -> None:
-        """End the searches that are complete or whose remaining files no peer has."""
+        """Stop searching for each list of wanted files that has arrived in full, or whose rest no peer offers."""
         for place, search in list(self._searches.items()):
             free = search.missing.keys() - search.asked
             is_open = search.questions or search.asked or any(free & held for held in search.held.values())

@@ -41,7 +41,10 @@ class PendingCheckpoint:
     If False, the block lies further ahead on this node's own chain.
     """
     is_refused: bool
-    """Whether this node refuses to switch to the block's branch despite the checkpoint."""
+    """Whether this node refuses to switch to the checkpointed block's branch.
+
+    It refuses if the branch forks off below an earlier final block, or if too many blocks would be undone.
+    """
 
 
 class ChainPort(Protocol):
@@ -119,7 +122,7 @@ class SyncLimits:
     announcers: int = MAX_ANNOUNCERS
     """Number of peers that are asked to include the hashes of a block's statements when they announce the block."""
     announcer_swap: float = 10.0
-    """Minimum seconds between two changes of the peers that announce blocks in high-bandwidth mode (BIP 152)."""
+    """Minimum seconds between changes to the choice of `announcers` (the "high-bandwidth" peers of BIP 152)."""
     headers_timeout: float = 20.0
     body_timeout: float = 20.0
     """Seconds that a peer may stay silent after being asked for a block body, before the request times out.

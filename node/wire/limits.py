@@ -111,7 +111,7 @@ class Timeouts:
     ping_interval_seconds: float = 30.0
     """Time between pings. No new ping is sent while one is unanswered."""
     pong_seconds: float = 120.0
-    """Time allowed for a peer to answer a ping, counting only time that this node spent waiting for its frames."""
+    """Time allowed for a peer to answer a ping. Time in which this node is not reading from the peer does not count."""
     idle_seconds: float = 90.0
     """Longest time that a peer may send nothing while this node is reading."""
     send_seconds: float = 60.0

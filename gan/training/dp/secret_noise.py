@@ -98,7 +98,7 @@ class SecretFolder:
 
     @classmethod
     def of(cls, run: Path) -> Self:
-        """Return the secret folder of a run, whether or not it exists."""
+        """Return the folder for the secrets of the training run in `run`. The folder need not exist."""
         return cls(path=run / FOLDER)
 
     def create(self) -> Secret:

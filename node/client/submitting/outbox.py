@@ -64,7 +64,7 @@ class Draft:
 
     author: bytes
     network: bytes | None
-    """The id of the batch's network; None until a node has been reached, if no genesis file named one."""
+    """The id of the batch's network, taken from a genesis file or else from the first node reached. None until then."""
     key: str
     """The signing key's name or path, so that `facechain submit --resume` can load the key again."""
     path: str
@@ -113,7 +113,10 @@ class Draft:
 
     @classmethod
     def from_json(cls, content: dict[str, Any], what: str) -> Draft:
-        """Read batch.json; CheckFailedError when it is damaged."""
+        """Build a draft from the parsed content of batch.json.
+
+        Raises CheckFailedError if the content is damaged. `what` names the file in that error.
+        """
         from ..batch.errors_and_readers import BatchRejected
         from ..batch.stages import read_stage_list
 
@@ -135,7 +138,10 @@ class Draft:
 
 
 def _hash(name: str, value: object) -> bytes:
-    """Parse exactly 64 hex digits, or raise ValueError. The length is checked twice, as `fromhex` skips whitespace."""
+    """Convert exactly 64 hex digits to 32 bytes, or raise ValueError about the field `name`.
+
+    The length of the result is checked as well as that of the text, because `bytes.fromhex` skips whitespace.
+    """
     found = bytes.fromhex(value) if isinstance(value, str) and len(value) == 2 * HASH_BYTES else b""
     if len(found) != HASH_BYTES:
         raise ValueError(f"{name}: expected {2 * HASH_BYTES} hex digits")

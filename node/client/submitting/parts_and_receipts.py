@@ -26,7 +26,10 @@ STATEMENT_OVERHEAD_BYTES: Final = 704
 """Upper bound of a batch statement's size without its records: header (420 bytes), signature, seed and framing."""
 
 LEVELS: Final = (Receipt.REFUSED, Receipt.QUEUED, Receipt.RELAYED, Receipt.SEALED, Receipt.CONFIRMED)
-"""The states of a submitted statement, from least to most progress. A batch is as far as its slowest statement."""
+"""The states of a submitted statement, from least to most progress.
+
+A batch has the state of its least advanced statement.
+"""
 
 MISSING: Final = "missing"
 """The state that a receipt shows for a statement that no node has acknowledged."""
@@ -44,9 +47,9 @@ def make_draft(
     sealed: bool = False,
     unpublished: bool = False,
 ) -> Draft:
-    """Build the unsigned description of a batch that is stored in the outbox.
+    """Build the unsigned description of the batch of images in `folder`, for saving in the outbox.
 
-    The batch is private if its folder is marked so, or if `private` or `sealed` (encrypted) is set.
+    The batch is private if `folder.public` is False, or if `private` or `sealed` (encrypted) is set.
     """
     from ....consensus.statement import seed_commitment
     from ..batch.stages import mark_unpublished
