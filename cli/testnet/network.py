@@ -43,7 +43,7 @@ LOG_TAIL_BYTES: Final = 8_192
 ANY_PORT: Final = f"{LOOPBACK}:0"
 WITNESS: Final = "witness"
 WITNESS_PACE: Final = ("--every", "4", "--depth", "2")
-"""Options that make the checkpoint witness sign often, so that a registration is final within seconds."""
+"""Options that make `facechain checkpoint witness` sign blocks often, so that they are final within seconds."""
 
 
 Until = Callable[[tuple[NodeSnapshot, ...]], bool | Awaitable[bool]]
@@ -116,7 +116,10 @@ class TrialNetwork:
             self._start_witness()
 
     def _start_witness(self) -> None:
-        """Start a process that signs checkpoints with the administrator's key, so that proofs have a trust anchor."""
+        """Start a process that regularly declares a recent block final, by signing it with the administrator's key.
+
+        Auditors can then verify proofs against such a signed block (a checkpoint).
+        """
         wallet, node = self.record.wallet.root, self.nodes[0]
         arguments = ["--key", ADMINISTRATOR, "--data-dir", str(wallet), "--api", str(node.url), *WITNESS_PACE]
         with uninterrupted():
@@ -328,7 +331,7 @@ class TrialNetwork:
         return killed
 
     def _end_witness(self) -> None:
-        """Kill the checkpoint witness. It is crash-safe, so it needs no orderly shutdown."""
+        """Kill the process that signs checkpoints. It is crash-safe, so it needs no orderly shutdown."""
         self.reload()
         process, child = self.record.witness, self._children.pop(WITNESS, None)
         if process is None:

@@ -124,12 +124,15 @@ class NetworkRecord:
 
     @property
     def signing_token_file(self) -> Path:
-        """The file with an API token that lets any node mark and register images under the submitter's key."""
+        """The file with the API token for asking any of the nodes to label images as AI-generated and register them.
+
+        The node signs these registrations with the test network's submitter key.
+        """
         return self.wallet.root / "signing-token"
 
     @property
     def witness_file(self) -> Path:
-        """The file that collects the output of the checkpoint witness."""
+        """The file that collects the output of the process that signs checkpoints."""
         return self.wallet.root / WITNESS_FILE
 
     def made(self) -> Iterator[Path]:

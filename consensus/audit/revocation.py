@@ -111,7 +111,7 @@ class RevocationSource(Protocol):
     def disputed_since(self) -> int | None:
         """Block height from which the administrators consider the author's key compromised.
 
-        None if the key is not compromised, or only from a block after this registration.
+        None if the key is not compromised, or if this registration is in a block below that height.
         """
         ...
 

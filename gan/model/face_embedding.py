@@ -1,10 +1,11 @@
-"""dlib's face embedding, computed by torch, which gives it gradients and takes a tenth of the time on a CPU.
+"""Runs dlib's face recognition network in torch, where it is differentiable and ten times as fast on a CPU.
 
-The weights are read from dlib's own file. This is not a general reader of that format: it knows where the numbers of this
-one file are, and refuses any other.
+The weights are read from dlib's own file. This is not a general reader of that format: it knows where the
+numbers of this one file are, and refuses any other.
 
-The network was trained on crops from the brows to the chin. It recognises people only when it is shown that part of an
-image, so callers that compare identities must pass the `Framing` that fits their images.
+The network was trained on crops from the brows to the chin. It recognises people only when it is shown that
+part of an image, so callers that compare identities must pass a `Framing` that says where the face is in
+their images.
 """
 
 from __future__ import annotations
@@ -50,9 +51,12 @@ class Framing:
 
 
 WHOLE_IMAGE = Framing(name="whole image", left=0.0, top=0.0, side=1.0)
-"""The framing of images that are already cropped to the face, such as those of FER2013."""
+"""Says that the face fills the whole image, as in the FER2013 data set."""
 CELEBA_CROP = Framing(name="CelebA crop", left=10 / 64, top=19 / 64, side=45 / 64)
-"""The framing of the central square of CelebA's aligned images, and of faces from a generator trained on them."""
+"""Where the face is in a CelebA aligned image that was cropped to its central square.
+
+It also fits the output of a generator that was trained on such images.
+"""
 
 
 class FaceEmbedding(nn.Module):

@@ -1,4 +1,7 @@
-"""Time the clustering of a batch by repeating it. Stage records contain no timings, so that they are reproducible."""
+"""Measures how long it takes to cluster a batch of generated images, by clustering them again.
+
+The record saved by the original clustering contains no timings, because that record must be reproducible.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,9 @@ class ClusteringTime:
 
 
 def time_clustering(folder: Path, record: StageRecord) -> ClusteringTime:
-    """Cluster a batch's images with the settings in its clustering record, and return the time taken.
+    """Cluster the images in `folder` again, and return the time taken.
+
+    `record` was saved when these images were first clustered, and supplies the settings.
 
     Raises:
         ConfigError: the record's settings are invalid.

@@ -1,4 +1,4 @@
-"""Format an evaluation for the report's tables, next to the paper's values."""
+"""Formats a model's evaluation results as table rows for the report, next to the PPSA-GAN paper's values."""
 
 from __future__ import annotations
 
@@ -15,9 +15,10 @@ VERDICTS: Final = (
     ("f1", ".943", ".9897"),
     ("auc", ".991", "cannot be computed from a matrix"),
 )
-"""Rows for the report's table of discriminator metrics.
+"""The discriminator's metrics according to the PPSA-GAN paper, for comparison in the report.
 
-Each has a metric, the value that the paper states, and the value that the paper's confusion matrix implies.
+Each row has a metric's name, the value that the paper states, and the value that the paper's confusion matrix
+implies.
 """
 
 STATISTICS: Final = (
@@ -27,7 +28,7 @@ STATISTICS: Final = (
     ("kurtosis", "close"),
     ("entropy", "7.28 ± .17 and 7.31 ± .19"),
 )
-"""Each pixel statistic with what the paper reports for generated and real images."""
+"""The name of each pixel statistic, and what the PPSA-GAN paper reports for it on generated and real images."""
 PAIRS: Final = ("real-real", "real-fake", "fake-fake")
 
 
@@ -80,7 +81,7 @@ def list_of(evaluation: Evaluation | None, name: str) -> Sequence[Mapping[str, A
 
 
 def codec_of(evaluation: Evaluation | None) -> Mapping[str, Any] | None:
-    """Return an evaluation's PNG and hashing times, or None if it predates them."""
+    """Return the times that an evaluation measured for PNG coding and hashing. Older evaluations give None."""
     times = evaluation.get("codec") if evaluation else None
     return times if isinstance(times, dict) else None
 
@@ -137,7 +138,11 @@ def verdict_lines(judgement: Mapping[str, Any]) -> tuple[Line, ...]:
 
 
 def pixel_lines(evaluation: Evaluation | None) -> tuple[Line, ...]:
-    """Return a row for each pixel statistic: the paper's value, generated faces, real faces and the effect size."""
+    """Return a table row for each pixel statistic, such as the mean or the entropy.
+
+    The cells are the PPSA-GAN paper's value, the value for generated faces, the value for real faces, and the
+    effect size of the difference between the last two.
+    """
     measures = measures_of(evaluation)
     lines = []
     for name, paper in STATISTICS:

@@ -10,7 +10,7 @@ from ..errors import TrainingDivergedError
 COLLAPSED_SHARE = 0.05
 """Samples count as collapsed if their pixel variation is below this share of the real faces'."""
 COLLAPSED_CHECKPOINTS = 2
-"""Number of consecutive collapsed checkpoints after which training is aborted."""
+"""Training is aborted when the generated samples show mode collapse at this many checkpoints in a row."""
 GRACE_IMAGES = 20_000
 """Collapse is ignored for this many training images, because a new generator has not learned to vary yet."""
 

@@ -1,8 +1,9 @@
-"""Defines the content of the C2PA manifests that facechain signs.
+"""Defines the content of the C2PA manifests (signed provenance metadata) that facechain embeds in images.
 
-A manifest states how the image was made, which registration it belongs to, and a fingerprint by which the
-manifest can be found again after it was stripped. The registration contains the hash of the finished file, so
-the manifest cannot name the batch or the block.
+A manifest states how the image was made, and has the values needed to look the image up on the ledger. It
+also has a fingerprint by which the manifest can be found again after it was stripped. It cannot name the
+image's batch or block, because those depend on the hash of the finished file, manifest included.
+
 Source: the C2PA specification and its list of soft binding algorithms; the additional requirements of C2PA's
 conformance programme, version 0.2.
 """
@@ -59,11 +60,11 @@ class Origin:
     generator: bytes | None = None
     """The SHA-256 of the model's file."""
     model: Model | None = None
-    """The model's name and version. If it has a hash of its weights, that overrides `generator`."""
+    """The model's name and version. If `model.weights` is set, that hash is written instead of `generator`."""
     has_replaced_faces: bool = False
-    """True for anonymised photographs.
+    """True for a photograph that was anonymised by replacing its faces with generated ones.
 
-    Their manifests omit perceptual hashes, because the original photograph would match them.
+    Its manifest omits perceptual hashes, because the original photograph would match them.
     """
     stand_ins: str | None = None
     """The digest, in hex, of the set of generated portraits from which an anonymised photograph has new faces."""
@@ -74,9 +75,10 @@ def describe_registration(
 ) -> dict[str, str]:
     """Return the entry that facechain adds to a C2PA manifest, so that the image can be looked up on the ledger.
 
-    `data` is the unmarked file, and `pixels` are the pixels that will be registered. `hidden` holds extra
-    fields: the code in the image's watermark, and the seed from which that code was derived. All values in
-    the result are hex, except for the model's name and version and the note that faces were replaced.
+    `data` is the file before facechain adds anything to it, and `pixels` are the pixels that will be
+    registered. `hidden` holds extra fields: the code in the image's watermark, and the seed from which that
+    code was derived. All values in the result are hex, except for the model's name and version and the note
+    that faces were replaced.
     """
     model = origin.model
     values = {

@@ -103,9 +103,10 @@ class Comparison:
 
 
 def compare(image: Pixels, reference: Pixels) -> Comparison:
-    """Align two images of any size and compare them region by region. It blocks for a fraction of a second.
+    """Align two images of any size and compare them region by region. This blocks for a fraction of a second.
 
-    A transparent reference is also tried on the image's background colour, since copies of it are often flattened.
+    Copies of a transparent image often have a solid background. A transparent `reference` is therefore drawn
+    on white and, if that does not match, also on the background colour of `image`.
     """
     on_white = _compare(image, reference)
     flattened = None if on_white.outcome is ComparisonOutcome.SAME else on_background_of(reference, image)

@@ -33,7 +33,9 @@ async def detect_image(
 ) -> tuple[Detection, AuditedImage | ImageRejected]:
     """Return the verdict on an image file, and the decoded image or the reason why it was not decoded.
 
-    `look_up` searches a registry for the image, using `trustmarks` if given. `in_thread` runs the blocking steps.
+    `look_up` searches a registry for the image. `trustmarks` is the reader of Adobe TrustMark watermarks that
+    `look_up` uses, if any; it is needed here only to report which watermarks were not checked. `in_thread`
+    runs the blocking steps.
 
     Raises:
         ImageRejected: the file cannot be decoded, and its metadata alone gives no verdict.

@@ -1,4 +1,7 @@
-"""The result types of detection: `SignalResult` for each signal, and `Detection` for the overall verdict."""
+"""The result types for detecting whether an image is AI-generated.
+
+`SignalResult` is the result of one check, such as the watermark check. `Detection` is the overall verdict.
+"""
 
 from __future__ import annotations
 
@@ -26,12 +29,12 @@ class Signal(StrEnum):
 
     @property
     def label(self) -> str:
-        """The signal's name as shown to users."""
+        """The check's name as shown to users, such as "Exact match"."""
         return _LABELS[self]
 
 
 class Finding(StrEnum):
-    """The result of one signal, or of the whole check."""
+    """A conclusion about an image's origin, either from one check or from all checks together."""
 
     WITHDRAWN = "withdrawn"
     """The image was registered as AI-generated, but that claim no longer stands.
@@ -40,20 +43,20 @@ class Finding(StrEnum):
     compromised.
     """
     MARKED = "marked"
-    """A registration or a mark states that this exact image is AI-generated."""
+    """A registration, a watermark or the file's metadata states that this exact image is AI-generated."""
     ALTERED = "altered"
-    """The image copies or resembles an AI-generated one, or no longer matches its signed manifest."""
+    """The image is a copy of an AI-generated one or resembles one, or it no longer matches its signed C2PA manifest."""
     UNVOUCHED = "unvouched"
     """The image is registered, but the caller has nothing, such as a genesis file, to prove that the chain is genuine."""
     OTHERWISE = "says-otherwise"
-    """The file states another origin, such as a camera."""
+    """The file's metadata states an origin other than AI generation, such as a camera."""
     CANNOT_TELL = "cannot-tell"
     """Nothing was found, but not everything could be checked."""
     NOT_FOUND = "not-found"
 
     @property
     def exit_code(self) -> ExitCode:
-        """The exit code of `facechain detect` with this result, provided that the node answered."""
+        """The exit code of `facechain detect` for this finding, unless the command could not reach its node."""
         return _EXIT_CODES[self]
 
 
@@ -98,7 +101,7 @@ class SignalResult:
     text: str
     """A short phrase that describes this result in the table of checks shown to the user."""
     sure: Confidence | None = None
-    """The confidence of the finding; None if the signal found nothing."""
+    """How reliable this check's finding is; None if the check found nothing."""
     headline: str = ""
     """The sentence that sums up the verdict for the user, if this check turns out to be the deciding one."""
     note: str = ""
@@ -115,7 +118,7 @@ class SignalResult:
     It is None if this check does not relate the image to an original.
     """
     is_camera: bool = False
-    """The signal states that a camera took the image."""
+    """Whether this check found a claim that a camera took the image."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -138,7 +141,7 @@ class VerdictRegistration:
 
     @classmethod
     def of(cls, provenance: Provenance, result: Result) -> Self:
-        """Build the summary from a registration's verified provenance."""
+        """Create an instance from a registration's verified `provenance` and its audit `result`."""
         return cls(
             pixel_hash=provenance.record.pixel_hash,
             file_hash=provenance.record.file_hash,
@@ -172,7 +175,7 @@ class VerdictRegistration:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Detection:
-    """The verdict on whether an image is AI-generated. `layers` holds the result of each signal."""
+    """The verdict on whether an image is AI-generated. `layers` holds the results of the individual checks."""
 
     finding: Finding
     sure: Confidence | None

@@ -1,4 +1,4 @@
-"""Provides the read-only methods of `ChainState`. Pending blocks come from memory, all others from the store."""
+"""Provides the read-only methods of `ChainState`. They also see blocks that are not yet written to the store."""
 
 from __future__ import annotations
 
@@ -84,6 +84,6 @@ class ChainReading:
             return chain.sealed_header(block_hash)
 
     def sealed_headers(self, nodes: Sequence[HeaderNode]) -> tuple[bytes, ...]:
-        """Return the encoded, signed headers of the blocks `nodes`. The result ends where one is not in the store."""
+        """Return the encoded, signed headers of the blocks `nodes`, stopping at the first that is not in the store."""
         with self.snapshot() as chain:
             return tuple(chain.sealed_rows(node.hash for node in nodes))

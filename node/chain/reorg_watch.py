@@ -1,8 +1,11 @@
 """Counts reorganisations, and alerts the operator to deep reorganisations and refused forks.
 
 A deep reorganisation undoes statements that had many confirmations. It means that the network was split, or
-that a miner has more hash rate than assumed. A refused fork has more work or a quorum's votes, but branches
-off below a checkpoint or deeper than `max_reorg`; the rest of the network may be following it.
+that a miner has more hash rate than assumed.
+
+A refused fork is a better branch: it has more work, or a quorum of administrators has voted for it. The node
+does not follow it because it branches off below a checkpoint (a final block) or more than `max_reorg` blocks
+back. The rest of the network may be following it.
 
 The operator decides what to do (docs/troubleshooting.md).
 """
@@ -56,7 +59,7 @@ class ReorgCounts:
     deep: int = 0
     """Number of reorganisations that were deep enough to raise an alarm."""
     refused_forks: int = 0
-    """Number of branches with more work or a quorum's votes that were not followed."""
+    """Number of better branches that this node refused to switch to, because they forked off too far back."""
 
 
 class ReorgWatch:

@@ -45,7 +45,7 @@ def face_page(
 ) -> Page:
     """Return one page of a grid that shows the images registered by `statements`. `number` counts pages from 1.
 
-    If `snapshot` is given, images that have been withdrawn or disputed are flagged.
+    If `snapshot` is given, images are flagged if they were withdrawn or their author's key is compromised.
     """
     batches = [(item, item.header.batch) for item in statements]
     total = sum(0 if batch is None else batch.record_count for _, batch in batches)
@@ -112,13 +112,16 @@ def _face(
 def face_view(opened: CachedBatch, index: int, objects: ObjectFolder | None) -> dict[str, Any]:
     """Return the data for displaying the image at position `index` in a batch.
 
-    This does not check whether the image has been withdrawn or disputed.
+    This does not check whether the image was withdrawn or its author's key is compromised.
     """
     return _face(opened.records[index], opened.statement, index, objects, public=opened.batch.public)
 
 
 def newest_faces(snapshot: ChainSnapshot, objects: ObjectFolder | None) -> list[dict[str, Any]]:
-    """Return the template values for the newest public images that are neither withdrawn nor disputed."""
+    """Return the template values for the newest public images.
+
+    An image is left out if it was withdrawn or its author's key is compromised.
+    """
     return list(islice(_verified_faces(snapshot, objects), NEWEST_FACES))
 
 
@@ -136,8 +139,8 @@ def _verified_faces(snapshot: ChainSnapshot, objects: ObjectFolder | None) -> It
 def verified_indexes(numbers: Iterable[int], opened: CachedBatch, standings: ImageStatuses) -> Iterator[int]:
     """Yield those of the positions `numbers` in a batch whose images are still trustworthy.
 
-    An image is skipped if it or its whole batch was withdrawn, or was signed by a key later found to be
-    compromised.
+    An image is skipped if it or its whole batch was withdrawn. It is also skipped if the key that signed the
+    batch was later found to be compromised.
     """
     batch = opened.statement.id
     if standings.of_batch(batch) is not Result.VERIFIED:
@@ -148,5 +151,5 @@ def verified_indexes(numbers: Iterable[int], opened: CachedBatch, standings: Ima
 
 
 def is_held(objects: ObjectFolder | None, digest: bytes) -> bool:
-    """Return whether this node can show the image file with this hash: it is stored, not hidden and not encrypted."""
+    """Return whether this node has the image file with this hash, unencrypted and not hidden by the operator."""
     return objects is not None and objects.can_show(digest)

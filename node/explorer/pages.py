@@ -205,7 +205,10 @@ async def account(request: web.Request) -> web.Response:
 
 
 async def network(request: web.Request) -> web.Response:
-    """Show the network page: peers, roles, proposals, equivocations and consensus parameters."""
+    """Show the network page: peers, roles, proposed role changes and consensus parameters.
+
+    The page also lists the keys that signed conflicting blocks or statements (equivocations).
+    """
     context = context_of(request)
     stored, roles, proposals = await context.reader.view(
         lambda snapshot: (stored_status(snapshot), roles_view(snapshot, None), proposals_view(snapshot))

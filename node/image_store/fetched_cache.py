@@ -108,7 +108,8 @@ class FetchedImages:
     def room_for(self, time_s: int) -> bool:
         """Return whether the cache could take an image from a block with the Unix time `time_s`.
 
-        It can if it has free space, or may contain images of older blocks that it can evict.
+        It can if it has free space, or if it can evict images of older blocks. The answer may be too
+        optimistic, because only a lower bound on the time of the oldest image is known.
         """
         with self._lock:
             allowed = self._allowed()

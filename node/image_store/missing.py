@@ -92,7 +92,8 @@ class MissingImages:
     def one(self, digest: bytes) -> WantedFiles | None:
         """Return a request with which to download the image with this file hash from peers.
 
-        Returns None if the image is not registered, is hidden here, or may not be distributed.
+        Returns None if the image is not registered, was hidden by this node's operator, or may not be
+        distributed.
         """
         if digest in self._folders.hidden:
             return None

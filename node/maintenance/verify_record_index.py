@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 
 class RunsCheck:
-    """Compares the stored record index with the active chain's records, which are added block by block."""
+    """Checks the stored index that finds images by hash. The caller feeds it the active chain, block by block."""
 
     def __init__(self, job: VerifyContext) -> None:
         self._job = job
@@ -39,10 +39,13 @@ class RunsCheck:
         self._waiting = 0
         self._chunks = dict.fromkeys(self._rows, 0)
         self.dropped = RowSum()
-        """Checksum over the stored index rows of pruned bodies."""
+        """Checksum of the index rows for images in pruned blocks. Those rows cannot be rebuilt for comparison."""
 
     def add(self, height: int, batches: tuple[PlacedRecords, ...]) -> None:
-        """Take the images of the next block, which is not pruned, and expect them in the stored index."""
+        """Compute the index rows for the images of the next block, to be compared with the stored rows.
+
+        For a pruned block, call `add_dropped` instead.
+        """
         from ..store.record_runs.row_arrays import block_rows  # noqa: PLC0415 - numpy
 
         if not batches:
@@ -59,7 +62,8 @@ class RunsCheck:
     def finish(self) -> int:
         """Finish checking the image index after the last block, and return the number of rows checked.
 
-        The stored list of its sorted runs must be as expected, and its tables must contain nothing else.
+        The index consists of sorted lists of rows ("runs"). Its stored directory of those runs must match the
+        blocks, and its tables must contain nothing but the runs.
         """
         rows = self._job.reader.scan(Table.RUNS)
         compare_rows("directory of runs", directory_of(self._leaves), rows)
@@ -82,9 +86,10 @@ class RunsCheck:
             self._waiting = 0
 
     def _compare(self, table: Table, run: DirectoryRun) -> None:
-        """Check one sorted run of the stored image index against the images of the blocks that it covers.
+        """Check one part of the stored image index against the images of the blocks that this part covers.
 
-        The rows must also be split into stored values exactly as a node would split them.
+        The part (`run`) is a sorted list of rows, stored in chunks. The chunks must also be divided exactly
+        as a node would divide them.
         """
         import numpy as np  # noqa: PLC0415
 

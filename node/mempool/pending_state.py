@@ -78,7 +78,8 @@ def lone_sealer(tip: HeaderNode, spacing_ms: int) -> bytes | None:
 def add_to(transition: Transition, checked: CheckedStatement) -> None:
     """Apply one statement to the ledger state that `transition` is building. Raises RuleViolation.
 
-    If the statement would revoke the only active producer, the error explains that another must mine it.
+    A producer (miner) cannot mine a statement that revokes its own role. If it is the only active producer,
+    the error tells the user to let another producer mine first.
     """
     try:
         transition.add(checked)

@@ -1,8 +1,8 @@
 """Collects the contents of a proof file for one registered image, from one snapshot of the chain.
 
-Besides the image's record and batch, the evidence contains its provenance: the stages that the batch
-references and their inputs, measurements of the model, withdrawals and attestations. Clients verify it with
-`consensus.audit.evidence_verification`.
+Besides the image's record and batch, the file contains the steps that produced the batch (such as training),
+measurements of the model, and withdrawals. It also has attestations, which say that somebody generated the
+same pixels again. Clients verify the file with `consensus.audit.evidence_verification`.
 """
 
 from __future__ import annotations
@@ -89,8 +89,8 @@ def collect_linked_evidence(
 def prove_counts(state: StateReader, batch: bytes, index: int, pixel_hash: bytes) -> Counts:
     """Return Merkle proofs of whether image number `index` in `batch` was withdrawn, and whether it was attested.
 
-    An attestation says that somebody generated the same pixels again. The ledger state records both since
-    protocol version 2.
+    An attestation says that somebody generated the same pixels again. From protocol version 2 on, the ledger
+    state keeps track of withdrawals and attestations.
     """
     return Counts(
         withdrawn=_prove(state, Bucket.STAGES, withdrawn_key(batch, index)),
@@ -103,7 +103,7 @@ def _prove(state: StateReader, bucket: Bucket, key: bytes) -> EntryProof:
 
 
 class _EvidenceCollector:
-    """Assembles the evidence for one record, caching the block bodies that it reads."""
+    """Assembles the contents of the proof file for one registered image, caching the block bodies that it reads."""
 
     def __init__(self, chain: ChainReader, state: StateReader, anchor: SealedHeader) -> None:
         """`anchor` is the block against which the auditor will verify everything. `state` is the state after it."""
@@ -253,8 +253,8 @@ class _EvidenceCollector:
         """Yield the statements about an image's origin and status, most important first.
 
         They come in groups that a proof file must include whole or not at all, such as a training step and
-        its withdrawals. The steps that the batch cites and the batch's own withdrawals come first and always
-        fit. Third parties' statements come last.
+        its withdrawals. The steps that the batch cites and the batch's own withdrawals come first, and always
+        fit within a proof file's size limits. Third parties' statements come last.
         """
         header = batch.header.batch
         named = () if header is None else (header.model, header.clustering, header.filter)

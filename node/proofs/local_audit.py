@@ -1,6 +1,7 @@
-"""Computes a node's own audit result for an image, with the same code that auditors run on its evidence.
+"""Lets a node audit an image itself, with the same code that auditors run on the node's proof files.
 
-The node has validated its whole chain, so its tip serves as the trust anchor.
+An auditor needs a trusted block to verify proofs against. The node uses its own tip, because it has validated
+its whole chain.
 """
 
 from __future__ import annotations
@@ -32,9 +33,9 @@ def judge_places(
 ) -> tuple[Judgement, tuple[RecordPlace, ...]]:
     """Audit an image against this node's chain. `places` are the image's registrations, oldest first.
 
-    Returns the result and the registrations that were evaluated. Pruned ones are skipped. The oldest decides
-    the result, so if that is pruned, none is evaluated. `distance`, `change` and `search` are passed on to
-    `consensus.audit.judgement.judge`.
+    Returns the result and the registrations that were evaluated. The oldest registration decides the result,
+    so if this node has pruned it, none is evaluated. Any later one that was pruned is just skipped.
+    `distance`, `change` and `search` are passed on to `consensus.audit.judgement.judge`.
     """
     found: dict[RecordPlace, Evidence] = {}
     for place in islice(places, JUDGED_MAX):

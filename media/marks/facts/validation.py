@@ -97,8 +97,9 @@ class _ManifestVerifier:
     def read(self, label: str) -> tuple[Mapping[str, Any], Step] | None:
         """Verify the C2PA manifest with this label. Return its JSON and the results; None for an unknown label.
 
-        Each older manifest is verified again by itself. When the C2PA library checks the whole file, it
-        reports only how an older manifest's results differ from those that a later signer recorded, and that
+        A file can hold one manifest for each time that it was signed. Every manifest but the newest is
+        verified again by itself. The C2PA library's check of the whole file is not enough: for an older
+        manifest, it reports only the results that differ from those that a later signer recorded, and that
         signer may have lied.
         """
         if label == self.whole.content["active_manifest"]:

@@ -34,9 +34,9 @@ The oldest registrations are proven. An audit never examines more than this numb
 """
 
 PROOF_BYTES_MAX: Final = 8 << 20
-"""Size in bytes at which a response to `POST /v1/evidence` is full.
+"""Once a response to `POST /v1/evidence` holds this many bytes of proofs, no more images are added to it.
 
-The client must request the proofs for the remaining images separately.
+The client must request the proofs for the omitted images separately.
 """
 
 OCTETS: Final = "application/octet-stream"
@@ -100,7 +100,8 @@ def _prove_all(snapshot: ChainSnapshot, files: ProofFiles, digests: list[bytes])
     """Build the proof files for the registrations of several images, each given by its pixel hash or file hash.
 
     The result has one entry per hash: a list of proof files, oldest registration first. The entry is None if
-    the response is full or a proof cannot be built. The client must then request that image separately.
+    the earlier entries have used up `PROOF_BYTES_MAX`, or if a proof cannot be built. The client must then
+    request that image separately.
     """
     results: list[list[bytes] | None] = []
     bytes_left = PROOF_BYTES_MAX

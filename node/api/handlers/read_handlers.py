@@ -109,7 +109,7 @@ async def get_proposals(request: web.Request) -> web.Response:
 
 
 async def get_checkpoint(request: web.Request) -> web.Response:
-    """Handle `GET /v1/checkpoint`: return the highest checkpoint, or `null` if there is none."""
+    """Handle `GET /v1/checkpoint`: return the highest block that administrators have signed as final, or `null`."""
     return web.json_response(await context_of(request).reader.view(stored_status))
 
 
@@ -218,8 +218,8 @@ async def _query_image(context: ApiContext, compute: Callable[[ChainSnapshot, Se
     """Run the image lookup `compute` on a snapshot of the chain, and return its result.
 
     The first attempt is a cheap one that allows only a few database reads. If the lookup needs more, it is
-    run again in a thread. Only that second call gets a `Search`, the description of how up to date this node
-    is that goes with an answer of "not found".
+    run again in a thread. Only that second call gets a `Search` object, which says how up to date this node
+    is. An answer of "not found" must include that information.
     """
     result = await context.reader.look(lambda snapshot: compute(snapshot, None))
     if result is not None:
@@ -320,9 +320,10 @@ async def get_absence(request: web.Request) -> web.Response:
 
 
 async def get_trail(request: web.Request) -> web.Response:
-    """Handle `GET /v1/stages/{id}/trail`: return the signed steps that led to an image batch or a later step.
+    """Handle `GET /v1/stages/{id}/trail`: return the production steps that the statement `id` builds on.
 
-    Such steps ("stages") are, for example, the training data, the model and the filter.
+    Each step ("stage") is a signed statement, for example about the training data or the model. `id` names an
+    image batch or such a step.
     """
     statement_id = path_hash(request, "id")
     return web.json_response(

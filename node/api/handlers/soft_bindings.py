@@ -59,22 +59,22 @@ class Match:
     score: int
     """Similarity to the query, from 0 to 100, where 100 means identical pixels."""
     pixel_hash: bytes = b""
-    """The matching image's pixel hash. Empty if the image was found by a fingerprint in its C2PA manifest."""
+    """The matching image's pixel hash. Empty if the match came from a search of C2PA manifests by fingerprint."""
 
 
 async def get_algorithms(_request: web.Request) -> web.Response:
-    """Handle `GET /v1/services/supportedAlgorithms`: list the watermarks and fingerprints that can be searched by."""
+    """Handle `GET /v1/services/supportedAlgorithms`: list the watermark and fingerprint types that searches accept."""
     return web.json_response({"watermarks": [{"alg": TRUSTMARK}], "fingerprints": [{"alg": FINGERPRINT}]})
 
 
 async def get_matches_by_binding(request: web.Request) -> web.Response:
-    """Handle `GET /v1/matches/byBinding`: list the C2PA manifests of the images with a watermark or fingerprint."""
+    """Handle `GET /v1/matches/byBinding`: list the C2PA manifests that match a given watermark or fingerprint."""
     query = request.query
     return await _by_binding(request, query.get("alg", ""), query.get("value", ""))
 
 
 async def post_matches_by_binding(request: web.Request) -> web.Response:
-    """Handle `POST /v1/matches/byBinding`: list the C2PA manifests of the images with a watermark or fingerprint.
+    """Handle `POST /v1/matches/byBinding`: list the C2PA manifests that match a given watermark or fingerprint.
 
     Unlike the GET form, this takes the watermark or fingerprint in a JSON body.
     """
@@ -145,7 +145,10 @@ def _limit(request: web.Request) -> int:
 
 
 async def _index(context: ApiContext) -> ManifestIndex:
-    """Update the manifest index and return it. Raises `ApiProblem` 503 if indexing new images takes too long."""
+    """Return the index that finds stored images by their C2PA manifests, after adding any new images to it.
+
+    Raises `ApiProblem` 503 if that takes too long, and 404 if this node stores no images.
+    """
     index = context.manifests
     if index is None:
         raise ApiProblem(404, "objects-disabled", "this node stores no images, so it has no manifests")
@@ -190,7 +193,10 @@ async def _with_watermark(context: ApiContext, code: bytes, score: int) -> list[
 
 
 async def _with_fingerprint(context: ApiContext, units: Iterable[bytes]) -> list[Match]:
-    """Return the images whose C2PA manifests contain an ISCC fingerprint equal or similar to one of `units`."""
+    """Return the images whose C2PA manifests contain a fingerprint equal or similar to one of `units`.
+
+    Each unit is one component of an ISCC (International Standard Content Code).
+    """
     index = await _index(context)
 
     def search() -> Iterator[Match]:

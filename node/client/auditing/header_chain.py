@@ -128,7 +128,10 @@ class HeaderChain:
 
 
 def read_headers(path: Path, trusted: bytes | None) -> HeaderChain:
-    """Read a headers file, and check that it is of the trusted network; see `HeaderChain.read`."""
+    """Load and validate a file of block headers; see `HeaderChain.read`.
+
+    `trusted` is the id of the network that the headers must belong to. None accepts any network.
+    """
     chain = HeaderChain.read(path, now_ms=time.time_ns() // 1_000_000)
     check_network(chain, trusted, str(path))
     return chain
@@ -137,7 +140,10 @@ def read_headers(path: Path, trusted: bytes | None) -> HeaderChain:
 async def sync_headers(
     node: NodeApi, path: Path, *, trusted: bytes | None, progress: Callable[[int], None]
 ) -> HeaderChain:
-    """Bring a headers file up to a node's chain, or create it. `progress` is called with the height reached."""
+    """Download a node's new block headers into the file `path`, which is created if it does not exist.
+
+    `trusted` is the required network id, if any. `progress` is called with the height reached.
+    """
     from ..submitting.outbox import write_durably
 
     if path.exists():

@@ -1,7 +1,10 @@
-"""The queue on disk in which marked images wait to be registered. It also gives each its watermark number.
+"""The queue on disk in which images wait to be registered after `mark` has labelled them as AI-generated.
 
-Each key has one SQLite database. Every change is one synced transaction, so threads and processes may share
-it, and a crash loses no image that `mark` returned. An image stays until its batch has enough confirmations.
+The queue also gives each image the number from which its watermark is made.
+
+Each signing key has one SQLite database. Every change is one synced transaction, so threads and processes may
+share it, and a crash loses no image that `mark` returned. An image stays until its batch has enough
+confirmations.
 
     outbox/marking/KEY/queue.sqlite     this database
     outbox/marking/KEY/groups, stages   the batches being delivered, in the format of `Outbox`
@@ -80,7 +83,10 @@ class BatchKey:
     model: Model
     publication: Publication
     size: tuple[int, int]
-    """The width and height in pixels before marking. A JPEG with a rotation flag is registered at its rotated size."""
+    """The image's width and height in pixels, as it was before it was labelled as AI-generated.
+
+    The registered size can differ: a JPEG with a rotation flag is registered at its rotated size.
+    """
 
     def encode(self) -> str:
         """Return the JSON string that is stored in the database's `kind` columns."""
@@ -97,7 +103,7 @@ class BatchKey:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QueuedImage:
-    """A marked image to be queued for registration. `look` is its perceptual hash."""
+    """An image that was labelled as AI-generated and is to be queued for registration. `look` is its perceptual hash."""
 
     kind: BatchKey
     seed: bytes
@@ -105,7 +111,10 @@ class QueuedImage:
     look: bytes
     size: tuple[int, int]
     file: bytes | None = None
-    """The bytes to upload once a node has the batch: the published file, or the thumbnail of an unpublished one."""
+    """The bytes to upload once a node has the image's batch.
+
+    They are the image file if the author publishes it, and otherwise its thumbnail. None uploads nothing.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -129,7 +138,7 @@ class BacklogLimits:
 
 
 def queue_folder(data_dir: Path, author: bytes) -> Path:
-    """Return the folder of a key's marking queue in a data directory."""
+    """Return the folder in which images wait to be registered under the public key `author`."""
     return data_dir / FOLDER / "marking" / author.hex()
 
 
@@ -144,7 +153,7 @@ def keys_with_backlog(data_dir: Path) -> tuple[bytes, ...]:
 
 
 class ImageQueue:
-    """One key's SQLite queue of marked images that await registration. All methods block."""
+    """An SQLite queue of the images that wait to be registered under one signing key. All methods block."""
 
     def __init__(self, folder: Path, connection: sqlite3.Connection) -> None:
         self.folder = folder
@@ -153,7 +162,7 @@ class ImageQueue:
 
     @classmethod
     def open(cls, folder: Path) -> Self:
-        """Open the queue in a folder, or create it; CheckFailedError if a later release wrote it."""
+        """Open or create the queue in `folder`. Raise CheckFailedError if a later release of facechain wrote it."""
         for path in (*reversed(folder.parents[:2]), folder):
             path.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
             sync_folder(path.parent)
@@ -235,9 +244,10 @@ class ImageQueue:
     def gather(self, *, age_ms: int, now_ms: int, up_to: int = 0) -> tuple[PendingBatch, ...]:
         """Put the queued images that have waited long enough into batches, and return all batches, oldest first.
 
-        Images that can share a batch are taken once the first of them is `age_ms` old, or has an id of at
-        most `up_to`. They keep waiting while no node has acknowledged the previous batch of such images, so
-        that an outage leaves a few large batches. A batch's id is that of its first image.
+        Images that can share a batch form a group. A group becomes a batch once its first image is `age_ms`
+        old, or has an id of at most `up_to`. However, the group keeps waiting until a node has acknowledged
+        the previous batch with the same `BatchKey`. Thus a node outage produces a few large batches instead
+        of many small ones. A batch's id is that of its first image.
         """
         with self._transaction() as db:
             due = db.execute(

@@ -1,8 +1,8 @@
 """Implements `db backup`, which copies a consistent snapshot of the store and the other files, even while a node runs.
 
 The backup is itself a data directory, without private keys, so every `db` command and `node start` work on
-it. A copy that fails its check is removed. During the copy, a running node cannot reuse freed pages, so its
-file may grow.
+it. The copy is checked for damage, and removed if it has any. During the copy, a running node cannot reuse
+freed space in its LMDB database, so the database file may grow.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class Backup:
     size_bytes: int
     """Size of the store's data file."""
     files: tuple[Copied, ...] = ()
-    """The other files and folders that were copied."""
+    """The files and folders that were copied in addition to the store."""
     left_out: tuple[str, ...] = ()
     """Names of the files and folders that were not copied.
 
@@ -83,7 +83,10 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent) -> Backup:
 
 
 def check_copy(copy: DataDir) -> Backup:
-    """Check a copied store's pages and tip, and return a summary. Raises StoreDamage."""
+    """Check that a copied store's database file is intact and that its chain ends at the recorded tip.
+
+    Returns a summary of the copy. Raises StoreDamage.
+    """
     if problem := find_damage(copy.store):
         raise StoreDamage(str(copy.store / DATA_NAME), expected=INTACT, got=problem)
     with ReadOnlyStore.open(copy.store) as store, store.read() as reader:

@@ -99,7 +99,11 @@ def files_left_out(root: Path, backup: Path) -> tuple[str, ...]:
 
 
 def image_store_of(layout: DataDir) -> str | None:
-    """Return the URL of the node's S3 bucket for uploads, as recorded in its local bucket index, or None."""
+    """Return the URL of the S3 bucket in which the node keeps uploaded images, or None if it uses none.
+
+    The URL is read from the node's local list of the bucket's files. If that list is unreadable, the result
+    is a phrase that refers to the setting `image_store`.
+    """
     if not layout.bucket_index.exists():
         return None
     try:
