@@ -1,4 +1,4 @@
-"""Read the producer's JSON files with a size limit, and serialise JSON in one canonical form."""
+"""Read JSON files, such as a training run's results, with a size limit, and write JSON in one canonical form."""
 
 from __future__ import annotations
 

@@ -140,7 +140,7 @@ class ApiServer:
 
     @property
     def url(self) -> str:
-        """The address to open, e.g. http://127.0.0.1:7441."""
+        """The server's base URL, such as http://127.0.0.1:7441."""
         host = f"[{self._config.host}]" if ":" in self._config.host else self._config.host
         return f"http://{host}:{self.port}"
 

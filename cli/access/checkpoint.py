@@ -61,9 +61,9 @@ def create(
 ) -> None:
     """Sign a checkpoint for the block at HEIGHT.
 
-    Without HEIGHT, it signs the block 6 below the tip. The command relies on the node to say which block that
-    is, so use your own node. It records each vote in the data directory, and never signs for two different
-    chains.
+    Your signature is a vote to make that block final. Without HEIGHT, the command signs the block 6 below the
+    tip. It relies on the node to say which block that is, so use your own node. The command records each vote
+    in the data directory, and never signs for two different chains.
     """
     from ...node.client.base.api_tokens import ask_node
     from ...node.client.witnessing.checkpoint_signer import create_checkpoint
@@ -127,8 +127,9 @@ def witness(
 ) -> None:
     """Sign checkpoints automatically, until Ctrl-C or SIGTERM.
 
-    The witness follows a node and signs nothing but checkpoints. The node never sees the key. You can stop it
-    at any moment, and it never signs for two different chains. With --json it prints a line for each step.
+    This command follows a node's chain and signs nothing but checkpoints. The node never sees the key. You
+    can stop the command at any moment, and it never signs for two different chains. With --json it prints a
+    line for each step.
     """
     if every & (every - 1):
         raise UsageError(

@@ -34,8 +34,9 @@ def certificate() -> None:
 def new(*, name: str, days: int, data_dir: DataDir, as_json: bool) -> None:
     """Create a trial certificate for the organisation NAME.
 
-    Other people's readers will find your manifests valid, but their signer unknown. For real use, get a
-    certificate from an authority on the C2PA trust list.
+    The certificate signs the Content Credentials (C2PA manifests) of your images. Other people's software
+    will report them as valid, but their signer as unknown. For real use, get a certificate from an authority
+    on the C2PA trust list.
     """
     from ...media.marks.trial_certificates import make_trial_chain
 

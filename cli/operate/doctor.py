@@ -30,8 +30,8 @@ _LOOPBACK_FOR_WILDCARD: Final = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}  # noq
 def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
     """Find problems with a node, and say how to fix them.
 
-    The command reads the same settings as `node start`, and asks the node if it is running. It changes
-    nothing. It exits with 2 if there is a problem.
+    The command reads the same settings as `node start`. If the node is running, the command also queries its
+    API. It changes nothing, and exits with 2 if there is a problem.
     """
     from ...node.maintenance.doctor_checks import CheckSeverity
     from ...node.settings.config import load_config
@@ -59,7 +59,10 @@ def _examine(settings: NodeConfig) -> list[DoctorFinding]:
 
 
 def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFinding]:
-    """Yield findings from the API of the running node. `user` describes the process that has the store open."""
+    """Query the running node's API, and yield the result of each health check.
+
+    `user` describes the process that has the store open.
+    """
     from ...node.client.base.api_tokens import ask_node
     from ...node.maintenance.doctor_checks import examine_checkpoint, examine_uploads, good, problem, warning
     from ...node.maintenance.find_and_stop_node import api_address

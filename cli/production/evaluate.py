@@ -99,9 +99,10 @@ def evaluate(
 ) -> None:
     """Measure the quality of a generator against held-out people.
 
-    It reports distances, precision and recall in the features of each network, pixel statistics and speed. If
-    the run folder has the training state, it also reports the discriminator's accuracy. The same figures for
-    real training faces are printed for comparison.
+    The command compares generated faces with photographs of people who were left out of training. For each
+    chosen feature network, such as Inception, it reports distances, precision and recall. It also reports
+    pixel statistics, speed and, if the run folder has the training state, the discriminator's accuracy. The
+    same figures for real training faces are printed for comparison.
     """
     from ...gan.device import open_device
     from ...gan.faces.load_generator import open_generator

@@ -35,7 +35,7 @@ DEFAULT_WITHIN_SECONDS: Final = 20.0
 
 
 class ScenarioAction(StrEnum):
-    """The action of a scenario step, given by its `do` field."""
+    """What one step of a test network's fault scenario does. The step's `do` field selects it."""
 
     PARTITION = "partition"
     HEAL = "heal"
@@ -55,7 +55,10 @@ _FIELDS: Final[Mapping[ScenarioAction, frozenset[str]]] = {
     ScenarioAction.THAW: frozenset({"nodes"}),
     ScenarioAction.ONE_TIP: frozenset({"within"}),
 }
-"""The fields that each action takes besides `do` and `after`. All but `within` are required."""
+"""The fields that a scenario step takes for each action, besides `do` (the action) and `after` (the delay).
+
+All are required, except the time limit `within`.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

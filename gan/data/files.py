@@ -40,7 +40,10 @@ class File:
     """
 
     name: str
-    """The file's path in the data set, as the standard library decodes it. The digest and the order depend on it."""
+    """The file's path in the data set, as the standard library decodes it.
+
+    The order of the files and the hash of the whole data set depend on this path.
+    """
     path: str
     """The file's path for messages and label tables, with legacy encodings and backslashes corrected."""
     inside: str

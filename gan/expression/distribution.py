@@ -42,7 +42,7 @@ class Distribution:
     n: int
     classes: tuple[ClassShare, ...]
     confidence: float
-    """Mean of the highest probability of each image."""
+    """The probability that the classifier gives to an image's most likely expression, averaged over all images."""
     confidence_interval: Interval
 
 

@@ -23,9 +23,10 @@ EVALUATION_SEED = hashlib.sha256(b"facechain/evaluation").digest()
 def assess_run(
     run: TrainingRun, *, count: int, on_images: Callable[[int], object] = lambda _: None
 ) -> dict[str, object]:
-    """Measure the Fréchet distances from `count` generated and `count` training faces to `count` held-out faces.
+    """Measure the Fréchet distance between generated faces and held-out faces.
 
-    Appends an `evaluation` record to the run's `stage.json` and returns the figures.
+    As a baseline, the distance between training faces and held-out faces is measured too. Each of the three
+    sets has `count` faces. Appends an `evaluation` record to the run's `stage.json` and returns the figures.
 
     Raises:
         DatasetError: fewer than `count` held-out or training faces.

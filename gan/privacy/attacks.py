@@ -74,7 +74,10 @@ def calibrate(held_out: FaceSet, *, heldout_share: float, images: int) -> Attack
 
 
 def nearest_images(images: Pixels, others: Pixels) -> Nearest:
-    """Find each image's nearest neighbour among `others`, plain or mirrored. Memory grows linearly with both sets."""
+    """Find each image's nearest neighbour among `others` and their mirror images.
+
+    Memory use grows linearly with the size of each set.
+    """
     centre = others.reshape(len(others), -1).mean(axis=0, dtype=np.float64).astype(np.float32)
     targets = _flat(np.concatenate([others, others[:, :, ::-1]]), centre)
     squares = (targets**2).sum(dim=1)

@@ -100,7 +100,7 @@ class ReportData:
     missing: tuple[str, ...]
 
     def stage(self, kind: StageType) -> StageRecord | None:
-        """Return the last stage record of this type, or None."""
+        """Return the last provenance record of one type of step, such as training, or None if there is none."""
         return next((record for record in reversed(self.stages) if record.stage_type is kind), None)
 
     def place(self, record: StageRecord) -> Mapping[str, Any] | None:
@@ -109,7 +109,7 @@ class ReportData:
 
     @property
     def heights(self) -> tuple[int, ...]:
-        """The heights of the blocks that contain the batch's stage and batch statements."""
+        """The heights of the blocks that contain the batch's image registrations and provenance records."""
         stage_heights = [item.get("height") for item in self.anchored.values()]
         return tuple(
             int(height)

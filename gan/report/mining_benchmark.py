@@ -45,8 +45,9 @@ def rows(mined: MinedBlocks, *, statements: int, heights: Sequence[int]) -> tupl
 
     Args:
         mined: the benchmark's results.
-        statements: number of the batch's statements, including its stages. 0 if there is no batch.
-        heights: the blocks that contain these statements.
+        statements: how many statements register the report's batch of images or record the steps that made
+            it. 0 if there is no batch.
+        heights: the heights of the blocks that contain these statements.
     """
     rate = mined.hashes_per_second
     expected = HEX**mined.zero_digits

@@ -29,7 +29,7 @@ class ProcessGroup:
     rank: int = 0
     size: int = 1
     local_rank: int = 0
-    """Rank on this host: the number of its GPU."""
+    """This process's rank among those on the same host. It is also the index of the GPU that the process uses."""
 
     @property
     def leads(self) -> bool:

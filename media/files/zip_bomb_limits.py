@@ -30,7 +30,7 @@ can reach.
 
 INNER_FILES: Final = 2**15
 DISK_BYTES_PER_FILE: Final = 16
-"""For every this many bytes of outer archive on disk, the archives nested in it may contain one more file.
+"""Nested archives may contain one file per this many bytes of the outer archives on disk.
 
 This comes on top of the fixed allowance `INNER_FILES`.
 """

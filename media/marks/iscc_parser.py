@@ -17,7 +17,8 @@ DATA_CODE: Final = bytes([0x30, 0x07])
 INSTANCE_CODE: Final = bytes([0x40, 0x07])
 """The two header bytes of the 256-bit ISCC fingerprint that matches only identical files.
 
-The two constants above are the headers of those that match similar-looking images and similar bytes.
+Likewise, `IMAGE_CODE` starts a fingerprint that matches similar-looking images, and `DATA_CODE` one that
+matches files with similar bytes.
 """
 
 UNIT_HEAD_BYTES: Final = 2
@@ -49,7 +50,7 @@ def read_image_codes(value: bytes) -> tuple[bytes, ...]:
 
 
 def is_searchable(unit: bytes) -> bool:
-    """Return whether an ISCC unit has a supported type and is distinctive enough to search by."""
+    """Return whether the ISCC fingerprint `unit` has a supported type and is distinctive enough to search by."""
     return unit.startswith((IMAGE_CODE, DATA_CODE, INSTANCE_CODE)) and not is_featureless(unit)
 
 

@@ -17,7 +17,7 @@ BLACK_MAX: Final = 6
 
 BLACK_EDGE_SHARE_MIN: Final = 0.5
 SIDE_PIXELS: Final = 1_024
-"""Images are subsampled to at most this many pixels a side before a black background is replaced by white."""
+"""Maximum width and height of the small copy that `black_as_white` returns. Larger images are subsampled."""
 
 
 def black_as_white(samples: Samples) -> Samples | None:

@@ -37,7 +37,10 @@ TOP: Final = int(HIGHEST * POINTS)
 """The index in the Fourier transform of the highest frequency that the watermark search uses."""
 
 SCALES: Final = (0.45, 1.46, 0.012)
-"""The range of scales to search, as (lowest, highest, logarithmic step). A scale multiplies the waves' frequencies."""
+"""The scale factors that the watermark search tries, as (lowest, highest, step of the natural logarithm).
+
+A scale factor multiplies the frequencies of the watermark's waves.
+"""
 TURN_DEGREES: Final = (-5.6, 5.61, 0.7)
 STRETCHES: Final = (-0.12, 0.121, 0.015)
 
@@ -49,9 +52,10 @@ That is slightly more than two per period of the finest wave that is used for sy
 FINE_MOVES: Final = 256
 
 NEIGHBOURS: Final = 25
-"""The size of the square of neighbouring frequencies over which an image's spectrum is averaged to level it out.
+"""Side length, in frequency bins, of the square window over which an image's spectrum is averaged.
 
-Levelling (whitening) keeps the image's own strong frequencies from drowning out the watermark.
+The local average is used to level out (whiten) the spectrum. This keeps the image's own strong frequencies
+from drowning out the watermark.
 """
 WHITENING: Final = 0.8
 
@@ -69,7 +73,10 @@ PILOT_WAVES: Final = WAVES[DATA:]
 
 @cache
 def _all_poses() -> Poses:
-    """Return all combinations of scale, angle, stretch and flip to search. None is both rotated and stretched."""
+    """Return all combinations of scale, angle, stretch and flip that the watermark search tries.
+
+    Rotation and stretching are tried separately, never together.
+    """
     scales = np.exp(np.arange(math.log(SCALES[0]), math.log(SCALES[1]), SCALES[2]))
     turned = product(scales, np.deg2rad(np.arange(*TURN_DEGREES)), [0.0], [1.0, -1.0])
     stretched = product(scales, [0.0], np.arange(*STRETCHES), [1.0, -1.0])
@@ -142,8 +149,8 @@ def _shift_phases() -> tuple[LumaPlane, LumaPlane]:
 def carriers_at(spectrum: Carriers, places: Places) -> Carriers:
     """Read the complex amplitudes of the watermark's waves from an image's spectrum, at the indices in `places`.
 
-    Each amplitude is capped at twice the mean of its row, so that a few strong frequencies of the image
-    cannot dominate.
+    `places` and the result have one row per guess at how the image was transformed. Each amplitude is capped
+    at twice the mean magnitude in its row, so that a few strong frequencies of the image cannot dominate.
     """
     found = spectrum.ravel().take(places)
     sizes = np.abs(found) + 1e-9

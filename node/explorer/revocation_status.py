@@ -40,8 +40,8 @@ class ImageStatuses:
     def of_image(self, batch: bytes, index: int, pixel_hash: bytes) -> Result:
         """Return the status, such as verified or withdrawn, of the image at position `index` in a batch.
 
-        If this node has no registration of the image to check, as before its batch is mined, the status is
-        verified.
+        If this node has no registration of the image, as before its batch is mined, it knows of no withdrawal
+        or dispute either. The result is then `VERIFIED`.
         """
         opened = self._open(batch)
         chain = self._snapshot.chain

@@ -23,12 +23,12 @@ FETCHED: Final = "fetched"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImageFolders:
-    """Gives access to all of a node's image files: uploads, the cache of fetched files, and reference copies."""
+    """Gives access to a node's image files: uploads, files fetched from peers, and small copies for comparison."""
 
     uploaded: UploadedFiles
     fetched: FetchedImages
     hidden: HiddenImages = field(default_factory=HiddenImages)
-    """The files that are neither served nor fetched."""
+    """The images that the operator has hidden. This node neither serves them nor fetches them from peers."""
     references: References | None = None
     on_erased: list[Callable[[Collection[bytes]], object]] = field(default_factory=list)
     """Callbacks that discard data derived from erased files. They run in a worker thread."""
@@ -56,11 +56,11 @@ class ImageFolders:
         return digest in self.uploaded or digest in self.fetched
 
     def among(self, digests: Collection[bytes]) -> set[bytes]:
-        """Return those of `digests` that this node stores, including hidden ones."""
+        """Return the hashes in `digests` whose files this node stores, including files that the operator has hidden."""
         return self.uploaded.among(digests) | self.fetched.among(digests)
 
     def held(self, digests: Sequence[bytes]) -> list[int]:
-        """Return the positions in the list `digests` of the files that this node has and does not hide."""
+        """Return the positions in `digests` of the files that this node stores and the operator has not hidden."""
         here = self.among(digests)
         shown = here - self.hidden.among(here)
         return [number for number, digest in enumerate(digests) if digest in shown]

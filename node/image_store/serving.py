@@ -36,7 +36,7 @@ from .folders import ImageFolders
 T = TypeVar("T")
 
 _Listed: TypeAlias = tuple[tuple[bytes, ...], frozenset[bytes]]
-"""The file hashes of a block, and the subset that is private."""
+"""The hashes of the image files that one block registers, and the subset of them that is private."""
 _NONE: Final[_Listed] = ((), frozenset())
 
 NO_FILES: Final = Files(files=(), size=0, data=b"")

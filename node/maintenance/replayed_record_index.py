@@ -34,10 +34,16 @@ class ReplayedRuns:
         self._reader = reader
         self._live: list[Run] = []
         self._hashes: dict[int, bytes] = {}
-        """The sorted, concatenated pixel hashes of each run in memory, by the run's first height."""
+        """The pixel hashes of each sorted list (run) that is in memory, concatenated.
+
+        The key is the height of the first block that the run covers.
+        """
 
     def add(self, height: int, pixel_hashes: Iterable[bytes]) -> None:
-        """Add the pixel hashes of a newly connected block, and merge the runs that are due."""
+        """Add a newly connected block's pixel hashes to the index, as a new sorted list (run).
+
+        The newest runs are then merged if the consensus rules require it.
+        """
         hashes = sorted_hashes(pixel_hashes)
         if not hashes:
             return
@@ -52,7 +58,7 @@ class ReplayedRuns:
             )
 
     def runs(self) -> Sequence[Run]:
-        """Return the sorted runs of pixel hashes that the blocks replayed so far have produced, oldest first."""
+        """Return the sorted lists of pixel hashes (runs) that make up the index at this point, oldest first."""
         return tuple(self._live)
 
     def root(self, run: Run) -> bytes:

@@ -31,7 +31,10 @@ class MempoolLimits:
     returned_bytes: int = 64 * MIB
     """Bytes by which the pool may exceed its limit to take back statements after a reorganisation or restart."""
     returned_statements: int = 20_000
-    """Number of statements by which the pool may exceed its limit after a reorganisation or restart."""
+    """Number of statements by which the pool may exceed its limit, to take back statements that it once accepted.
+
+    They come back from disconnected blocks after a reorganisation, or from disk after a restart.
+    """
     stalled_blocks: int = 16
     """How many blocks a pooled statement may wait for a missing statement that it references, before it is dropped."""
     drops: int = 10_000
@@ -47,7 +50,10 @@ During that time, a crash in the middle of a reorganisation cannot lose the stat
 """
 
 SPARE_ROWS_BLOCKS: Final = 16
-"""Number of blocks by which the mempool may delay deleting old disk copies, so as to delete many at once."""
+"""Number of blocks by which the mempool may delay deleting its disk copies of confirmed statements.
+
+The delay lets one transaction delete many copies.
+"""
 
 
 class MempoolRefusal(ReportedError):

@@ -72,7 +72,7 @@ class RelatedStatements:
         return {record: tuple(by_author.values()) for record, by_author in found.items()}
 
     def erasures(self, batch: bytes, record: int) -> tuple[PlacedStatement, ...]:
-        """Return the requests to erase the file of a record, or all files of its batch."""
+        """Return the requests to erase the file of image number `record` in `batch`, or all files of that batch."""
         asked = self._chain.erasures_of(batch)
         found = (self._chain.statement(asked[scope].statement) for scope in (record, None) if scope in asked)
         return tuple(item for item in found if item is not None)
@@ -99,7 +99,10 @@ class RelatedStatements:
         return (*islice(found.values(), ATTESTATIONS_REPORTED), *own.values())
 
     def records(self, batch: bytes) -> frozenset[int]:
-        """Return the positions in a batch of the images that were individually withdrawn, erased or attested."""
+        """Return the positions in a batch of the images that other statements refer to individually.
+
+        Such a statement withdraws the image, asks to erase its file, or attests to having generated it again.
+        """
         named = {record for record in self._chain.erasures_of(batch) if record is not None}
         for kind, blocks_max in ((Kind.RETRACT, None), (Kind.ATTESTATION, BLOCKS_OPENED_MAX)):
             for _, statement in self._naming(batch, kind, blocks_max=blocks_max):
@@ -111,7 +114,10 @@ class RelatedStatements:
     def measurements(
         self, model: bytes, author: bytes
     ) -> tuple[tuple[PlacedStatement, ...], tuple[PlacedStatement, ...]]:
-        """Return the measurements of a model in two groups: those by its `author`, and those by others."""
+        """Return the published evaluations and privacy reports of a model, as (those by `author`, those by others).
+
+        `model` is the id of the statement that records the model's training.
+        """
         own: list[PlacedStatement] = []
         others: list[PlacedStatement] = []
         shares: Counter[tuple[bytes, int]] = Counter()

@@ -22,7 +22,7 @@ DEFAULT_VERSION: Final = SECOND_VERSION
 """The protocol version with which a new network starts by default."""
 
 SHARED_PRODUCERS_MIN: Final = 3
-"""A new standard network with at least this many producers limits how many recent blocks each may mine."""
+"""From this many block producers on, the standard preset limits each producer's share of the recent blocks."""
 SHARE: Final = 2
 
 AUTHOR_DAY_BYTES: Final = 64 * 2**20
@@ -75,13 +75,16 @@ def new_network_params(
 ) -> Params:
     """Return the consensus parameters for a new network, starting from a named preset.
 
-    The quorum is set to a majority of the administrators. From protocol version 2 on, the standard preset
-    gets two more rules. Each key has a daily quota of bytes. And if there are enough producers, one that
-    mined more than two of the last `producers` blocks must wait longer for its next.
+    `administrators` and `producers` are the numbers of keys with those roles; producers mine the blocks. The
+    quorum is set to a majority of the administrators.
 
-    `named` lists the parameters that the user sets. If the block interval (`spacing_ms`) is among them, the
-    time until an empty block and the half-life of the difficulty adjustment revert to the defaults of
-    `Params`, because the standard preset's values assume one-minute blocks.
+    From protocol version 2 on, the standard preset gets two more rules. Each key has a daily quota of bytes.
+    And with at least `SHARED_PRODUCERS_MIN` producers, one that mined more than two of the last `producers`
+    blocks must wait longer for its next.
+
+    `named` lists the parameters that the user sets. The standard preset assumes one-minute blocks. So if the
+    user sets the block interval (`spacing_ms`), two values revert to the defaults of `Params`: the wait
+    before an empty block is mined, and the half-life of the difficulty adjustment.
     """
     params = replace(PRESETS[preset], quorum=administrators // 2 + 1)
     if preset == STANDARD and "spacing_ms" in named:

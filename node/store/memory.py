@@ -52,7 +52,11 @@ An exception from it aborts the transaction, unless that has already been commit
 
 
 class _Table:
-    """The rows and sorted keys of one bucket. `readers` counts the open reads that share this version."""
+    """One table of the in-memory store: its rows and their sorted keys.
+
+    `readers` counts the open read transactions that use this object. While there are any, a write changes a
+    copy.
+    """
 
     __slots__ = ("keys", "readers", "rows")
 

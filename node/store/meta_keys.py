@@ -14,7 +14,10 @@ The value stays even if a reorganisation removes the blocks with the votes for t
 PRUNED_KEY: Final = b"pruned"
 """Key of the height (u64) below which bodies were pruned."""
 BASE_KEY: Final = b"base"
-"""Key of the height (u64) of the snapshot that the store was imported from. Undo data starts above it."""
+"""Store key of the height (u64) of the snapshot that the store was imported from.
+
+The undo data that is needed to disconnect a block exists only for blocks above that height.
+"""
 WORK_PREFIX: Final = b"work-"
 """Prefix of the store keys that record the chain's cumulative work at regular heights.
 

@@ -35,7 +35,7 @@ CONFIRMED_FROM: Final = 2
 
 
 class ReceiptLevel(StrEnum):
-    """The receipt level of a statement: its progress from the mempool into the chain. `SEALED` means mined."""
+    """How far a submitted statement has got on its way from the mempool into the chain. `SEALED` means mined."""
 
     QUEUED = "queued"
     RELAYED = "relayed"

@@ -1,4 +1,8 @@
-"""Builds a batch's compliance report: verifies its registration, samples its images and evaluates each measure."""
+"""Checks a batch of images against the EU's Code of Practice on marking AI-generated content.
+
+The check verifies the batch's registration and inspects a sample of its images. It then reports on each of
+the Code's requirements, which are called "measures".
+"""
 
 from __future__ import annotations
 
@@ -25,14 +29,17 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Compliance:
-    """A batch's compliance report, with a result for each provider measure of the EU's Code of Practice."""
+    """A report on whether a batch of images meets the EU's Code of Practice on marking AI-generated content.
+
+    It has a result for each requirement ("measure") that the Code sets for providers of AI systems.
+    """
 
     batch: bytes
     measures: tuple[Measure, ...]
 
     @property
     def missing(self) -> tuple[Measure, ...]:
-        """The required measures that facechain can check and that are not fully met."""
+        """The mandatory requirements of the Code of Practice that facechain can check and that are not fully met."""
         return tuple(
             row
             for row in self.measures
@@ -41,7 +48,7 @@ class Compliance:
 
     @property
     def trial_only(self) -> tuple[Measure, ...]:
-        """The measures that are met only with a self-made certificate, or at an address that is not public."""
+        """The requirements that are met only with a self-made certificate, or at a node address that is not public."""
         return tuple(row for row in self.measures if row.trial and row.state is MeasureState.DONE)
 
     @property
@@ -79,7 +86,10 @@ async def check_compliance(
     keeper: TrustStore | None,
     originals: Path | None = None,
 ) -> Compliance:
-    """Return the report of a batch; see `AsyncNodeClient.compliance`."""
+    """Check a batch of images against the EU's Code of Practice, and return the report.
+
+    `AsyncNodeClient.compliance` describes the arguments.
+    """
     if sample < 1:
         raise UsageError(f"the sample must have at least one image, not {sample}")
     if originals is not None and images is None:

@@ -1,7 +1,8 @@
 """`AsyncMarkingClient`, which marks images and registers them in the background, for asyncio programs.
 
-Every returned file is eventually registered, because `mark` reserves a watermark number, marks the file and
-syncs its record to disk before it returns. None of these steps needs a node.
+Marking adds a watermark and a signed C2PA manifest to an image. Every returned file is eventually registered,
+because `mark` reserves a watermark number, marks the file and syncs its record to disk before it returns.
+None of these steps needs a node.
 """
 
 from __future__ import annotations
@@ -77,8 +78,8 @@ def _named_data_dir(data_dir: Path | str | None) -> DataDir:
 class AsyncMarkingClient:
     """Marks and registers images under one key. Use it with `async with`; any number of tasks may share it.
 
-    Several clients and processes may use one data directory. Any open client delivers the images of all those
-    with the same key.
+    Several clients and processes may use one data directory. Clients with the same key share a queue there,
+    so each open client also sends the others' images to the node.
     """
 
     def __init__(
@@ -102,8 +103,7 @@ class AsyncMarkingClient:
 
         Args:
             address: the URL of the node's HTTP API. Default: FACECHAIN_API, else port 7441 of this machine.
-            key: the key that registers the images, which needs the role submitter or producer. See
-                `read_key`.
+            key: the key from `read_key` that registers the images. It needs the role submitter or producer.
             certificate: a PEM file with the certificate chain that signs the C2PA manifests, the signer's
                 first.
             certificate_key: the file with that signer's private key; None if `sign_command` signs.
@@ -118,7 +118,7 @@ class AsyncMarkingClient:
                 matches. The node never serves the copy, but its operator can read it.
             backlog_max: the number of pending images at which `mark` raises `BacklogFullError`.
             backlog_bytes_max: the same limit for the total size of the files that await upload.
-            confirmations: the number of confirmations after which an image leaves the outbox.
+            confirmations: the number of confirmations after which an image leaves the queue on disk.
 
         Raises:
             UsageError: there is no data directory or no way to sign, or a limit is below 1.
@@ -221,7 +221,7 @@ class AsyncMarkingClient:
                 watermark.
             watermark: False for images that cannot take one: those below 256 pixels a side, or with one
                 already.
-            options: declares a composite, or removes prompts from the metadata of a file.
+            options: declares the image only partly generated, or removes prompts from a file's metadata.
 
         Raises:
             UsageError: the image cannot be marked, or an argument is wrong.
@@ -288,12 +288,14 @@ class AsyncMarkingClient:
     async def receipt(
         self, image: MarkedImage | str, *, wait: int = 0, timeout_seconds: float = WAIT_SECONDS
     ) -> ImageReceipt:
-        """Return the registration status of a marked image or its handle, after waiting for `wait` confirmations.
+        """Return the registration status of a marked image, after waiting for `wait` confirmations.
+
+        `image` is the result of `mark`, or its `handle` string.
 
         Raises:
             NotFoundError: this key has not marked that file.
-            UnreachableError: the node is needed for the answer and does not respond. With `wait`, it is
-                retried.
+            UnreachableError: the node is needed for the answer and does not respond. With `wait`, the request
+                is retried instead.
             CheckFailedError: the timeout expired.
         """
         digest = read_digest(image) if isinstance(image, str) else image.file_hash
@@ -417,7 +419,7 @@ def _prepare(
 
 @contextmanager
 def _client_errors() -> Iterator[None]:
-    """Convert marking errors: a failure of the signer to RefusedError, and invalid input to UsageError."""
+    """Raise RefusedError if a manifest cannot be signed, and UsageError if the input for marking is invalid."""
     from ....media.pixels.pixel_hashing import ImageRejected
 
     try:

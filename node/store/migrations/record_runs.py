@@ -42,9 +42,9 @@ _log = logging.getLogger(__name__)
 
 
 def build_runs(store: Store) -> None:
-    """Convert the index of image hashes to the sorted runs of schema 2, and mark the store as migrated.
+    """Convert the index of image hashes to schema 2, and mark the store as migrated.
 
-    Raises StoreError.
+    Schema 2 packs the hashes into sorted lists (runs) that each cover a range of blocks. Raises StoreError.
     """
     _begin(store)
     with store.read() as reader:
@@ -69,7 +69,7 @@ def remove_retired(store: Store) -> None:
 
 
 def _begin(store: Store) -> None:
-    """Keep the runs of an interrupted migration if the tip is unchanged, otherwise delete them and start over."""
+    """Keep the output of an interrupted migration if the chain's tip is unchanged; otherwise delete that output."""
     with store.read() as reader:
         tip = reader.get(Table.META, _TIP_KEY) or b""
         mark = reader.get(Table.RUNS, MARK)
@@ -97,7 +97,7 @@ def _empty(store: Store, table: Table) -> None:
 
 
 def _block_runs(reader: Reader) -> list[DirectoryRun]:
-    """Count each block's images in the old index, and describe one unmerged run for each block that has any.
+    """Plan one sorted list of hashes (run) for each block that has images, by counting them in the old index.
 
     Raises RunsDamaged if the old tables of pixel hashes and of file hashes disagree.
     """
@@ -136,7 +136,7 @@ def _steps(rows: Iterable[tuple[bytes, bytes]]) -> Iterator[list[tuple[bytes, by
 
 
 def _passes(live: list[DirectoryRun]) -> Iterator[list[DirectoryRun]]:
-    """Split the runs to be built into groups that are each small enough to convert in memory at once."""
+    """Split the planned sorted lists of hashes (runs) into groups that are small enough to build in memory."""
     group: list[DirectoryRun] = []
     for run in live:
         if group and sum(item.rows for item in group) + run.rows > PASS_ROWS:

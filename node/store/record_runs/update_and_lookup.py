@@ -1,4 +1,6 @@
-"""Adds and removes a block's records in the record index, and looks up hashes.
+"""Adds a block's images to the index of image hashes, removes them again, and looks up hashes.
+
+The index consists of *runs*, sorted lists that each cover a range of blocks.
 
 All functions work inside the caller's transaction. The tables depend only on the active chain: connecting and
 then disconnecting a block restores them byte for byte.
@@ -116,7 +118,7 @@ def find(
 
 
 def read_run(reader: Reader, table: Table, run: DirectoryRun) -> RowArray:
-    """Return all stored rows of a run. Raises RunsDamaged if their number is wrong."""
+    """Return all rows of one sorted list (run) of the image index. Raises RunsDamaged if their number is wrong."""
     import numpy as np  # noqa: PLC0415
 
     if run.rows > reader.count(table) * CHUNK_ROWS:
@@ -165,7 +167,7 @@ def _merge(writer: Writer, group: Sequence[DirectoryRun]) -> None:
 
 
 def _split(writer: Writer, whole: DirectoryRun) -> DirectoryRun:
-    """Split the merged run `whole` back into the runs that it was made of, and return the newest of them."""
+    """Undo a merge in the image index: split the sorted list `whole` into its parts, and return the newest part."""
     from .row_arrays import chunks, heights_of  # noqa: PLC0415
 
     parts = take_parts(writer, whole)
@@ -185,8 +187,9 @@ def _split(writer: Writer, whole: DirectoryRun) -> DirectoryRun:
 def pixel_hashes_from(reader: Reader, whole: DirectoryRun, part: RunShape, start: bytes, count: int) -> bytes:
     """Read up to `count` consecutive pixel hashes from the image index, and return them concatenated.
 
-    Reading begins at the row `start` of the stored run `whole`. Only images in the blocks that `part` covers
-    are included. `part` is `whole` itself, or a smaller run that was merged into it.
+    The index consists of sorted lists (runs) that each cover a range of blocks. Reading begins at the row
+    `start` of the stored run `whole`. Only images in the blocks that `part` covers are included. `part` is
+    `whole` itself, or a smaller run that was merged into it.
     """
     import numpy as np  # noqa: PLC0415
 
