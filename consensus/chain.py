@@ -397,10 +397,10 @@ class BlockTree:
         return tuple(node for node in better if self._refusal(node, checkpoint_height, max_reorg))
 
     def check_reorg(self, node: HeaderNode, *, checkpoint_height: int, max_reorg: int) -> None:
-        """Raise RuleViolation if the node is not allowed to switch to the branch that ends at ``node``.
+        """Raise RuleViolation if switching to the branch that ends at the header ``node`` is forbidden.
 
-        That is so if it forks off below the final block at ``checkpoint_height``, or more than ``max_reorg``
-        blocks back. The branch's work is not considered.
+        It is forbidden if the branch forks off below the final block at ``checkpoint_height``, or more than
+        ``max_reorg`` blocks back. The branch's work is not considered.
         """
         refusal = self._refusal(node, checkpoint_height, max_reorg)
         if refusal is not None:

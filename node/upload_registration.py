@@ -1,11 +1,11 @@
 """Marks and registers images that are uploaded to a node's API, by calling the client library.
 
 The client talks to this same node, so an image is treated as if a program had submitted it. This module
-limits uploaded archives, decides how long a token's key stays in memory, and converts the client's errors to
-HTTP responses.
+limits uploaded archives, decides how long the signing key attached to an API token stays in memory, and
+converts the client's errors to HTTP responses.
 
-It is the only part of the node that imports the client library. The code that starts a node passes in
-`register` and a `MarkingClients`.
+It is the only part of the node that imports the client library. The API does not import this module either:
+the code that starts a node hands it `register` and a `MarkingClients`.
 """
 
 from __future__ import annotations
@@ -85,7 +85,7 @@ async def register(content: bytes, *, key: LedgerKey, api: str, token: str) -> d
 
 @dataclass(slots=True, kw_only=True)
 class _OpenClient:
-    """An open marking client for one key, with the counters that decide when it is idle."""
+    """An open client that marks and registers images with one key, and the counters that tell when it is idle."""
 
     client: AsyncMarkingClient
     requests: int = 0
@@ -145,8 +145,7 @@ class MarkingClients:
     async def receipt(self, file_hash: bytes, sender: Sender, *, wait: int) -> dict[str, Any]:
         """Return as JSON how far a marked file's registration has got.
 
-        First wait until it has `wait` confirmations, but for no longer than one request may
-        (`RECEIPT_WAIT_SECONDS`).
+        First wait until the registration has `wait` confirmations, but for at most `RECEIPT_WAIT_SECONDS`.
         """
         async with self._client_of(sender) as client:
             try:
@@ -156,14 +155,14 @@ class MarkingClients:
             return found.to_json()
 
     async def close(self) -> None:
-        """Close all marking clients, which try to deliver their queues, and drop their keys from memory."""
+        """Close all clients and drop their keys from memory. Each first tries to submit its queued registrations."""
         async with self._opening:
             self._closing.set()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     @asynccontextmanager
     async def _client_of(self, sender: Sender) -> AsyncIterator[AsyncMarkingClient]:
-        """Yield the marking client for the sender's key, and convert its errors to `ApiProblem`s."""
+        """Yield the client that marks and registers images with the sender's key. Its errors become `ApiProblem`s."""
         async with self._opening:
             if self._closing.is_set():
                 raise _retry_later(503, "busy", _STOPPING)
@@ -225,7 +224,7 @@ class MarkingClients:
 
 
 def _why_unavailable(error: Exception) -> str:
-    """Return an explanation of why the node cannot mark images that is safe to send to the caller."""
+    """Explain why the node cannot mark images, in words that are safe to send to the HTTP caller."""
     if isinstance(error, ModuleNotFoundError):
         return "this node cannot mark images; its operator must install facechain-node[c2pa]"
     if isinstance(error, FileNotFoundError):

@@ -1,4 +1,7 @@
-"""`facechain retract` lets an author or an administrator withdraw a batch, one of its images, or a stage."""
+"""`facechain retract` lets an author or an administrator withdraw a registration.
+
+It can withdraw a batch, one of its images, or a provenance stage (a recorded step, such as training).
+"""
 
 from __future__ import annotations
 
@@ -46,9 +49,10 @@ def retract(
 ) -> None:
     """Withdraw the registration of an image, a batch or a stage.
 
-    TARGET is an image file, its hash, or the id of a batch or stage. Only its author or an administrator can
-    withdraw it. The registration stays on the chain, and audits report that it was withdrawn, and why. Nodes
-    stop serving the file. To delete a file and keep its registration valid, use `facechain erase`.
+    TARGET is an image file, its hash, or the id of a batch or stage. A stage is a recorded step in making
+    images, such as training. Only the target's author or an administrator can withdraw it. The registration
+    stays on the chain, and audits report that it was withdrawn, and why. Nodes stop serving the file. To
+    delete a file and keep its registration valid, use `facechain erase`.
     """
     from ...consensus.enums_and_permissions import Kind
     from ...node.client.base.api_tokens import ask_node

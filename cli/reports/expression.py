@@ -85,7 +85,10 @@ def score_lines(scores: "Scores", content: dict[str, Any]) -> list[str]:
 
 
 def distribution_content(found: "Distribution", classifier: bytes, written: list[str]) -> dict[str, Any]:
-    """Return the distribution of predicted expressions as JSON."""
+    """Return the distribution of predicted facial expressions as JSON.
+
+    `classifier` is the SHA-256 of the classifier's file. `written` lists the files that the command wrote.
+    """
     from ...gan.expression.distribution import NOTE
 
     return {

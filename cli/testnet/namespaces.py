@@ -23,7 +23,7 @@ API_PORT: Final = 7441
 
 
 class Namespaces:
-    """The `Site` implementation that gives each node its own network namespace."""
+    """Runs each node of a test network in its own network namespace. Implements the `Site` protocol."""
 
     def __init__(self, record: NetworkRecord) -> None:
         if record.lan is None:

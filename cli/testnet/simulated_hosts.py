@@ -99,7 +99,11 @@ class Host:
     address: str
 
     def inside(self, *command: str) -> list[str]:
-        """Return the command line that runs `command` in this host's namespace. nsenter keeps the same PID."""
+        """Return the command line that runs `command` in this host's namespace.
+
+        The line starts nsenter, which replaces itself with `command`. The started PID is thus that of
+        `command`.
+        """
         return ["nsenter", f"--net={NETNS_FOLDER / self.namespace}", "--", *command]
 
     def shut_out(self, addresses: Iterable[str], *, silently: bool = True) -> None:

@@ -3,10 +3,13 @@
 This module defines only the structure and its encoding. A node builds the evidence from one snapshot of its
 store, and :mod:`.evidence_verification` verifies it.
 
-Everything is proven relative to one block, the *anchor*. Its state root commits to the roles at every height,
-to the stages and batches, and to the hashes of all earlier blocks, so Merkle paths connect everything older
-to it. If a checkpoint covers the batch, the anchor is the checkpointed block, and a checkpoint chain
-(:mod:`.checkpoint_chain`) leads to it from the genesis. Otherwise the anchor is the node's tip.
+Everything is proven relative to one block, the *anchor*. Its state root commits to the keys' roles at every
+height, to the provenance stages and image batches, and to the hashes of all earlier blocks. Merkle paths
+therefore connect everything older to the anchor.
+
+A checkpoint is a block that the administrators have declared final. If the image's batch is in or below a
+checkpoint, that checkpoint is the anchor, and a checkpoint chain (:mod:`.checkpoint_chain`) leads to it from
+the genesis. Otherwise the anchor is the node's tip.
 
 Source: ``docs/proof-files.md``.
 """
@@ -233,7 +236,7 @@ class Evidence:
     """
 
     genesis: bytes
-    """The encoded genesis, which defines the network, including its administrators' signatures."""
+    """The encoded genesis, which defines the network. It includes the founding administrators' signatures."""
     anchor: SealedHeader
     sub_roots: tuple[bytes, ...]
     """The six Merkle roots (of roles, block hashes and so on) that make up the state root of block `anchor`."""
@@ -248,7 +251,7 @@ class Evidence:
     The median of their timestamps gives the earliest time that the registering block can have.
     """
     sealer_role: EntryProof
-    """Proof that the key that signed the block with the image's registration was allowed to mine blocks."""
+    """Proof that the signer of the block that registered the image was allowed to mine blocks."""
     author_roles: tuple[EntryProof, ...]
     """Proofs that show whether the image's author was allowed to register images.
 
@@ -265,7 +268,8 @@ class Evidence:
     links: tuple[CheckpointLink, ...] = ()
     """Checkpoints signed by administrators, which show that `anchor`, the proof's newest block, is final.
 
-    They lead from the genesis to that block. Empty if the administrators have not signed that block.
+    They form a chain that an auditor verifies step by step, from the genesis to `anchor`. Empty if the
+    administrators have not signed `anchor`.
     """
     later: tuple[Statement, ...] = ()
     """Statements that withdraw the image, but are too recent to be in any block that this proof covers.

@@ -85,7 +85,10 @@ def prove_role_entry(reader: StateReader, role: Role, key: bytes) -> EntryProof:
 
 
 def check_sub_roots(root: bytes, roots: tuple[bytes, ...], what: str = "the anchor") -> None:
-    """Raise ProofError unless ``roots`` hash to the state root ``root``. ``what`` names the block in the error."""
+    """Raise ProofError unless the six Merkle roots in ``roots`` hash to a block's state root ``root``.
+
+    ``what`` names the block in the error.
+    """
     if state_root(roots) != root:
         raise ProofError(f"state root of {what}", expected=root.hex(), got="another")
 
@@ -128,8 +131,8 @@ def check_ancestor(
 ) -> None:
     """Raise ProofError unless the block ``block_hash`` at ``height`` is an ancestor of a later block.
 
-    ``below`` is the later block's height, and ``roots`` are the sub-roots of its state root. ``path`` is the
-    Merkle proof.
+    ``below`` is the later block's height, and ``roots`` are the six Merkle roots that make up its state root.
+    ``path`` is the Merkle proof.
     """
     merkle.check_inclusion(
         leaf=merkle.leaf_hash(block_hash), index=height, size=below, proof=path, root=roots[_HISTORY]

@@ -1,9 +1,10 @@
 """Train an expression classifier in a run folder, and select the checkpoint with the best validation accuracy.
 
-RUN/config.json, RUN/dataset.json    the resolved configuration; what it was trained and selected on
-RUN/stats.jsonl                      one row per checkpoint
-RUN/checkpoints/N/                   expression.safetensors, train_state.pt after N images
-RUN/expression.safetensors           the checkpoint with the best accuracy on the selection images
+RUN/config.json              the resolved configuration
+RUN/dataset.json             a description of the training and validation images
+RUN/stats.jsonl              one row per checkpoint
+RUN/checkpoints/N/           expression.safetensors and train_state.pt after N training images
+RUN/expression.safetensors   the checkpoint with the best accuracy on the validation images
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ class ExpressionResult:
     selection_accuracy: float
     """Accuracy of the chosen checkpoint on the validation images that selected it."""
     checkpoints: int
-    """Number of checkpoints that were compared."""
+    """Number of checkpoints among which the best one was chosen."""
 
 
 class ExpressionRun:
@@ -63,7 +64,8 @@ class ExpressionRun:
     Args:
         folder: the run folder; holds no checkpoint unless `resume`.
         config: the architecture and training settings.
-        faces: the whole data set; its Training split is trained on, and PublicTest selects the checkpoint.
+        faces: the whole data set. The split named Training is trained on. The split named PublicTest is the
+            validation set, on which the best checkpoint is chosen.
         device: where to compute.
         resume: continue from the newest checkpoint in `folder`.
         resnet_weights: the weights file for a new run with a ResNet-18 backbone. None downloads it.

@@ -36,9 +36,10 @@ def reproduces(
     device: str = "auto",
     trustmarks: TrustMarkReader | None = None,
 ) -> bool:
-    """Return whether image `index` of a batch has the pixel hash `registered`, with or without a watermark.
+    """Render image `index` of a batch again, and return whether it has the pixel hash `registered`.
 
-    `model` is the SHA-256 of the generator, and `checkpoint` its file or run folder (None: the embedded generator).
+    A match with or without a watermark counts. `model` is the SHA-256 of the generator, and `checkpoint` is
+    its file or run folder. None stands for facechain's built-in generator.
 
     Raises:
         OtherModelError: the checkpoint has another hash.

@@ -36,7 +36,10 @@ INCEPTION_SPLITS = 10
 NEIGHBOURS = 5
 """Number of nearest neighbours for precision, recall, density and coverage, as in Naeem et al. 2020."""
 PRDC_MAX = 10_000
-"""Maximum number of images per set for precision, recall, density and coverage, which then need 800 MB."""
+"""Maximum number of images per set for precision, recall, density and coverage.
+
+At this size, computing them takes 800 MB of memory.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,16 +58,18 @@ class Sample:
 def compare(
     left: Sample, right: Sample, network: FeatureNetwork, *, seed: int, rounds: int
 ) -> list[MetricResult]:
-    """Return the Fréchet and kernel distances between two sets, and precision, recall, density and coverage."""
+    """Compare two sets of images by Fréchet and kernel distance, precision, recall, density and coverage."""
     common = _Comparison(network=network, seed=seed, left=left, right=right)
     return [_frechet(common, rounds), _kernel(common), *_precision_recall(common)]
 
 
 def inception_score(sample: Sample, network: FeatureNetwork, *, seed: int) -> MetricResult:
-    """Return a set's Inception score (Salimans et al. 2016). It is meaningful only next to that of real images.
+    """Return the Inception score (Salimans et al. 2016) of a set of images.
+
+    The score is meaningful only next to that of real images.
 
     Raises:
-        ValueError: the network is no classifier.
+        ValueError: the network is not a classifier.
     """
     if sample.features.logits is None:
         raise ValueError(f"{network.name} has no logits")

@@ -94,7 +94,9 @@ def evaluate(
     device: Device,
     on_progress: OnProgress = lambda *_: None,
 ) -> Evaluation:
-    """Generate faces and compare them with held-out people. Training faces are compared too, as a baseline.
+    """Generate faces and compare them with real faces of people who were left out of training.
+
+    Training faces are compared too, as a baseline.
 
     Raises:
         DatasetError: too few faces, or the faces have another resolution than the generator.
@@ -133,9 +135,10 @@ def write_evaluation(evaluation: Evaluation, folder: Path) -> bytes:
 def evaluation_record(
     evaluation: Evaluation, document: bytes, before: tuple[StageRecord, ...]
 ) -> StageRecord:
-    """Return the provenance record of an evaluation, with its main metrics as details.
+    """Return the provenance record that documents an evaluation and lists its main metrics.
 
-    `document` is the SHA-256 of `evaluation.json`. `before` has the generator's existing provenance records.
+    `document` is the SHA-256 of `evaluation.json`. `before` holds the records of the generator's earlier
+    steps, such as its training.
     """
     model = find_label(before, StageType.TRAINING)
     distances = {

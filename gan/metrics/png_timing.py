@@ -1,4 +1,8 @@
-"""Time PNG encoding, decoding and hashing, as the nearest equivalents of the paper's "encode" and "decode" times."""
+"""Time PNG encoding, decoding and hashing.
+
+These are the nearest equivalents of the "encode" and "decode" times in Ul Ghani et al. 2024, the paper that
+facechain implements.
+"""
 
 from __future__ import annotations
 

@@ -34,7 +34,7 @@ CHECKPOINTS = "checkpoints"
 KEPT_STATES = 2
 NAME_DIGITS = 9
 MAX_MODEL_BYTES = 2**30
-"""Largest weights file that is loaded, because it is read into memory."""
+"""Size limit of a weights file. A limit is needed because the whole file is read into memory."""
 READABLE = 0o644
 """File mode for weights. Generators are published, but safetensors makes files readable by their owner only."""
 

@@ -13,7 +13,10 @@ DCGAN_STD = 0.02
 
 
 class SelfAttention(nn.Module):
-    """Self-attention over all positions (Zhang et al. 2019), added with a learned gate from 0."""
+    """Self-attention over all positions of a feature map (Zhang et al. 2019).
+
+    The result is multiplied by a learned factor, which starts at 0, and added to the input.
+    """
 
     def __init__(self, channels: int) -> None:
         super().__init__()

@@ -1,6 +1,7 @@
-"""The GAN losses: the paper's label-smoothed cross-entropy, relativistic pairing (RpGAN), and the R1 and R2 penalties.
+"""The GAN losses: label-smoothed cross-entropy, relativistic pairing (RpGAN), and the R1 and R2 penalties.
 
-The penalties differentiate the discriminator twice and therefore run it eagerly, in float32.
+The cross-entropy is the loss of Ul Ghani et al. 2024, the paper that facechain implements. The penalties
+differentiate the discriminator twice, and therefore run it uncompiled and in float32.
 """
 
 from __future__ import annotations
@@ -16,9 +17,9 @@ from .config import LossConfig, LossKind
 Scorer = Callable[[Tensor], Tensor]
 
 MAX_LEAD = 30.0
-"""The most by which a real image's score counts as exceeding a fake's, so that `exp` of the difference is finite.
+"""Upper limit on a real image's score minus a fake's score, so that `exp` of the difference stays finite.
 
-The gradients of both networks saturate well below it.
+The gradients of both networks saturate well below this limit.
 """
 
 
@@ -36,18 +37,18 @@ def discriminator_loss(
 
 
 def generator_loss(config: LossConfig, real: Tensor, fake: Tensor) -> Tensor:
-    """Return the loss of the generator (non-saturating; the paper's Algorithm 1 has the sign wrong)."""
+    """Return the generator's non-saturating loss. Algorithm 1 of Ul Ghani et al. 2024 has its sign wrong."""
     if config.kind is LossKind.RPGAN:
         return functional.softplus(real - fake).mean()
     return functional.binary_cross_entropy_with_logits(fake, torch.ones_like(fake))
 
 
 def generator_share(real: Tensor, fake: Tensor) -> Tensor:
-    """Return the factors (N,) that turn the discriminator's gradients into the generator's, saving a backward pass.
+    """Return one factor per fake image that turns the discriminator's gradient into the generator's.
 
-    `real` and `fake` are the discriminator's scores. With the relativistic loss (RpGAN), the discriminator's
-    gradient at a fake score is σ(fake - real) and the generator's is -σ(real - fake). Their ratio is
-    -exp(real - fake).
+    This saves a backward pass. `real` and `fake` are the discriminator's scores. With the relativistic loss
+    (RpGAN), the discriminator's gradient at a fake score is σ(fake - real) and the generator's is -σ(real -
+    fake). Their ratio is -exp(real - fake).
     """
     return -torch.exp((real - fake).clamp(max=MAX_LEAD))
 

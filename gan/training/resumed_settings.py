@@ -14,7 +14,7 @@ from .runs import CONFIG_FILE, DATASET_FILE, DEFAULT_HOLDOUT_SHARE
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ResumedSettings:
-    """The configuration and hold-out share with which a run was started."""
+    """The configuration with which a run was started, and the share of people that it leaves out of training."""
 
     config: TrainingConfig
     holdout_share: float

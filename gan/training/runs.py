@@ -1,15 +1,15 @@
-"""Run a training and keep its configuration, statistics, samples, checkpoints and stage records in a run folder.
+"""Train a generator, and keep everything that the run produces in one folder.
 
 RUN/config.json      the resolved configuration
-RUN/dataset.json     what it was trained on (counts and digest, never a name or a face)
-RUN/stats.jsonl      one row per tick
-RUN/losses.png       curves of it
-RUN/samples/*.png    the averaged generator's images for fixed latents
+RUN/dataset.json     the training data's counts and digest, never a name or a face
+RUN/stats.jsonl      one row of losses and speed per progress report
+RUN/losses.png       charts of those rows
+RUN/samples/*.png    grids of images from the weight-averaged generator, for fixed latents
 RUN/checkpoints/N/   generator.safetensors, train_state.pt and variety.json after N images
 RUN/tensorboard/     the same rows and grids as TensorBoard events
-RUN/generator.safetensors, RUN/stage.json   the result
+RUN/generator.safetensors, RUN/stage.json   the trained generator and its provenance records
 RUN/run.lock         held by the process that trains into the folder
-RUN/secret/          of a differentially private run: its noise until it is over, and the data set's salt
+RUN/secret/          with differential privacy: the noise, until the run is over, and the data set's salt
 """
 
 from __future__ import annotations
@@ -93,12 +93,12 @@ class TrainingRun:
     Args:
         folder: the run folder; holds no checkpoint unless `resume`.
         config: the architecture and training settings.
-        faces: the whole data set; people of the held-out share are left out of training.
+        faces: the whole data set, including the people who are left out of training.
         device: where to compute.
-        holdout_share: share of identities that training never sees.
+        holdout_share: the share of people who are left out of training.
         resume: continue from the newest checkpoint in `folder`.
-        group: the processes that train together; all of them see `folder`, the first one writes it.
-        compiled: let `torch.compile` make the kernels.
+        group: the processes that train together. All of them read `folder`, and the first one writes it.
+        compiled: speed up training with `torch.compile`.
         grace_images: number of initial training images during which mode collapse is ignored.
         start: trained weights that a new run begins with; a resumed one has its own.
     """

@@ -14,11 +14,11 @@ NOT_A_CURVE = ("step", "images_seen")
 
 
 class EventLog:
-    """Writes RUN/tensorboard; steps are images seen.
+    """Writes a run's `tensorboard` folder. TensorBoard's step is the number of training images seen so far.
 
     Args:
         run: the run folder.
-        images_seen: the step at which the run resumes. TensorBoard hides older events beyond it.
+        images_seen: the step at which the run resumes. TensorBoard hides earlier-written events beyond it.
     """
 
     def __init__(self, run: Path, *, images_seen: int = 0) -> None:
@@ -32,7 +32,7 @@ class EventLog:
         self._writer.flush()
 
     def write_grid(self, grid: NDArray[np.uint8], *, images_seen: int) -> None:
-        """Add one sample grid (H, W, 3)."""
+        """Log a grid of generated images, given as one RGB array (H, W, 3)."""
         self._writer.add_image("samples", grid, global_step=images_seen, dataformats="HWC")
         self._writer.flush()
 

@@ -51,7 +51,7 @@ class AlignedImages:
     image: Array
     reference: Array
     shared: Array
-    """A mask that is True where the image covers the reference."""
+    """A mask that is True at the pixels where `image` and `reference` overlap."""
 
 
 def resized(samples: Array, scale: float) -> Array:

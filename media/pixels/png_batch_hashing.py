@@ -1,4 +1,7 @@
-"""Decodes and hashes small PNG files in bulk, because one by one most of the time goes into starting the decoder."""
+"""Decodes and hashes small PNG files in bulk.
+
+If they are decoded one at a time, most of the time goes into starting the decoder.
+"""
 
 from __future__ import annotations
 

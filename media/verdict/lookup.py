@@ -54,13 +54,13 @@ class Candidate:
     distance: int | None = None
     """The Hamming distance between the perceptual hashes; None if the candidate was found only by the watermark."""
     threshold: int | None = None
-    """The largest `distance` that counts as a match."""
+    """The largest Hamming distance between the perceptual hashes that counts as a match."""
     change: str = ""
     """The edit that had to be undone for the perceptual hashes to match, such as `mirrored`."""
     height: int = 0
-    """The height of the registration's block, if a node found the candidate on its own chain; otherwise 0."""
+    """The height of the block that registered this image. It is set only if a node did the lookup, else 0."""
     recomputed: bool = False
-    """Whether the client computed `distance` from the registered file, instead of taking it from the node."""
+    """Whether the client checked the Hamming `distance` by hashing the registered file, or just trusted the node."""
     has_watermark: bool = False
     has_manifest: bool = False
     """Whether the checked image carries the C2PA manifest of this candidate's file."""
@@ -74,8 +74,8 @@ class Candidate:
     def is_confirmed(self) -> bool:
         """Whether the checked image is confirmed to be a copy of this candidate.
 
-        If some regions differ, it could be another image on the same backdrop, so the candidate's watermark
-        or manifest is required as well.
+        If some regions differ, the checked image could show something else on the same backdrop. It must then
+        also carry the candidate's watermark or C2PA manifest.
         """
         if self.outcome is ComparisonOutcome.CHANGED:
             return self.has_watermark or self.has_manifest
@@ -103,7 +103,10 @@ class Lookup:
     is in `match`.
     """
     match: Candidate | None = None
-    """The registered image that this one copies or resembles. None if it is registered itself or matches nothing."""
+    """The registered image that the checked image copies or resembles.
+
+    None if the checked image is itself registered, or matches nothing.
+    """
     watermark: Watermark | None = None
     named: Candidate | None = None
     """The registered image that the watermark refers to."""

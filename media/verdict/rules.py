@@ -57,9 +57,10 @@ HEADLINES: Final[Mapping[Finding, str]] = MappingProxyType(
 """The default headline for each finding, used when the deciding signal has none."""
 
 _NO_MARK: Final = frozenset({Finding.OTHERWISE, Finding.CANNOT_TELL})
-"""The verdicts that the file states another origin, or that the checks were inconclusive.
+"""The findings whose headline may be preceded by a warning, for example about a broken signature.
 
-Only these get a warning, such as that of a broken signature, put before their summary sentence.
+OTHERWISE means that the file states an origin other than AI. CANNOT_TELL means that the checks were
+inconclusive.
 """
 
 

@@ -41,9 +41,9 @@ ALGORITHM: Final = f"^({'|'.join(map(re.escape, ALGORITHMS))})$"
 BOUND: Final = "^(IQ[c-f][0-9A-Za-z+/]{43}|Mio[wx](M[DT][AE][wx]){22}M[AQ])(==)?$"
 """Regular expression, for the OpenAPI document, of the base64 values by which C2PA manifests can be searched.
 
-It matches a 256-bit ISCC image fingerprint, or a 68-bit TrustMark watermark of schema 2. The node itself is
-more lenient: it also accepts other TrustMark schemas, and an image fingerprint combined with other ISCC
-fingerprints.
+It matches two kinds of value. One is a 256-bit image fingerprint in the ISCC standard (ISO 24138). The other
+is a 68-bit payload of Adobe's TrustMark watermark, in its schema 2. The node itself is more lenient: it also
+accepts other TrustMark schemas, and an image fingerprint combined with other ISCC fingerprints.
 """
 JSON: Final = "application/json"
 OCTETS: Final = "application/octet-stream"

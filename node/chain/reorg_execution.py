@@ -51,7 +51,7 @@ class PlanExecution:
     stored: ReadBlock
     verified: VerifiedCache
     trees: RunTrees
-    """Cache of the Merkle trees over the index of registered images. Blocks commit to their roots."""
+    """Cache of the Merkle trees over the index of registered images. A block's state root commits to these trees."""
 
     def write(self, writer: Writer, plan: ReorgPlan) -> ExecutedPlan:
         """Disconnect and connect the blocks that `plan` lists, and return what was done.

@@ -41,7 +41,7 @@ class Template:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TemplateBase:
-    """The inputs for building a block: the parent's header context and state, and the network's parameters."""
+    """The inputs for building a block: the state after its parent, facts about its ancestors, and network parameters."""
 
     reader: StateReader
     """Reads the ledger state as it is after the parent block."""
@@ -51,7 +51,7 @@ class TemplateBase:
     versions: Container[int] = SUPPORTED_VERSIONS
     """Protocol versions that this node knows."""
     records: RunSource | None = None
-    """The index of the images registered up to the parent block, to which the new block may have to commit."""
+    """The index of the images registered up to the parent block, for computing the new block's state root."""
 
     def transition(self, producer: bytes | None = None) -> Transition:
         """Return a `Transition`, which applies the new block's statements to the ledger state one by one.
@@ -76,10 +76,10 @@ def build_template(
     now_ms: int,
     verified: VerifiedCache = NOTHING_VERIFIED,
 ) -> Template:
-    """Build the next block.
+    """Build the next block from the valid ones among `statements`.
 
     Raises:
-        RuleViolation: unauthorized-producer.
+        RuleViolation: the key `producer` is not allowed to mine blocks (unauthorized-producer).
         UpgradeNeeded: this node does not know the version that the block must have.
     """
     transition = base.transition(producer)

@@ -150,7 +150,7 @@ class NodeClient:
         trustmarks: TrustMarkReader | None = None,
         originals: Path | None = None,
     ) -> Compliance:
-        """Report which measures of the Code of Practice a batch meets; see `AsyncNodeClient.compliance`."""
+        """Check a batch against the EU's Code of Practice on marking AI content; see `AsyncNodeClient.compliance`."""
         return self._run(
             self._client.compliance(
                 batch,
@@ -278,7 +278,7 @@ class NodeClient:
         return self._run(self._client.save_images(subject, folder, key=key))
 
     def events(self, *, statement: bytes | None = None) -> Iterator[Event]:
-        """Yield the node's events, such as new tips and receipts, indefinitely; see `AsyncNodeClient.events`."""
+        """Yield events, such as new blocks and changes in a statement's status, forever; see `AsyncNodeClient.events`."""
         yield from self._iterate(self._client.events(statement=statement))
 
     def _iterate(self, items: AsyncGenerator[ResultT, None]) -> Iterator[ResultT]:

@@ -49,10 +49,13 @@ NOT_CHECKED: Final = (Table.PEERS, Table.BANS)
 
 
 def verify_store(folder: Path, level: Level, progress: Progress = silent) -> VerifyReport:
-    """Check the store in `folder` up to `level`.
+    """Check the store in `folder` for damage. `level` says how thorough the check is.
 
-    Raises StoreLocked if a node is using it, StoreDamage or StoreCorrupt at the first damage, StoreSchema,
-    and MaintenanceRefused if there is no store or the level needs bodies that were pruned.
+    Raises:
+        StoreLocked: a node is using the store.
+        StoreDamage, StoreCorrupt: damage was found. The check stops at the first.
+        StoreSchema: this software cannot read the store's format version.
+        MaintenanceRefused: there is no store, or `level` needs block bodies that were pruned.
     """
     report = VerifyReport(level=level)
     with exclusive_access(folder):

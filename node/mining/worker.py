@@ -106,8 +106,7 @@ class Worker:
     def __init__(self, jobs: int, reports: int, backend: MiningBackend = MiningBackend.HASHLIB) -> None:
         """Set up a worker that reads jobs from the file descriptor `jobs` and writes results to `reports`.
 
-        It first searches with `hashlib`. The faster `backend` is compiled only once it has searched for a
-        while.
+        The worker first searches with `hashlib`, and compiles the faster `backend` only after a while.
         """
         self._backend = backend
         self._searched_ns = 0

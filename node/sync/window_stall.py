@@ -42,9 +42,10 @@ class WindowStall:
         self.timeout = limits.window_timeout
 
     def on_body(self) -> None:
-        """Record that a block body has arrived, which halves the time that a slow peer may hold up the download.
+        """Record that a block body has arrived, and halve the time for which a slow peer may hold up the download.
 
-        The time never falls below its initial value.
+        Each stall doubles that time, so this undoes one doubling. The time never falls below its initial
+        value.
         """
         self.timeout = max(self._limits.window_timeout, self.timeout / 2)
 

@@ -25,16 +25,18 @@ from .step import records_of
 
 
 class PrivateAdaptingTrainer(AdaptingTrainer):
-    """An `AdaptingTrainer` whose generator learns from noisy sums only.
+    """An `AdaptingTrainer` whose generator sees only noisy sums of the real faces' features.
 
     Args:
-        config: the run's configuration. Without a noise multiplier, the smallest that meets the budget is filled in.
-        faces: the training images with their people.
+        config: the run's configuration. If it sets no noise multiplier, the smallest one that meets the
+            privacy budget is used.
+        faces: the training images, and which person each one shows.
         device: where to compute.
         secret: the source of the noise; None for a run that is over.
 
     Raises:
-        PrivacyError: δ is too large, people are unnamed, or the given noise exceeds the budget.
+        PrivacyError: δ is too large, the people are not identified, or the configured noise is too weak for
+            the privacy budget.
     """
 
     def __init__(
@@ -71,7 +73,7 @@ class PrivateAdaptingTrainer(AdaptingTrainer):
         return sums + noise * self.config.privacy.noise_multiplier * SENSITIVITY
 
     def privacy_facts(self) -> dict[str, object]:
-        """Return the privacy parameters and the ε of the noisy sums, for the training record."""
+        """Return the privacy settings and the privacy loss ε that the run incurs, for its provenance record."""
         privacy = self.config.privacy
         return {
             "privacy": f"feature moments with noise, per {privacy.unit}",

@@ -42,7 +42,7 @@ class Upload:
     look: bytes | None
     """The image's perceptual hash; None if the file was not decoded."""
     readings: tuple[QueryHash, ...] = ()
-    """Perceptual hashes of the mirrored, rotated and trimmed image."""
+    """Perceptual hashes of variants of the image: mirrored, rotated or trimmed."""
     width: int = 0
     height: int = 0
     rejected: str = ""
@@ -91,7 +91,9 @@ async def post_detect(request: web.Request) -> web.Response:
 async def check_upload(
     context: ApiContext, data: bytes, *, preview: Callable[[Pixels], str] | None = None
 ) -> CheckedUpload:
-    """Check an image against this node's chain. `preview` renders the thumbnail for `Upload.preview`.
+    """Check whether an uploaded image is marked as AI-generated, or registered on this node's chain.
+
+    `preview`, if given, is called to make a thumbnail of the image for the result.
 
     Raises:
         ApiProblem: 400 if the file cannot be read, 503 if too many uploads are queued.

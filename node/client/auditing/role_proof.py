@@ -29,7 +29,7 @@ class JudgedRole:
     held: bool
     network_trusted: bool
     vouched: bool = True
-    """False if the proof's block had to be among the auditor's own verified headers, and is not."""
+    """False if the proof's block is missing from the auditor's own headers, and `must_vouch` asked for that check."""
 
 
 async def role_file(node: NodeApi, role: str, key: bytes) -> RoleFile:
@@ -60,8 +60,9 @@ def fetch_with_headers(
 ) -> tuple[RoleFile, LightClient | None]:
     """Fetch a proof of when `key` held a role, together with the block headers against which to check it.
 
-    The headers are those in the auditor's trust store (`keeper`), after the node's new ones were added. They
-    are None if there is no trust store, or if the node is on another network.
+    `keeper` is the auditor's trust store, its local copy of verified headers. It is first brought up to date
+    from the node, and its headers are returned. They are None if there is no trust store, or if the node is
+    on another network.
     """
     from ....consensus.params import Genesis
 
@@ -76,7 +77,7 @@ def fetch_with_headers(
 
 
 def read_role_file(path: Path) -> RoleFile | None:
-    """Read a role file; None when the file is something else. Raises DecodeError when it is malformed."""
+    """Read a saved proof of a key's role. Return None for another kind of file, and raise DecodeError if malformed."""
     from ....consensus.audit.role_and_header_files import MAX_ROLE_FILE_BYTES, ROLE_MAGIC, RoleFile
 
     with path.open("rb") as file:
@@ -127,7 +128,11 @@ def judge_role(
 def verify_role_proof(
     path: Path, *, height: int | None, trusted: bytes | None, headers: Path | None, keeper: TrustStore | None
 ) -> JudgedRole:
-    """Verify a role proof without a node, against a headers file or else the headers in the trust store."""
+    """Verify a saved proof of a key's role, without a node.
+
+    The proof is checked against the block headers in the file `headers`. Without that file, the headers that
+    the auditor has saved in its trust store (`keeper`) are used.
+    """
     from ....consensus.base.errors import DecodeError
     from ....consensus.params import Genesis
 
