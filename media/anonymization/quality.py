@@ -77,7 +77,7 @@ def _has_skin_colour(crop: Array) -> bool:
 def _is_upright_face(crop: Array, network: Network) -> bool:
     """Return whether the network finds a face whose eyes and mouth are where an aligned crop has them."""
     crop = cv2.convertScaleAbs(crop, alpha=max(1.0, 110 / (crop[_SKIN].mean() + 1)))  # brighten a dark face
-    rows = network(cv2.copyMakeBorder(crop, *4 * [_BORDER], cv2.BORDER_REPLICATE))
+    rows = network(cv2.copyMakeBorder(crop, _BORDER, _BORDER, _BORDER, _BORDER, cv2.BORDER_REPLICATE))
     misses = rows[:, 4:14:2] + 1j * rows[:, 5:14:2] - (_BORDER + MARGIN) * (1 + 1j) - LANDMARKS
     eyes, mouth = np.abs(misses[:, :2].mean(axis=1)), np.abs(misses[:, 3:].mean(axis=1))
     return bool(((rows[:, 14] >= CONFIDENCE_MIN) & (np.maximum(eyes, mouth) <= SHIFT_MAX)).any())

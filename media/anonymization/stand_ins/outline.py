@@ -50,7 +50,9 @@ def sample(crop: Array, points: Array) -> Array:
 
 def towards(outline: Array, points: Array) -> Array:
     """Return the value of an outline in the direction of each point."""
-    return np.interp(np.angle(points - CENTRE), (*ANGLES, np.pi), (*outline, outline[0])).astype(np.float32)
+    return np.asarray(
+        np.interp(np.angle(points - CENTRE), (*ANGLES, np.pi), (*outline, outline[0])), np.float32
+    )
 
 
 def depth_in(outline: Array, points: Array) -> Array:
