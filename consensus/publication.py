@@ -94,7 +94,8 @@ class Erasure:
     def payload(self) -> Cancel:
         """Return the payload of a statement that puts this request to delete image files on the chain.
 
-        It is a ``cancel`` payload, which has no effect of its own, with the request as its note.
+        The request is written in the free-text note of a ``cancel`` payload. That kind is used because it
+        does nothing except use up one of its author's sequence numbers.
         """
         from .payloads import Cancel  # noqa: PLC0415 - every command loads this module, and few need the encoding
 

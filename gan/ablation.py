@@ -1,7 +1,8 @@
-"""Run the ablation that the paper only describes: self-attention, label smoothing and the clustering's feature space.
+"""Measure the effect of self-attention, label smoothing and the feature space that is used for clustering.
 
-Each variant is trained several times with different seeds. A difference between variants that is not clearly larger than the
-spread between the seeds of one variant is no effect, and on a small budget few are.
+The PPSA-GAN paper only describes this ablation study. Here each variant is trained several times with
+different seeds. A difference between variants counts only if it is clearly larger than the spread between the
+seeds of one variant. With short training runs, few differences are that large.
 """
 
 from __future__ import annotations
@@ -78,8 +79,8 @@ class ClusterRow:
     agreement: float
     """How well this clustering agrees with a reference clustering, as an adjusted Rand index (1 is identical).
 
-    The reference is computed on the pixels' principal components. Even a second clustering of those scores
-    below 1, because k-means finds other clusters from another start.
+    The reference is computed on the pixels' principal components. Even a second run on the same components
+    gives less than 1, because k-means finds other clusters from another random start.
     """
 
     def to_json(self) -> dict[str, object]:
@@ -94,7 +95,7 @@ class ClusterRow:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AblationOptions:
-    """The size of an ablation study."""
+    """The settings of an ablation study: the length and number of training runs, and how they are evaluated."""
 
     images: int
     """Number of images shown in each training run."""

@@ -19,7 +19,10 @@ SCORE_NAMES = ("d_real", "d_fake", "penalty")
 
 
 def loss_curves(stats: Sequence[Mapping[str, float]], path: Path) -> None:
-    """Plot losses and scores over images seen, from the rows of `stats.jsonl`."""
+    """Plot the losses, and the discriminator's scores and penalty, against the number of training images seen.
+
+    `stats` are the rows of a run's `stats.jsonl`.
+    """
     figure, (upper, lower) = _figure(2)
     seen = [row["images_seen"] for row in stats]
     for axes, names in ((upper, LOSS_NAMES), (lower, SCORE_NAMES)):

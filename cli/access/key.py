@@ -138,7 +138,8 @@ def export(
 ) -> None:
     """Copy a key to an encrypted file (PKCS#8 PEM, mode 0600).
 
-    The copy keeps the key's passphrase unless a new one is asked for. A key without one gets a new one.
+    The copy keeps the key's passphrase unless you choose a new one. If the key is not encrypted, you must
+    choose a passphrase for the copy.
     """
     from ...node.keys.keystore import Keystore, inspect_key_file, write_key_file
 

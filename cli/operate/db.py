@@ -141,8 +141,9 @@ def stats(*, data_dir: DataDir, as_json: bool) -> None:
 def backup(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
     """Back up a data directory, also while its node runs.
 
-    The backup holds the store as of one moment, images, hidden images, tokens, settings, the outbox and votes, but no
-    private keys. It lists what it took and what it left out.
+    The backup contains a consistent copy of the store, the image files, the list of hidden images, tokens,
+    settings, the outbox and the record of your checkpoint votes. It contains no private keys. The command
+    lists what it copied and what it left out.
     """
     from ...node.maintenance.backups.backup import back_up
     from ...node.maintenance.unique_reader_pid import take_free_id
@@ -184,8 +185,9 @@ def _emit_copy(content: dict[str, object], done: Backup, *, others: str, as_json
 def restore(*, backup: Path, replace: bool, data_dir: DataDir, as_json: bool) -> None:
     """Restore BACKUP, a folder from `db backup`, into the data directory. The node must be stopped.
 
-    Missing images and hidden images are added. Settings, tokens, the outbox and votes are restored only if
-    the data directory has none, since the present ones are newer.
+    Missing image files are added, and images that were hidden at the time of the backup are hidden again.
+    Settings, tokens, the outbox and the record of your checkpoint votes are restored only if the data
+    directory has none, since the present ones are newer.
     """
     from ...node.maintenance.backups.restore import restore as put_back
 
@@ -216,8 +218,8 @@ def rollback(
     """Remove the newest blocks, and return their statements to the mempool.
 
     Without --refuse, the node fetches and checks these blocks again when it starts. With --refuse it never
-    accepts the first of them again. That block's role proposals, approvals and upgrade requests are then
-    dropped, so that the next block does not repeat them.
+    accepts the oldest removed block again. The administrators' decisions in that block (proposals to change
+    roles, approvals and upgrade requests) are then dropped, so that the next block does not repeat them.
     """
     from ...node.maintenance.rollback import roll_back
     from ..common.hexadecimal import read_hash
@@ -273,10 +275,10 @@ def reindex(*, data_dir: DataDir, as_json: bool) -> None:
 @data_dir_option
 @json_option
 def prune(*, keep: int, compact: bool, data_dir: DataDir, as_json: bool) -> None:
-    """Delete the records of old batches to save disk space.
+    """Delete the per-image records of old batches to save disk space.
 
     Headers, state, indexes and signed statements stay. The node can no longer serve the pruned blocks, make
-    proofs from them, or follow a reorganisation that begins below them.
+    proofs from them, or switch to a branch that would replace them.
     """
     from ...node.maintenance.prune import prune as drop
     from ...node.settings.config import NodeConfig
@@ -305,7 +307,10 @@ def snapshot() -> None:
 @data_dir_option
 @json_option
 def export_command(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
-    """Write headers, state and bodies up to the tip, also while a node runs."""
+    """Write the chain to a snapshot file, also while a node runs.
+
+    The file contains the headers, the state and the block bodies up to the tip.
+    """
     from ...node.maintenance.snapshot import export_snapshot
     from ...node.maintenance.unique_reader_pid import take_free_id
 
@@ -341,7 +346,8 @@ def export_command(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
 def import_command(*, file: Path, expect: str, data_dir: DataDir, as_json: bool) -> None:
     """Create the store of a new node from a snapshot.
 
-    The snapshot's work, block signatures and state are checked against HASH.
+    The snapshot must end at the block whose hash you give with --expect. Its proof of work, block signatures
+    and state are checked.
     """
     from ...node.maintenance.snapshot import import_snapshot
     from ...node.settings.genesis_file import read_genesis

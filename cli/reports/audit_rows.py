@@ -40,9 +40,9 @@ _SEVERITY: Final = {
     ExitCode.FAILED: 5,
 }
 _INCONCLUSIVE_SEVERITY: Final = 3
-"""The rank of an inconclusive audit when the worst result among many images is chosen for the exit code.
+"""The severity of an inconclusive audit, and of any other exit code that has no severity of its own.
 
-It applies to every exit code that has no rank of its own. Higher is worse.
+A command that audits many images exits with the code whose severity is highest.
 """
 
 

@@ -379,9 +379,10 @@ class _EvidenceChecks:
         return Status.PASSED, f"related statements: {len(known)}"
 
     def _check_counts(self) -> None:
-        """Check that the evidence hides no withdrawal of the image, by comparing it with the count in the chain state.
+        """Check that the evidence does not leave out withdrawals of the image.
 
-        That count exists since protocol version 2.
+        Since protocol version 2, the chain state counts the keys that have withdrawn each image. The evidence
+        must show that many withdrawals, up to `WITHDRAWALS_SHOWN_MAX`.
         """
         counts, version = self.evidence.counts, self.evidence.anchor.header.version
         is_counted = has_v2_rules(version)

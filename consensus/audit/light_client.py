@@ -80,7 +80,7 @@ class LightNode(HeaderNode):
     __slots__ = ("encoded",)
 
     def __init__(self, header: Header, parent: HeaderNode | None, *, chainwork: int) -> None:
-        """Create the node for a header that the caller has checked."""
+        """Create the entry in the tree of headers for a header that the caller has checked."""
         super().__init__(
             block_hash=header.hash,
             height=header.height,
@@ -105,8 +105,8 @@ class TrustedStart:
     ancestors: tuple[Header, ...]
     """The headers just before the block at which the light client starts, oldest first.
 
-    They are needed to validate the next headers, for example to compute the median time. Their number is one
-    less than `context_headers` returns, or fewer near the start of the chain.
+    They are needed to validate the next headers, for example to compute the median time. There are
+    ``context_headers(params) - 1`` of them, or fewer near the start of the chain.
     """
     sub_roots: tuple[bytes, ...]
     """The six Merkle roots (of roles, block hashes and so on) that are hashed into the trusted block's state root."""

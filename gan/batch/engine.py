@@ -1,6 +1,7 @@
-"""Engines render, filter and encode a batch's images. Those here run locally; `ray_engine` uses a cluster.
+"""Defines the engines that render, filter and encode a batch's images on this machine.
 
-All engines work on the same index-aligned micro-batches, with one thread each, so they give the same bytes.
+`ray_engine` does the same on a cluster. Every engine divides the images by index into the same fixed-size
+groups (micro-batches), and computes each group on one thread. All engines therefore give the same bytes.
 Steps that need all images at once, such as removing duplicates and clustering, are in `produce`.
 """
 
@@ -25,7 +26,7 @@ OnDone = Callable[[int], object]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Candidates:
-    """One micro-batch of generated images, and which of them are unlike enough to real faces to be released.
+    """One micro-batch of generated images, and which of them differ enough from real faces to be released.
 
     A micro-batch is a fixed-size group of images that the generator computes in one call. `block` is its
     number.
@@ -35,7 +36,7 @@ class Candidates:
     images: Pixels
     """The rendered images, with shape (micro-batch size, H, W, 3)."""
     accepted: NDArray[np.bool_]
-    """One flag per image: true if it passed the release filter."""
+    """One flag per image: false if the image was rejected for resembling a training face."""
 
 
 class Engine(Protocol):
@@ -99,7 +100,11 @@ class MarkingEngine:
 
 
 def apply_release_filter(release_filter: ReleaseFilter | None, images: Pixels) -> NDArray[np.bool_]:
-    """Return which of the images (N, H, W, 3) pass the release filter. The result does not depend on the core count."""
+    """Return a mask that is true for each of the images (N, H, W, 3) that may be released.
+
+    `release_filter` rejects images that resemble a training face. If it is None, all images pass. The result
+    does not depend on the number of CPU cores.
+    """
     if release_filter is None:
         return np.ones(len(images), dtype=np.bool_)
     with threadpool_limits(limits=1):  # sums split by thread would differ in the last bits

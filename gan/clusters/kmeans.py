@@ -1,7 +1,8 @@
-"""Mini-batch k-means over points that need not fit into memory, and a criterion for the number of clusters.
+"""Run k-means on points that need not fit into memory, and choose the number of clusters.
 
-scikit-learn's `MiniBatchKMeans.partial_fit` over a shuffle of the points, or faiss on a sample of them. Callers limit the
-threads, since sums that are split by thread differ in their last bits.
+One backend feeds the shuffled points to scikit-learn's `MiniBatchKMeans.partial_fit`. The other runs faiss on
+a sample of the points. Callers must limit the number of threads to get reproducible results, because the last
+bits of a sum depend on how it is split between threads.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ from numpy.typing import NDArray
 from .datasets import Pixels
 
 DEFAULT_RMS_LEVELS = 4.0
-"""Root mean square difference, in grey levels of 255, up to which two images count as one."""
+"""Two images are duplicates if their root mean square pixel difference, on a scale of 0 to 255, is at most this."""
 POOLED_SIDE = 2
 BLOCK = 512
 ROUNDING = 1e-5

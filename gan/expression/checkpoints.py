@@ -74,7 +74,9 @@ def save_classifier(
 
 
 def load_classifier(path: Path | None) -> LoadedClassifier:
-    """Load a classifier from a file or run folder, in float32 on the CPU. None loads the embedded one.
+    """Load a classifier from a file or run folder, in float32 on the CPU.
+
+    If `path` is None, the built-in classifier is loaded.
 
     Raises:
         CheckpointError: the file is missing, damaged, or of another format.

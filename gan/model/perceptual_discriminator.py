@@ -42,12 +42,13 @@ class PerceptualDiscriminator(nn.Module):
 
 
 class FrozenFeatures(nn.Module):
-    """A frozen EfficientNet-Lite1 that returns the feature maps of its stages, for images of a fixed side.
+    """A frozen EfficientNet-Lite1 that returns the feature maps of its stages, for images resized to `side` pixels.
 
-    Evaluation uses EfficientNet-Lite0, which has different weights.
+    The generator's quality is measured with EfficientNet-Lite0 instead, so training and evaluation share no
+    weights.
 
     Raises:
-        MissingPackageError: its code or weights are not installed.
+        MissingPackageError: the network's code or weights are not installed.
     """
 
     def __init__(self, side: int) -> None:
@@ -58,7 +59,10 @@ class FrozenFeatures(nn.Module):
         self.stem = fused(parts["_conv_stem"], parts["_bn0"])
         stages: list[list[nn.Module]] = []
         self.channels: list[int] = []
-        """Number of output channels of each stage. The stages have a quarter of the side, an eighth, and so on."""
+        """Number of output channels of each stage.
+
+        The first stage's feature maps are a quarter as wide as the input. Each later stage halves the width.
+        """
         for block in parts["_blocks"].children():
             convolutions = fuse_block(block)
             if not stages or (convolutions[DEPTHWISE].stride[0] > 1 and len(stages[0]) > 1):

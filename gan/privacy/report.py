@@ -1,7 +1,9 @@
-"""The privacy report of a run: what is guaranteed, what attacks find, and what the release filter does.
+"""Report what a trained generator reveals about its training faces.
 
-Appends a `privacy` record of aggregates to the run's `stage.json`. The figures are measured on the training
-faces without noise, so they lie outside of a differential privacy guarantee (docs/privacy.md).
+The report covers the differential privacy guarantee, the results of attacks, and the release filter, which
+rejects generated images that resemble a training face. Its summary statistics are appended to the run's
+`stage.json` as a `privacy` record. They are computed from the training faces with no noise added, so a
+differential privacy guarantee does not cover them (docs/privacy.md).
 """
 
 from __future__ import annotations
@@ -46,7 +48,10 @@ NO_GUARANTEE = "no differential privacy"
 DEFAULT_GENERATED = 2_000
 DEFAULT_PROBES = 3_000
 PLANTED = 200
-"""Number of training faces, each plain and mirrored, that are fed to the release filter to test that it rejects them."""
+"""Number of training faces used to test the release filter, which should reject images that resemble them.
+
+Each face is tested twice: unchanged and mirrored.
+"""
 
 STATED = ("dp_epsilon", "dp_delta", "dp_unit", DRAWS, NOT_COVERED)
 """The details of the privacy guarantee that are copied from a run's training record into its privacy report.
@@ -66,7 +71,7 @@ class ReportOptions:
     """Number of training images, and of held-out images, on which the attacks are run."""
     false_match_rate: float = DEFAULT_FALSE_MATCH_RATE
     verifier: bool = True
-    """Whether to run face recognition on generated faces. This has to embed every training face."""
+    """Whether to run face recognition on generated faces. This needs an embedding of every training face."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,7 +81,11 @@ class PrivacyReport:
     guarantee: Mapping[str, str]
     attacks: tuple[Attack, ...]
     measured: Mapping[str, object]
-    """Statistics on nearest training faces, the release filter, the face verifier and duplicates."""
+    """Statistics on the generated faces, by name.
+
+    They cover the distance to the nearest training faces, the filter that rejects lookalikes of training
+    faces, matches found by face recognition, and duplicates.
+    """
     missing: tuple[str, ...]
     """One line for each measurement that was skipped, with the reason."""
     sheet: Path

@@ -183,7 +183,7 @@ class ChecklistStatus:
 
     item: ChecklistItem
     state: str
-    """One of `here`, `not measured` and `cannot be answered`."""
+    """`here` if the report shows this result, `not measured` if its data is missing, or else `cannot be answered`."""
     how: str
     """The command that produces the missing data if the state is `not measured`."""
 

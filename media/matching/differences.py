@@ -99,7 +99,7 @@ def find_differences(overlay: AlignedImages) -> Differences:
 
 
 class _Area:
-    """Local statistics that count only the pixels of a mask."""
+    """Computes the mean and variance around each pixel of an image, counting only the pixels inside a mask."""
 
     def __init__(self, mask: Array) -> None:
         self.mask = mask

@@ -121,7 +121,7 @@ def image_of(channels: Samples) -> Image.Image:
 
 
 def encoded(image: Image.Image, decoder: str, **options: Any) -> bytes:
-    """Encode an image with Pillow in the format `decoder`, and return the file's bytes."""
+    """Encode an image and return the file's bytes. `decoder` is Pillow's name for the format, such as "PNG"."""
     file = io.BytesIO()
     image.save(file, decoder, **options)
     return file.getvalue()
@@ -148,8 +148,8 @@ def choose_quality(
 ) -> tuple[int, tuple[str, ...]]:
     """Choose the WebP or AVIF quality at which `encode` gives about `size` bytes, and return (quality, notes).
 
-    These formats do not state their quality, so it is estimated from the original's size. It is raised if the
-    pixel edit would not survive it, and `notes` then tells the user so.
+    These formats do not state their quality, so it is estimated from `size`, the size of the original. If the
+    pixel edit would not survive at that quality, a higher one is chosen, and `notes` tells the user so.
     """
     encode = cache(encode)
     at = min(bisect_left(QUALITIES, size, key=lambda quality: len(encode(quality))), len(QUALITIES) - 1)

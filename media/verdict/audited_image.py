@@ -62,7 +62,11 @@ class AuditedImage:
         return (QueryHash(change=QueryTransform.NONE, look=self.look),) if is_distinctive(self.look) else ()
 
     def read_watermark(self, trustmarks: TrustMarkReader | None = None) -> Watermark | None:
-        """Return facechain's watermark or, if `trustmarks` is given, a TrustMark. Slow: call it in a thread."""
+        """Return the watermark in the image's pixels, or None if none is found. This is slow, so call it in a thread.
+
+        facechain's own watermark is tried first. If `trustmarks` is given, Adobe's TrustMark watermark is
+        tried next.
+        """
         from ..watermark.reading import read, read_in_file
         from .lookup import Watermark
 

@@ -10,7 +10,10 @@ from .high_pass import LumaPlane
 
 FLAT_UP_TO: Final = 0.3
 TEXTURED_FROM: Final = 1.2
-"""Regions whose pixels differ from their neighbours by this many levels count as textured. Rounding alone gives 0.25."""
+"""A region is textured if its pixels differ from their neighbours by this much on average, on a scale of 0 to 255.
+
+For comparison, rounding a smooth image to 8 bits causes a difference of 0.25.
+"""
 
 REACH: Final = 3
 """Flat regions are dilated by this many pixels, so that they extend up to the line or edge that bounds them."""

@@ -61,10 +61,10 @@ It is large enough for one statement.
 """
 
 INLINE_STATEMENTS_MAX: Final = 4
-"""Block size, in statements, up to which the next block to mine is assembled on the event loop itself.
+"""If a network's blocks hold at most this many statements, the next block to mine is built on the event loop.
 
-This applies only when building on a block that was just mined. If a network allows no larger blocks, handing
-the work to the writer thread would take as long as doing it.
+For such small blocks, handing the work to the writer thread would take as long as doing it. This applies only
+when building on a block that was just mined.
 """
 
 _log = logging.getLogger(__name__)
@@ -350,8 +350,9 @@ class ChainRunner:
     async def relay(self, statements: Sequence[Statement]) -> list[Relayed]:
         """Add statements from peers to the mempool. Return each with its rejection, or with None if accepted.
 
-        Statements that were already in the mempool are omitted. One whose dependency is missing is kept as an
-        orphan, and appears again in the result of the call that brings the dependency.
+        Statements that were already in the mempool are omitted. A statement that needs another one which has
+        not arrived yet is set aside as an orphan. The later call that delivers the missing statement retries
+        the orphan, and includes it in its own result.
         """
         return await self._shielded(self._relay(statements))
 
@@ -382,9 +383,10 @@ class ChainRunner:
                 self.note_trouble(error)
 
     async def take_votes(self, statements: Sequence[Statement]) -> list[Statement]:
-        """Count checkpoint votes that the mempool rejected because they belong to another branch.
+        """Count administrators' votes to make a block final (a checkpoint), when that block is on another branch.
 
-        Switches to that branch if the votes reach a quorum. Returns the votes that were new.
+        The mempool rejects such votes. If enough administrators have voted, the node switches to that branch.
+        Returns the votes that were new.
         """
         if not votes_among(statements):
             return []

@@ -1,6 +1,7 @@
 """Builds the home page's list of blocks, collapsing each run of quiet blocks into one row.
 
-A block is quiet if it is empty or contains only checkpoint votes.
+A block is quiet if it is empty or contains only checkpoint votes, with which administrators declare an
+earlier block final.
 """
 
 from __future__ import annotations

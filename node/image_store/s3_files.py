@@ -25,11 +25,14 @@ class BucketFiles:
     """Image files in an S3 bucket. Only `get`, `write` and `maintain` use the network and raise StorageUnavailable."""
 
     def __init__(self, url: str, index: Path) -> None:
-        """`index` is the path of the local index. It and the bucket are opened on first use."""
+        """`index` is the path of the local list of the bucket's contents. Both are opened on first use."""
         self.bucket = S3Bucket(url)
         self.index = BucketIndex(index, self.bucket.url)
         self._locks = [threading.Lock() for _ in range(256)]
-        """Locks that keep a file from being written and deleted at the same time. Its hash's first byte picks one."""
+        """Locks that keep a file from being written and deleted at the same time.
+
+        The first byte of the file's hash selects the lock.
+        """
         self._next_page: str | None = None
 
     def __contains__(self, digest: bytes) -> bool:

@@ -56,7 +56,7 @@ def write_header_and_body(writer: Writer, block: Block) -> None:
 
 
 def write_header(writer: Writer, sealed: SealedHeader) -> None:
-    """Store a header without its body. A stored descendant needs it to be linked to the chain after a restart."""
+    """Store a header without its body, so that its stored descendants still link to the chain after a restart."""
     writer.put(Table.HEADERS, sealed.hash, sealed.encode() + bytes([0]))
 
 

@@ -1,7 +1,7 @@
-"""Reads administrators' checkpoint votes, and changes of the quorum, from the active chain.
+"""Reads from the active chain the votes with which administrators declare a block final (a checkpoint).
 
-The votes for a block are in the blocks above it. Undo data shows which of those contain any, so few bodies
-are read.
+It also reads changes of the quorum, the number of administrators who must agree. The votes for a block are
+recorded in later blocks. A block's undo data shows whether it contains votes, so few bodies have to be read.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
-"""Searches many perceptual hashes exactly by Hamming distance, while reading only a few percent of them.
+"""Finds all perceptual hashes within a Hamming distance of a query, while reading only a few percent of them.
 
 This is multi-index hashing (Norouzi, Punjani and Fleet, "Fast Search in Hamming Space with Multi-Index
-Hashing", 2012). Each hash is cut into 12 keys, with a table for each. Two hashes that differ in at most 48
-bits differ in at most 4 bits of some key, so probing the buckets around each key misses nothing.
+Hashing", 2012). Each hash is cut into 12 pieces, and each piece is the key in one look-up table. If two
+hashes differ in at most 48 bits, then one of their pieces differs in at most 4 bits. Looking up every key
+within 4 bits of the query's pieces therefore misses nothing.
 """
 
 from __future__ import annotations

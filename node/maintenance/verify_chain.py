@@ -220,7 +220,7 @@ def _check_signature(job: VerifyContext, author: bytes, signature: bytes, statem
 def _check_checkpoint(job: VerifyContext, named: set[int]) -> None:
     """Check the stored height of the highest checkpoint that was ever in force.
 
-    It must be at least that of the ledger state's current checkpoint, and at most that of the tip.
+    That height must lie between the ledger state's current checkpoint and the tip, inclusive.
     """
     value = job.reader.get(Table.META, CHECKPOINT_KEY)
     stored = 0 if value is None else int.from_bytes(value, "big")

@@ -132,7 +132,7 @@ class PeerSnapshot:
 def take_peer_snapshot(
     book: AddressBook, bans: BanList, now_ms: int, anchors: tuple[Endpoint, ...] = ()
 ) -> PeerSnapshot:
-    """Drop expired bans and worthless addresses, then return a snapshot of the address book and bans."""
+    """Drop expired bans and stale or unreachable addresses, then return a snapshot of the address book and bans."""
     book.drop_terrible(now_ms)
     return PeerSnapshot(
         secret=book.secret, entries=book.to_store(), bans=bans.active(now_ms), anchors=anchors

@@ -39,8 +39,8 @@ REGISTRATIONS_MAX: Final = 16
 class _BatchFacts:
     """What is known about a batch for deciding whether its images are withdrawn or disputed.
 
-    `facts` apply to all its images. `withdrawals` is keyed by an image's index, or by None for the whole
-    batch.
+    `facts` has what concerns all its images alike, such as the status of its author's key. `withdrawals` is
+    keyed by an image's index, or by None for the whole batch.
     """
 
     id: bytes
@@ -55,7 +55,7 @@ class RevocationReader:
     """
 
     def __init__(self, chain: ChainReader, state: StateView) -> None:
-        """The reader of `chain` must stay open. `state` is the state at its tip."""
+        """`state` is the state at the tip of `chain`. The store snapshot that `chain` reads must stay open."""
         self._chain = chain
         self._state = state
         self._mentions = RelatedStatements(chain)
@@ -104,7 +104,8 @@ class RevocationReader:
     def of_statement(self, statement: bytes, *, at_hand: Statement | None = None) -> tuple[Reason, ...]:
         """Return the reasons why a batch or stage is revoked. Other kinds of statement have none.
 
-        `at_hand` is the statement, if the caller has already read it. A batch's payload is not needed.
+        `statement` is the id. If the caller has already read the statement, passing it as `at_hand` saves a
+        read. For a batch, `at_hand` may lack the payload, because only its header is used.
         """
         entry = self._state.stage(statement)
         if entry is None:
@@ -151,9 +152,10 @@ class RevocationReader:
         )
 
     def _stages(self, named: tuple[bytes, ...], model: bytes) -> tuple[StageFact, ...]:
-        """Return revocation facts about the provenance stages (such as training) with the ids `named`.
+        """Return what decides whether the provenance stages (such as training) with the ids `named` are withdrawn.
 
-        The facts also cover those stages' direct and indirect inputs, and the measurements of `model`.
+        The result also covers the earlier stages that they build on, directly or indirectly, and the stages
+        that evaluate the generator `model`.
         """
         if (named, model) not in self._stage_facts:
             found = self._inputs(named)

@@ -130,7 +130,7 @@ def clock_view(trouble: ClockTrouble | None) -> JsonObject:
 
 
 def reorg_view(watch: ReorgWatch) -> JsonObject:
-    """Return the JSON for the reorganisation counts since the node started, and the latest alarm."""
+    """Return the JSON for the number and depth of reorganisations since the node started, and the latest alarm."""
     alarm = watch.alarm
     return {**asdict(watch.counts), "alarm": None if alarm is None else alarm_view(alarm)}
 

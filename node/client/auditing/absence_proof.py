@@ -43,10 +43,10 @@ def judge_absence_file(
     headers: LightClient | None = None,
     keeper: TrustStore | None = None,
 ) -> JudgedAbsence:
-    """Verify the proof file `data`, which claims that no image with this pixel hash is registered.
+    """Verify a proof that no image with this pixel hash is registered, and return the verdict.
 
-    The proof is checked against the block headers in `headers` or, by default, those that the trust store
-    `keeper` saved from earlier audits. Raise DecodeError if the file is malformed.
+    `data` is the proof file. It is checked against the block headers in `headers`. The default is the headers
+    that `keeper`, the trust store, saved during earlier audits. Raise DecodeError if the file is malformed.
     """
     from dataclasses import replace
 

@@ -11,7 +11,10 @@ PENDING: Final = "pending"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MarkedImage:
-    """A marked image file, whose registration is queued on disk and is delivered in the background."""
+    """An image file that has been marked with a C2PA manifest and, if requested, a watermark.
+
+    Its registration is queued on disk, and is sent to a node in the background.
+    """
 
     data: bytes = field(repr=False)
     """The bytes of the marked image file. Pass them on unchanged: re-encoding removes the C2PA manifest."""
@@ -35,7 +38,11 @@ class ImageReceipt:
 
     handle: str
     level: str = PENDING
-    """The progress, in order: `pending`, `queued`, `relayed`, `sealed` (in a block) or `confirmed`."""
+    """How far the registration has got.
+
+    The levels are, in order: `pending` (on the local disk), `queued` (in the node's mempool), `relayed` (a
+    peer has it too), `sealed` (in a block) and `confirmed` (enough blocks have followed).
+    """
     batch: bytes | None = None
     """The id of the batch statement that registers the image."""
     record: int | None = None

@@ -158,8 +158,8 @@ class OutboundPlan:
     def _feeler(self, outbound: Sequence[Outbound], taken: Collection[Endpoint], now_ms: int) -> Dial | None:
         """Return an address to test with a short connection (a "feeler"), or None if no test is due.
 
-        A once-working address that another address could replace in the address book is tested first.
-        Otherwise an untested address is chosen at random.
+        If a new address needs the slot of an older one in the address book, the older one is tested first, to
+        see whether it still works. Otherwise an untested address is chosen at random.
         """
         if self._feeler_at_ms is None:
             self._feeler_at_ms = self._later(now_ms)
