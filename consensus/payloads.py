@@ -145,7 +145,7 @@ class ImageBatch:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stage:
-    """A provenance stage: one step in making images, such as training, with the ids of the steps that it used."""
+    """Records one step in making images, such as training a model, and the earlier steps that supplied its inputs."""
 
     stage_type: StageType
     artifact: bytes
@@ -200,9 +200,9 @@ class RoleProposal:
     subject: bytes
     """Public key that gains or loses the role. All zeros if the proposal changes the number of approvals needed."""
     encryption_key: bytes | None
-    """The X25519 public key with which a new viewer (a key that can be shown private images) receives secrets.
+    """The X25519 public key for which the decryption keys of private images will be encrypted.
 
-    Required when the proposal grants the viewer role, and None otherwise.
+    Required when the proposal grants the viewer role, whose holder can be shown such images. None otherwise.
     """
     suspect_since: int | None
     """If a role is revoked because the key was compromised, the presumed block height of the compromise.
@@ -332,7 +332,7 @@ class ViewGrant:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Retract:
-    """Withdraws a batch, one image of a batch, or a provenance stage. Nothing is removed from the chain."""
+    """Withdraws a batch of images, one image, or a recorded step in making images. Nothing is removed from the chain."""
 
     target: bytes
     record: int | None

@@ -135,7 +135,7 @@ class Node:
             )
         self.miner = self._build_miner()
         self._is_sole_producer = False
-        """Whether the mining key was the only producer when the miner last checked the tip."""
+        """Whether this node's mining key was the only key allowed to mine, when the miner last checked the tip."""
         self._first_producers = frozenset(
             grant.subject for grant in chain.genesis.grants if grant.role is SEALING_ROLE
         )
@@ -171,7 +171,8 @@ class Node:
     ) -> Iterator[Node]:
         """Open the store and the chain in the data directory, and yield a node that is not yet running.
 
-        `register` and `marking` register the images that programs send to the API.
+        `register` is the service that registers images uploaded to the API. `marking` is the service that
+        first marks such images as AI-generated and then registers them.
 
         Raises:
             StoreError: the store is in use, damaged, or of another version.
@@ -374,7 +375,10 @@ class Node:
         return answers
 
     async def mining_situation(self, producer: bytes) -> MiningSituation:
-        """Return the conditions under which ``producer`` may mine the next block. Waits while the store is failing."""
+        """Return what the miner must know about the chain, such as its tip and whether the key ``producer`` may mine.
+
+        Waits while the store is failing.
+        """
         await self.runner.until_it_works()
         now_ms = clock_ms()  # read before the check, so that a later jump of the clock cannot date a block
         clock = self.clock_trouble()
@@ -399,11 +403,14 @@ class Node:
         return await self.runner.call(read_situation)
 
     async def build_template(self, *, producer: bytes, now_ms: int) -> Template:
-        """Build a template for the next block on the tip. Raise ConsensusError if no valid block is possible."""
+        """Build the next block without its nonce and signature. Raise ConsensusError if none can be valid."""
         return await self.runner.template(producer, now_ms)
 
     async def build_next(self, before: Template, sealed: SealedHeader, *, now_ms: int) -> Template | None:
-        """Build a template on top of a mined, unsubmitted block; None if that block must be submitted first."""
+        """Build a candidate block on top of the just mined block `before`, whose signed header is `sealed`.
+
+        Returns None if the mined block must be added to the chain first.
+        """
         return await self.runner.next_template(before, sealed, now_ms)
 
     async def submit_block(self, block: Block) -> ChainUpdate:

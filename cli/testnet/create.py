@@ -49,9 +49,9 @@ def create_testnet(
 ) -> NetworkRecord:
     """Create the files of a network of `count` nodes in `root`, without starting it.
 
-    With `mines`, the first `miners` nodes mine. Each has its own key, so that both sides of a partition can
-    mine, and the first uses the wallet's producer key. `topology`, `degree` and `seed` choose which nodes
-    connect to which (see `topology.links`).
+    If `mines` is True, the first `miners` nodes mine. Each miner has its own key, so that both sides of a
+    partition can mine. The first miner uses the user's own producer key. `topology`, `degree` and `seed`
+    choose which nodes connect to which (see `topology.links`).
 
     Raises:
         RefusedError: `root` is not empty.
@@ -172,10 +172,11 @@ def _write(
 
 
 def _prepare_marking(record: NetworkRecord, key: LedgerKey) -> None:
-    """Set up a test network so that its nodes can mark images with Content Credentials and register them.
+    """Set up a test network so that its nodes can add signed C2PA manifests to images and register the images.
 
-    All nodes get the same trial certificate. The user gets an API token with which the nodes sign as `key`.
-    The user's own data directory gets no certificate, so that `certificate new` still works there.
+    All nodes get the same self-issued certificate. The user gets an API token whose registrations the nodes
+    sign with `key`. The user's own data directory gets no certificate, so that `certificate new` still works
+    there.
     """
     from ...media.marks.trial_certificates import make_trial_chain
     from ...node.api.auth.named_tokens import Scope, Tokens

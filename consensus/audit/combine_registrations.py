@@ -86,10 +86,10 @@ class LocalRegistration:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Outcome:
-    """Whether a registration still stands, as a node reads it from its own chain.
+    """A node's verdict on a registration, such as verified, withdrawn or disputed, based on the node's own chain.
 
-    It may have been withdrawn, or signed by a compromised key. The registration can be of an image, a batch
-    of images, or a step in making them.
+    The registration can be of an image, a batch of images, or a step in making them. It is disputed if the
+    key that signed it was compromised.
     """
 
     result: Result

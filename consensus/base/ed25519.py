@@ -1,10 +1,13 @@
 """Strict Ed25519 verification that gives the same result on every node.
 
-Ed25519 libraries disagree on edge cases, so this module first checks the bytes itself: S must be below the
-group order, and A and R must be canonically encoded and not of small order. It then uses cofactorless
-verification (RFC 8032, 5.1.7, with the equation [S]B = R + [k]A) from libsodium, the fastest library
-available (`docs/adr/0012-libsodium-verifies.md`). A library that treats mixed-order keys differently would
-cause a chain split, so a node runs :func:`check_library` at startup. Signing is in :mod:`.signing`.
+Ed25519 libraries disagree on edge cases, so this module first checks the bytes itself. The signature's scalar
+S must be below the group order. The public key A and the signature's point R must be canonically encoded and
+not of small order.
+
+The module then uses cofactorless verification (RFC 8032, 5.1.7, with the equation [S]B = R + [k]A) from
+libsodium, the fastest library available (`docs/adr/0012-libsodium-verifies.md`). A library that treats
+mixed-order keys differently would cause a chain split, so a node runs :func:`check_library` at startup.
+Signing is in :mod:`.signing`.
 
 Source: RFC 8032; Chalkias, Garillot, Nikolaenko, "Taming the many EdDSAs" (2020).
 """

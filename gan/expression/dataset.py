@@ -63,16 +63,16 @@ PREPARATION: Final = "central square, pillow-bicubic-antialias, grey by ITU-R 60
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LabelledFaces:
-    """Grey faces with their classes.
+    """Greyscale face images with their expression labels.
 
     Attributes:
-        images: (N, R, R) uint8.
+        images: N square images of side R, as (N, R, R) uint8.
         labels: (N,) class numbers; `UNLABELLED` if unknown.
         usages: each image's split, such as "Training", or "" if unknown.
-        names: path of each image inside its source.
+        names: path of each image inside the data set.
         file_hashes: SHA-256 of each file, 32 bytes.
         digest: SHA-256 over every name and file, hex.
-        source: last component of where it came from.
+        source: name of the data set's folder or file, without the rest of its path.
         census: counts of the files that were used and left out.
     """
 
@@ -130,14 +130,15 @@ def open_faces(
     """Decode a data set into grey images of one size, with their labels.
 
     Args:
-        path: folder, zip or table; classes and splits come from folders (`train/happy/…`), from a `labels.csv` (file,
-            name or label, usage), or from FER2013's own tables.
+        path: a folder, zip archive or CSV table. Classes and splits are read from folder names
+            (`train/happy/…`), from FER2013's tables, or from a `labels.csv`. That file's columns give each
+            image's file, class (`name` or `label`) and split (`usage`).
         resolution: side length in pixels of the returned images; other sizes are resized, see `PREPARATION`.
-        need_labels: whether an image without a class is an error; otherwise labels are not looked for.
+        need_labels: if True, an image without a class is an error. If False, labels are not read.
         progress: called with the number of images decoded so far.
 
     Raises:
-        DatasetError: nothing there, an image or table cannot be read, a class is unknown or missing.
+        DatasetError: there are no images, an image or table cannot be read, or a class is unknown or missing.
     """
     if not path.exists():
         raise DatasetError(f"data set not found: {path}", hint="name a folder or a zip archive")
@@ -185,8 +186,8 @@ def _side(usage: str) -> TrainingSplit:
 def _files(path: Path, census: IngestStatistics) -> Iterator[File]:
     """List the files of an expression data set, which is a folder, a zip archive or a single CSV table.
 
-    The FERPlus table has only labels, for the images of the FER2013 table. If `path` is the former, the
-    latter is listed too, provided that it is in the same folder.
+    The FERPlus table has only labels; its images are in the FER2013 table. If `path` is the FERPlus table, a
+    FER2013 table in the same folder is therefore listed too.
     """
     if not path.is_file() or path.suffix.lower() != TABLE_SUFFIX:
         return list_files(path, census)
@@ -227,11 +228,11 @@ def _take_table(
 def _labels_of(
     intake: ImageLoader, labels: LabelResolver, rows: Mapping[int, ExpressionLabel]
 ) -> list[ExpressionLabel]:
-    """Return the expression label of each image that `intake` has loaded.
+    """Return the expression label of each image that the image loader `intake` has read.
 
-    Images from rows of a CSV table have their labels in `rows`, by image number. If the data set includes
-    FERPlus, a relabelling of those rows, its labels are used instead. Image files are looked up in `labels`
-    by path.
+    Labels of image files are looked up in `labels` by path. Labels of images that came from a CSV table are
+    in `rows`, by image number. If the data set includes FERPlus, which relabels that table, the FERPlus
+    labels replace those in `rows`.
     """
     if rows and labels.votes:
         if len(rows) != len(labels.votes):
@@ -274,9 +275,10 @@ def _without(faces: LabelledFaces, leaving: NDArray[np.bool_], kind: str) -> Lab
 
 
 def with_selection(faces: LabelledFaces) -> LabelledFaces:
-    """Move a tenth of the training images to the validation split if the data set has none, as on Kaggle.
+    """Move about a tenth of the training images to the validation split, if the data set has no such split.
 
-    The choice depends on a hash of the pixels, so identical images stay together.
+    Copies of the data set from Kaggle have none. Images are chosen by a hash of their pixels, so identical
+    images stay in the same split.
     """
     if SELECTION in faces.usages or TRAINING not in faces.usages:
         return faces

@@ -1,4 +1,7 @@
-"""Load generators with their stage records, by default the pretrained one that ships with the package."""
+"""Load a face generator together with the records of how it was made, such as its data set and training run.
+
+The default is the pretrained generator that ships with the package.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,10 @@ MAX_EMBEDDED_BYTES = 16 * 2**20
 
 
 def open_generator(checkpoint: Path | None) -> tuple[LoadedGenerator, tuple[StageRecord, ...]]:
-    """Load a generator and its stage records from a file or run folder. None loads the embedded generator."""
+    """Load a generator, and the records of how it was made, from a file or the folder of a training run.
+
+    If `checkpoint` is None, the built-in generator is loaded.
+    """
     path = ASSETS if checkpoint is None else checkpoint
     if path.is_dir():
         path = path / GENERATOR_FILE

@@ -1,6 +1,6 @@
 """Draw grids of faces as PNG: training samples, and contact sheets with a caption under each face.
 
-The captioned sheet is the paper's figure 10.
+The captioned sheet follows figure 10 of the PPSA-GAN paper (Ul Ghani et al. 2024).
 """
 
 from __future__ import annotations

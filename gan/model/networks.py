@@ -1,7 +1,7 @@
-"""Generator and discriminator of the PPSA-GAN family (DCGAN with self-attention), and the choice of a family.
+"""Defines the networks of PPSA-GAN (a DCGAN with self-attention), and builds the networks that a config names.
 
-Sizes follow the paper where it can be run: 4x4 transposed convolutions of stride 2, padding 1. The residual family lives in
-`residual`.
+Layer sizes follow the PPSA-GAN paper (Ul Ghani et al. 2024) wherever its values give a working network: 4x4
+transposed convolutions of stride 2, padding 1. The alternative residual networks are in `residual`.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ class Discriminator(nn.Module):
         initialize(self, config.init, leak=config.leak)
 
     def features(self, images: Tensor) -> Tensor:
-        """Return the flat features of the last convolution, (N, C·16)."""
+        """Return the 4x4 output of the last convolution for each of N images, flattened to (N, channels·16)."""
         return cast("Tensor", self.body(images)).flatten(1)
 
     def forward(self, images: Tensor) -> Tensor:

@@ -1,10 +1,13 @@
 """Adapt a trained generator to other faces, which are read once and reduced to sums of their features.
 
-This follows DP-MEPF (Harder et al. 2023, arXiv 2205.12900). Every image becomes vectors of bounded length in a space that
-the starting generator alone defines. The generator then learns the mean and covariance of these vectors, as in `moment_matching`.
-Because the data enters only through bounded sums, `dp.adaptation` makes the run private by adding noise to them once.
+This follows DP-MEPF (Harder et al. 2023, arXiv 2205.12900). Every image is turned into feature vectors of
+bounded length. Their scaling is calibrated only on images from the initial generator. The generator then
+learns to match the mean and covariance of the real faces' vectors, as in `moment_matching`. The real faces
+affect training only through bounded sums, so `dp.adaptation` can make the run differentially private by
+adding noise to those sums once.
 
-dlib's face embedding is not used here: it was trained on faces from the web, which may include the people to protect.
+dlib's face embedding is not used here: it was trained on faces from the web, which may include the people to
+protect.
 """
 
 from __future__ import annotations
@@ -29,7 +32,8 @@ TEACHER: Final = "patterns"
 SENSITIVITY: Final = math.sqrt(3)
 """The most that one image or person can change the summed features of the real faces, as a Euclidean norm.
 
-The privacy noise is scaled to it. Each contributes two vectors and one outer product, all of norm at most 1.
+The privacy noise is scaled to this value. It is √3 because an image or person contributes three terms of norm
+at most 1: two vectors and one outer product.
 """
 IMAGES_AT_ONCE: Final = 16
 LEAST_VARIANCE_SHARE: Final = 1e-3
@@ -39,24 +43,27 @@ LEAST_VARIANCE_SHARE: Final = 1e-3
 class _BoundedFeatures(nn.Module):
     """Computes image features of limited length, so that no single face can change their sum by much.
 
-    The output joins two vectors of norm below 1: the features, and their leading principal components. A
-    covariance is estimated only for the components, and limiting them separately keeps it well above the
-    privacy noise. Real and generated images pass through the same one-to-one map, so the limits do not bias
-    training as clipping would.
+    The output joins two vectors: the features, and their leading principal components. Each is shrunk to a
+    norm below 1. A covariance is estimated only for the components. Shrinking them separately keeps that
+    covariance well above the privacy noise.
+
+    Unlike clipping, the shrinking is invertible. It is applied to real and generated images alike, so it does
+    not bias training.
     """
 
     space: RealMoments
     radii: Tensor
-    """The typical length of each of the two feature vectors before it is bounded, with shape (2,)."""
+    """Two typical lengths, measured before shrinking: of an image's feature vector, and of its principal components."""
 
     def __init__(self, network: nn.Module) -> None:
         super().__init__()
         self.network = network
 
     def fit(self, generated: Tensor) -> None:
-        """Calibrate how features are scaled, using images from the initial generator so that no real face is involved.
+        """Calibrate the scaling of image features on `generated`, a sample of images from the initial generator.
 
-        This sets the features' standardisation, principal axes and typical lengths.
+        No real face is involved, so the scaling reveals nothing about them. It consists of the features'
+        standardisation, principal axes and typical lengths.
         """
         features = torch.cat([self.network(part) for part in torch.split(generated, IMAGES_AT_ONCE)])
         self.space = RealMoments.of(features, axes_max=AXES)
@@ -73,9 +80,10 @@ class _BoundedFeatures(nn.Module):
 
 
 class AdaptingTrainer(MatchingTrainer):
-    """Trains a generator on feature statistics that are computed once from the real faces (`config.adapt`).
+    """Trains a generator to match feature statistics that are computed once from the real faces.
 
-    After that no real image is read. The discriminator stays untrained.
+    After that no real image is read. The discriminator stays untrained. This trainer is used if
+    `config.adapt` is set.
     """
 
     def _open_teachers(self) -> dict[str, Teacher]:
@@ -170,7 +178,7 @@ class AdaptingTrainer(MatchingTrainer):
 
 @torch.no_grad()
 def _make_grey(generator: nn.Module) -> None:
-    """Give the three colour channels of the last convolution the same weights."""
+    """Make the generator draw greyscale images, by averaging its last layer's weights over the colour channels."""
     last = [layer for layer in generator.modules() if isinstance(layer, nn.Conv2d | nn.ConvTranspose2d)][-1]
     last.weight.copy_(last.weight.mean(dim=1 if last.transposed else 0, keepdim=True))
     if last.bias is not None:

@@ -1,9 +1,9 @@
-"""Decides whether the node must switch to a checkpoint that is on another branch.
+"""Decides whether the node must switch branch to reach a checkpoint, a block that administrators voted final.
 
-During a network partition, a quorum of administrators may vote on the side with less work. The other side's
-chain could then never become final. A node therefore switches to the block that a quorum voted for,
-regardless of work. It refuses, and alerts the operator, if the switch would undo an earlier checkpoint or
-exceed `max_reorg`.
+During a network partition, a quorum of administrators may vote for a block on the branch with less work. The
+branch with more work could then never become final. A node therefore switches to the checkpoint regardless of
+work. It refuses, and alerts the operator, if the switch would undo an earlier checkpoint or more than
+`max_reorg` blocks.
 """
 
 from __future__ import annotations
@@ -61,9 +61,10 @@ class CheckpointSwitch:
         return PendingCheckpoint(block_hash=node.hash, node=node, is_away=is_away, is_refused=is_refused)
 
     def refused(self, final: BlockPlace | None, lowest_fork: int) -> tuple[HeaderNode, ...]:
-        """Return the header of the checkpoint `final` if this node refuses to switch to its branch.
+        """Return the header of the checkpoint block `final`, in a tuple, if this node refuses to switch to its branch.
 
-        The result is a tuple of that one header, or empty if there is no such refusal.
+        The node refuses if that branch forks below the height `lowest_fork`, or deeper than the operator
+        allows. Without a refusal, the tuple is empty.
         """
         call = self.look(final, lowest_fork)
         return () if call is None or call.node is None or not call.is_refused else (call.node,)
@@ -75,10 +76,10 @@ class CheckpointSwitch:
 
 
 def best_tip_through(node: HeaderNode | None) -> HeaderNode | None:
-    """Return the best tip that the node could switch to on a branch that contains the block `node`.
+    """Return the block with the most work among the block `node` and its descendants.
 
-    That is the block with the most work among `node` and its descendants. A block counts only if its own body
-    and those of all its ancestors have arrived. Returns None if `node` itself does not count.
+    A block counts only if its own body and those of all its ancestors have arrived, so that it could become
+    the tip. Returns None if `node` itself does not count.
     """
     if node is None or not node.linked:
         return None

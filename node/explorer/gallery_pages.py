@@ -1,4 +1,4 @@
-"""Serves the explorer's gallery pages: batches, clusters, models and producers."""
+"""Serves the explorer's gallery pages: image batches, groups of similar images, models and organisations."""
 
 from __future__ import annotations
 

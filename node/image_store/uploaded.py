@@ -44,7 +44,7 @@ class UploadedFiles(HashedFiles):
             self.remote.index.is_listed()
 
     def close(self) -> None:
-        """Close the bucket's index."""
+        """Close the local database that lists the files in the S3 bucket, if a bucket is configured."""
         if self.remote is not None:
             self.remote.index.close()
 
@@ -101,7 +101,11 @@ class UploadedFiles(HashedFiles):
                 self._local_bytes += len(data)
 
     def remove(self, digests: Iterable[bytes]) -> int:
-        """Delete files and return how many existed. This also works while the bucket is unavailable."""
+        """Delete files and return how many existed.
+
+        Deletions from the S3 bucket are only queued for `maintain`, so this works while the bucket is
+        unavailable.
+        """
         digests = list(digests)
         removed = sum(map(self._remove_local, digests))
         return removed + (0 if self.remote is None else self.remote.index.begin_delete(digests))

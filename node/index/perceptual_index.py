@@ -29,9 +29,9 @@ Until then, each search reads them from the store.
 """
 
 SEGMENT_GROWTH: Final = 4
-"""How many times larger each segment (range of blocks) of the in-memory index must be than the next one.
+"""Minimum size ratio between one segment (range of blocks) of the in-memory index and the next, newer one.
 
-A new segment is merged with the previous one if that is smaller than this requires.
+A new segment is merged with the previous one unless the previous one is at least this many times as large.
 """
 
 
@@ -50,10 +50,10 @@ class HashIndex:
     def search(
         self, chain: ChainReader, wanted: Sequence[HashQuery], *, limit: int
     ) -> tuple[list[HashMatch], int]:
-        """Return up to `limit` images nearest to the `wanted` hashes by Hamming distance, each image once.
+        """Find the registered images whose perceptual hashes are nearest to those in `wanted`, by Hamming distance.
 
-        The second result is the number of hashes searched. The call blocks, and takes longest when it has to
-        extend the index.
+        Returns (up to `limit` matches with each image at most once, number of registered hashes searched).
+        The call blocks, and takes longest when it has to extend the index.
         """
         # While one thread indexes, the others scan what is missing.
         if self._updating.acquire(blocking=False):

@@ -1,8 +1,8 @@
-"""Defines the stored form of a pruned block body: its statements without the payloads of batches.
+"""Defines the stored form of a pruned block body: its statements without the payloads of image batches.
 
-The remainder still hashes to the header's body root, so it stays provable who signed what, and when. Stages,
-withdrawals and attestations are kept whole, so audits still see them. `RowSum` is a checksum over the index
-rows that can no longer be rebuilt from the body.
+The remainder still hashes to the header's body root, so it stays provable who signed what, and when. All
+other statements, such as withdrawals, are kept whole, so audits still see them. `RowSum` is a checksum over
+the index rows that can no longer be rebuilt from the body.
 """
 
 from __future__ import annotations

@@ -40,7 +40,9 @@ class CompiledSearch(FirstWordSearch):
     """Searches for nonces with machine code that LLVM compiles for this processor."""
 
     def __init__(self, form: Form | None = None) -> None:
-        """Compile `form`, by default the fastest variant for this CPU. This takes about a third of a second.
+        """Compile the nonce search, which takes about a third of a second.
+
+        `form` chooses the instruction set or vector width. The default is the fastest for this CPU.
 
         Raises:
             RuntimeError: LLVM cannot generate code for this CPU.
@@ -62,8 +64,8 @@ class CompiledSearch(FirstWordSearch):
     def words(self, prefix: bytes) -> Sequence[int]:
         """Precompute the part of a block header's hash that is the same for every nonce, using the compiled code.
 
-        Return the SHA-256 midstate after the first 128 bytes (8 words), then the 6 header words before the
-        nonce.
+        `prefix` is the header up to its nonce. The result has 14 words of 32 bits: 8 for the SHA-256 state
+        after the first 128 bytes, then the remaining 6 of `prefix`.
         """
         words, state = _PREFIX.unpack(prefix), _STATE(*INITIAL)
         for start in range(0, TAIL // 4, 16):

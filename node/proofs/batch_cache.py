@@ -34,9 +34,10 @@ class SharedProofParts:
     before: bytes
     after: bytes
     counted_at: bytes | None
-    """Hash of the block against which to prove whether each image was withdrawn or attested (reproduced).
+    """Hash of the block as of which a proof file shows its image's withdrawals and attestations.
 
-    It is None in protocol version 1, which has no such proofs.
+    An attestation is a claim to have reproduced the image. The hash is None in protocol version 1, which
+    cannot prove these.
     """
 
     @property
@@ -62,13 +63,14 @@ class CachedBatch:
     The cached results apply only to the other images.
     """
     claim: dict[str, Any] | None = None
-    """The API's description of one image's registration, cached as a model for the batch's other images."""
+    """The API's JSON for one image's registration. For other images of the batch, only their own fields are replaced."""
     told: tuple[str, str] | None = None
     """Cached JSON text that describes a registration in this batch: the text before and after the image's fields."""
     around: dict[bool, SharedProofParts] = field(default_factory=dict)
     """The cached bytes that the proof files of this batch's images have in common.
 
-    The key says whether they are for proof files that were requested with a chain of checkpoints.
+    There are up to two entries: under True for proof files requested with a checkpoint chain, and under False
+    for those without.
     """
     _tree: Tree | None = None
     _growing: Lock = field(default_factory=Lock, compare=False)
@@ -90,8 +92,8 @@ class CachedBatch:
     def at(self, tip: bytes, named: frozenset[int]) -> CachedBatch:
         """Return a copy of this cached batch for another tip, without the results that depend on the tip.
 
-        `named` are the indexes of its records that have their own withdrawal, erasure or attestation at that
-        tip.
+        `named` has the positions of the batch's images that, at the new tip, have been individually
+        withdrawn, erased or attested (reproduced).
         """
         return replace(self, tip=tip, named=named, claim=None, told=None, around={})
 
@@ -128,9 +130,10 @@ class BatchCache:
             return kept
 
     def keep(self, place: Place, opened: CachedBatch) -> None:
-        """Put a batch into the cache, or account for results that were added to its entry.
+        """Put a batch into the cache, evicting the least recently used batches to stay within the memory limit.
 
-        The least recently used batches are evicted to stay within the memory limit.
+        Call this again after adding results to a cached batch, so that the limit is checked against its new
+        size.
         """
         with self._lock:
             self._kept.pop(place, None)

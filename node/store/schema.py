@@ -39,9 +39,10 @@ VALUE_BYTES_MAX: Final = 1 << 30
 
 
 class Table(StrEnum):
-    """The store's buckets: those of the ledger state (`consensus.base.kv.Bucket`), then the node's own.
+    """The store's key-value tables, which are also called buckets.
 
-    Each member's docstring gives its layout as `key -> value`, where `‖` means concatenation.
+    The ledger state's tables (`consensus.base.kv.Bucket`) come first, then the node's own. Each member's
+    docstring gives its layout as `key -> value`, where `‖` means concatenation.
     """
 
     ROLES = Bucket.ROLES.value
@@ -49,13 +50,16 @@ class Table(StrEnum):
     ROLES_TREE = Bucket.ROLES_TREE.value
     """Sparse Merkle tree over `ROLES`: depth u16 ‖ path bits -> tree node."""
     SEQUENCES = Bucket.SEQUENCES.value
-    """Authors' sequence numbers in the ledger state: entry key -> encoded entry."""
+    """The ledger state's sequence number for each author, which orders that author's statements.
+
+    The keys and values are defined in docs/protocol.md, section "State".
+    """
     SEQUENCES_TREE = Bucket.SEQUENCES_TREE.value
     """The nodes of the sparse Merkle tree over the authors' sequence numbers: depth u16 ‖ path bits -> node."""
     STAGES = Bucket.STAGES.value
     """The ledger state's entries for batches and for stages (steps in making images): key -> encoded entry."""
     STAGES_TREE = Bucket.STAGES_TREE.value
-    """The nodes of the sparse Merkle tree over the batches and stages: depth u16 ‖ path bits -> node."""
+    """The sparse Merkle tree over the table `STAGES`: depth u16 ‖ path bits -> tree node."""
     PARAMETERS = Bucket.PARAMETERS.value
     """Network-wide values in the ledger state, such as checkpoints: entry key -> encoded entry."""
     PARAMETERS_TREE = Bucket.PARAMETERS_TREE.value
@@ -67,8 +71,9 @@ class Table(StrEnum):
     RECORD_INDEX = Bucket.RECORD_INDEX.value
     """The Merkle roots with which the ledger state commits to all registered pixel hashes.
 
-    There is one entry for each run (sorted list of the hashes in a range of blocks): position u32 -> run with
-    its Merkle root ‖ root over the runs up to it. The key `size` gives the number of runs.
+    The hashes are divided into runs, each a sorted list of the hashes in a range of blocks. A run's key is
+    its position u32. Its value is the run's description and Merkle root ‖ the root over all runs up to this
+    one. The key `size` gives the number of runs.
     """
     META = "meta"
     """Single values by name: schema version, network id, genesis, tip and the others in `meta_keys`."""
@@ -91,7 +96,10 @@ class Table(StrEnum):
     FILES = "files"
     """Unused since schema 2. Its keys were file hash ‖ height u64 ‖ statement index u32 ‖ record index u32."""
     RUNS = "runs"
-    """The list of the record index's sorted runs; see `node/store/record_runs/run_list.py`."""
+    """Lists the block ranges ("runs") into which the indexes of pixel hashes and file hashes are divided.
+
+    The layout is in `node/store/record_runs/run_list.py`.
+    """
     PIXEL_RUNS = "pixel-runs"
     """Finds the registrations of a pixel hash. Each value is a chunk of sorted rows from one range of blocks.
 
@@ -99,7 +107,7 @@ class Table(StrEnum):
     u64 ‖ statement index u32 ‖ record index u32.
     """
     FILE_RUNS = "file-runs"
-    """Finds the registrations of a file hash. It has the same layout as the table for pixel hashes above."""
+    """Finds the registrations of a file hash. The layout is that of `PIXEL_RUNS`, with file hashes for pixel hashes."""
     LOOKS = "looks"
     """Height u64 ‖ statement index u32 of a batch -> the concatenated perceptual hashes of its images."""
     REFERENCES = "references"
@@ -122,13 +130,13 @@ RETIRED: Final = (Table.PIXELS, Table.FILES)
 """Buckets that only older schemas used. Rows left by a migration are deleted when the store is opened."""
 
 BUCKETS: Final[tuple[str, ...]] = tuple(sorted({*map(str, Bucket), *map(str, Table)}))
-"""The names of all buckets, including any consensus bucket that `Table` does not list."""
+"""The names of all the store's tables: the members of `Table`, and any that only the ledger state's `Bucket` lists."""
 
 _NAMES: Final = frozenset(BUCKETS)
 
 
 def check_bucket(bucket: str) -> None:
-    """Raise StoreMisuse for an unknown bucket name."""
+    """Raise StoreMisuse unless `bucket` is the name of one of the store's tables."""
     if bucket not in _NAMES:
         raise StoreMisuse(f"the store has no bucket {bucket!r}")
 

@@ -1,7 +1,7 @@
 """Limits how often the node sends its peers a `Status` message after its tip changes.
 
-Without that message, a peer that delivered the newest block, or received it elsewhere, would not learn that
-this node has it too.
+The message is needed because some peers get no announcement of the newest block from this node: those that
+sent the block, or got it from another node. They would otherwise not learn that this node has it too.
 """
 
 from __future__ import annotations

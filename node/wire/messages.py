@@ -248,7 +248,7 @@ class Inventory:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GetStatements:
-    """Ask for statements by hash. The reply is one Statements with as many as fit, or one NotFound."""
+    """Ask for statements by hash. The reply is a `Statements` message with as many as fit, or a `NotFound` message."""
 
     leaves: Annotated[tuple[bytes, ...], Packed(limits.HASH_BYTES, limits.MAX_INVENTORY)]
 

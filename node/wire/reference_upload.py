@@ -1,8 +1,8 @@
 """The signed request body of `POST /v1/references`.
 
-A *reference* is a reduced copy of a registered image, with which a node confirms visual matches. The body
-consists of the author's public key, its signature, and the references, each preceded by the file hash of its
-image.
+A *reference* is a reduced copy of a registered image. A node uses it to confirm that another image looks the
+same. The body consists of the author's public key, the author's signature, and the references. Each reference
+is preceded by the file hash of its original image.
 """
 
 from __future__ import annotations

@@ -91,7 +91,7 @@ class Step:
     """The AI model that made the image according to this C2PA manifest, with its version if one is stated."""
     actions: tuple[str, ...] = ()
     sources: tuple[str, ...] = ()
-    """The IPTC Digital Source Types that this manifest or ingredient states, as short names like `digitalCapture`."""
+    """How the image was made according to this history entry, as IPTC Digital Source Types like `digitalCapture`."""
     camera: str | None = None
     """The camera's make and model, if this C2PA manifest has signed EXIF data and lists no input images."""
     signature_valid: bool | None = None
@@ -137,7 +137,7 @@ class ManifestFacts:
 
     @property
     def origin_step(self) -> Step | None:
-        """The C2PA manifest or ingredient that states how the image was made; None if none does."""
+        """The entry of the image's C2PA history that states how the image was made; None if no entry does."""
         return None if self.origin_index is None else self.steps[self.origin_index]
 
     @property
@@ -174,8 +174,8 @@ class ManifestFacts:
         """Whether the claim about how the image was made is intact and comes only through trusted signers.
 
         Every manifest from the newest back to the one that makes the claim must have a trusted signer.
-        Checking that last one alone is not enough, because anyone can list a trusted manifest as the parent
-        of their own image.
+        Checking only the manifest with the claim is not enough, because anyone can list a trusted manifest as
+        the parent of their own image.
         """
         return self.is_origin_intact and all(step.signer_trusted for step in self._path_to_origin())
 

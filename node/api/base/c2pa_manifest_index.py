@@ -51,10 +51,10 @@ UNITS_MAX: Final = 8
 """Maximum number of ISCC units (fingerprints) indexed for one C2PA manifest. Each takes one index row."""
 
 SETTLED_NS: Final = 2 * 10**9
-"""Nanoseconds for which an image folder must have been unchanged before a scan of it counts as final.
+"""An image folder that changed less than this many nanoseconds before a scan is scanned again next time.
 
-File system timestamps are coarse. A folder that has just changed could change again without getting a new
-modification time, so it is scanned again.
+File system timestamps are coarse, so such a folder could change again without getting a new modification
+time.
 """
 
 

@@ -106,13 +106,13 @@ REGISTRATIONS_MAX: Final = 4
 
 CONFIRMATIONS_AWAITED_MAX: Final = 100
 RECEIPT_WAIT_SECONDS: Final = 30.0
-"""Seconds for which a request may wait for a marked image's registration to get the confirmations it asks for."""
+"""Longest time that a request may wait for an uploaded image's registration to get the requested confirmations."""
 
 OBJECT_BYTES_MAX: Final = MAX_HTTP_BODY_BYTES
 """Size limit of one uploaded image, unless `max_image_mib` is set."""
 
 OBJECTS_PER_REQUEST_MAX: Final = 16_384
-"""Maximum number of images in one `POST /v1/objects` request.
+"""Maximum number of image files that a client may upload in one `POST /v1/objects` request.
 
 The usual limit on the body's size also applies.
 """
@@ -166,4 +166,4 @@ In earlier releases, the explorer showed no preview of an uploaded image that ha
 LOOK_MATCH_DISTANCE: Final = MATCH_DISTANCE
 LOOK_PAIRS_MEASURED: Final = MATCH_PAIRS_MEASURED
 LOOK_FALSE_MATCH_BOUND: Final = MATCH_FALSE_RATE_BOUND
-"""Upper bound on the rate of false perceptual hash matches; see `media/pixels/perceptual_hashing.py`."""
+"""Upper bound, with 95% confidence, on the chance that the perceptual hashes of two different faces match."""

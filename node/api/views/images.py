@@ -108,7 +108,7 @@ def image_view(
 
 
 def checkpoint_view(snapshot: ChainSnapshot) -> JsonObject | None:
-    """Return the height and hash of the latest checkpoint as JSON, or None if there is none."""
+    """Return the height and hash of the latest block that administrators declared final, as JSON, or None."""
     checkpoint = snapshot.state.checkpoint()
     return None if checkpoint is None else {"height": checkpoint[0], "hash": checkpoint[1].hex()}
 
@@ -237,9 +237,9 @@ def _revocation_fields(
 def visual_matches_view(
     snapshot: ChainSnapshot, look: bytes, *, max_distance: int, limit: int, also: Sequence[HashQuery] = ()
 ) -> JsonObject:
-    """Return the JSON for the registered images whose perceptual hashes differ from `look` in the fewest bits.
+    """Return the JSON for the registered images that are most similar to the perceptual hash `look`.
 
-    `also` lists further perceptual hashes to search for.
+    A match differs in at most `max_distance` bits. `also` lists further perceptual hashes to search for.
     """
     wanted = (HashQuery(look=look, max_distance=max_distance), *also)
     nearest, scanned, complete = search_perceptual_hashes(snapshot, wanted, limit=limit)
@@ -268,7 +268,7 @@ def search_perceptual_hashes(
     """Search the chain for the registered images that look most like the perceptual hashes in `wanted`.
 
     Returns three values: up to `limit` matches with the fewest differing bits, the number of registered
-    hashes searched, and whether the search was complete. The search is always complete.
+    hashes searched, and True. The True is the API's field `complete`, which says that no hash was skipped.
     """
     return (*snapshot.hashes.search(snapshot.chain, wanted, limit=limit), True)
 
@@ -278,8 +278,8 @@ def search_perceptual_hash(
 ) -> tuple[list[tuple[int, RecordPlace]], int, bool]:
     """Find up to `limit` registered images within `max_distance` differing bits of the perceptual hash `look`.
 
-    The result is (matches, number of hashes searched, whether the search was complete). Each match is
-    (differing bits, position on the chain).
+    The result is (matches, number of registered hashes searched, True). Each match is (differing bits,
+    position on the chain). The True says that no hash was skipped.
     """
     wanted = (HashQuery(look=look, max_distance=max_distance),)
     nearest, scanned, complete = search_perceptual_hashes(snapshot, wanted, limit=limit)

@@ -48,7 +48,10 @@ CHANGED: Final = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WatermarkNumbers:
-    """The watermark seeds and numbers of a batch's images, with warnings about those that could not be determined."""
+    """For each image of a batch, the random seed and the image number from which its watermark was made.
+
+    `warnings` reports the images for which these could not be determined.
+    """
 
     by_name: Mapping[str, tuple[bytes, int]]
     """Maps an image's file name to the seed and the number from which its watermark was made, if both are known."""
@@ -195,9 +198,9 @@ def _entries(numbering: Numbering, below: Mapping[str, str]) -> dict[str, _Sidec
 
 
 def _sidecars_above(path: Path, source: Source, names: Sequence[str]) -> dict[Path, dict[str, str]]:
-    """Find the lists of watermarks that `facechain mark` wrote in the folders above a batch's images.
+    """Search upwards from a batch's images for the lists of watermarks that `facechain mark` wrote.
 
-    Return a mapping from each list's path to {image name: the image's path relative to that list}.
+    Return a mapping from the path of each list found to {image name: the image's path relative to that list}.
     """
     if not isinstance(source, ListedImages):
         file = _numbering_above(path.absolute()) if path.is_dir() else None

@@ -1,8 +1,8 @@
 """Reads an image's watermark, and the model that generated it, from its pixels and its C2PA manifests.
 
 The manifests' signatures are not checked here, so facechain's own watermark is always read from the pixels.
-Reading Adobe's TrustMark watermark would need trained models. Its code is therefore taken from the manifest,
-but only if the pixel hash in that manifest matches the image.
+Reading Adobe's TrustMark watermark would need trained models. The value of a TrustMark watermark is therefore
+taken from the manifest, but only if the pixel hash in that manifest matches the image.
 """
 
 from __future__ import annotations
@@ -31,7 +31,11 @@ class WatermarkFacts:
     """The watermark of a file whose C2PA manifest declares one."""
 
     code: bytes | None
-    """The 8-byte watermark code; None if it could not be confirmed."""
+    """The 8 bytes that the watermark carries, or None if they could not be read from the pixels.
+
+    For a TrustMark watermark they come from the manifest, and are None if its pixel hash does not match the
+    image.
+    """
     seeds: tuple[bytes, ...]
     """The random seeds from which the watermark was made, according to the file's C2PA manifests; unverified."""
     fits_manifest: bool

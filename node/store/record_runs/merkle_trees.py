@@ -1,11 +1,11 @@
 """Builds the Merkle trees with which a node proves that an image is *not* registered.
 
 There is one tree for each *run*, a sorted list of the pixel hashes in a range of blocks. Blocks commit to the
-roots since protocol version 2. To save memory, leaves are handled in groups. Only each group's root and first
-row are cached, and the rest is recomputed from the store for a proof.
+roots since protocol version 2. To save memory, each tree is divided into small subtrees. Only the root and
+the first index row of each subtree are cached. The rest is recomputed from the store for a proof.
 
-The store merges runs one block earlier than the ledger state does. A run that the state commits to may
-therefore already be part of a larger stored run.
+As the chain grows, adjacent runs are merged into larger ones. The store does this one block earlier than the
+ledger state does. A run that the state commits to may therefore already be part of a larger stored run.
 """
 
 from __future__ import annotations
@@ -64,12 +64,12 @@ class RunTree:
 
     @property
     def root(self) -> bytes:
-        """The Merkle root of the whole run."""
+        """The root of the whole Merkle tree, computed from the cached roots of its subtrees."""
         return merkle.root(self.tops)
 
 
 class RunTrees:
-    """A thread-safe LRU cache of the runs' Merkle trees."""
+    """A thread-safe LRU cache of Merkle trees, each over the sorted pixel hashes in one range of blocks."""
 
     def __init__(self) -> None:
         self._lock = Lock()
@@ -120,11 +120,14 @@ class StoredRuns:
         self._trees = trees
 
     def runs(self) -> Sequence[Run]:
-        """Return the sorted runs that the stored image index currently consists of, oldest first."""
+        """Return the block ranges ("runs") into which the stored index of pixel hashes is divided, oldest first."""
         return live_runs(self._reader)
 
     def root(self, run: Run) -> bytes:
-        """Return the Merkle root of a sorted run. Raises MissingNode if one of its blocks is not stored yet."""
+        """Return the Merkle root over the sorted pixel hashes in the range of blocks `run`.
+
+        Raises MissingNode if one of those blocks is not stored yet.
+        """
         if self._reader.get(Table.ACTIVE, height_key(run.last)) is None:
             raise MissingNode(f"record index: the stored chain ends below the {run}")
         return self._trees.tree(self._reader, run).root
