@@ -94,7 +94,7 @@ class _FaceMaker:
             return None
         factor = min(math.ceil(patch.placement.scale), STAND_IN_DETAIL_MAX)
         view, side = patch.placement.enlarged(factor), PADDED_SIDE * factor
-        sharp = view.cut(self.image, side, interpolation=cv2.INTER_CUBIC).astype(np.float32)
+        sharp: Array = view.cut(self.image, side, interpolation=cv2.INTER_CUBIC).astype(np.float32)
         missing = 1 - view.cut(self.kept, side, interpolation=cv2.INTER_CUBIC)[..., None] / np.float32(255)
         sharp = cv2.convertScaleAbs(sharp + missing * enlarged(surroundings, side))
         is_blurred = cache(lambda detail: looks_blurred(self.image, self.kept, patch.placement, detail))

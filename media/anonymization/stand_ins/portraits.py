@@ -82,7 +82,7 @@ class StandIn:
 
     def fit(self, surroundings: Array, values: Array, mask: Array) -> Array:
         """Return a padded crop of any resolution with this face in it, adapted to the steering values."""
-        stored = cv2.imdecode(np.frombuffer(self.portrait.jpeg, np.uint8), cv2.IMREAD_COLOR)
+        stored = np.asarray(cv2.imdecode(np.frombuffer(self.portrait.jpeg, np.uint8), cv2.IMREAD_COLOR))
         resampling = cv2.INTER_AREA if len(stored) > len(surroundings) else cv2.INTER_CUBIC
         face, outline = (
             cv2.resize(stored, surroundings.shape[:2], interpolation=resampling)[..., ::-1],
@@ -225,4 +225,4 @@ def _signatures(portrait: Portrait) -> Array:
     grey = np.log(portrait.crop.mean(axis=2) + DARK_OFFSET)
     inner = (cv2.GaussianBlur(grey, (0, 0), 0.8) - cv2.GaussianBlur(grey, (0, 0), 2.5))[_INNER_FACE]
     inner = (inner - inner.mean()) / (inner.std() * np.sqrt(inner.size) + 1e-9)
-    return np.float32([inner.ravel(), inner[:, ::-1].ravel()])
+    return np.array([inner.ravel(), inner[:, ::-1].ravel()], np.float32)
