@@ -15,6 +15,7 @@ from typing import IO, Final, cast
 from zipfile import BadZipFile, ZipFile, ZipInfo
 
 from ...consensus.base.errors import ConsensusError
+from ...consensus.base.exit_codes import truncate
 from .file_names import member_paths
 
 ARCHIVE_SUFFIX: Final = ".zip"
@@ -60,7 +61,7 @@ class ArchiveUnreadable(ConsensusError):
 
     def __init__(self, code: str, *, expected: str, got: str) -> None:
         """Create the error. `code` is ``archive-size`` (too many members), ``archive-bomb`` or ``archive-damaged``."""
-        damaged = f"the zip data is damaged or unsupported ({got})"
+        damaged = f"the zip data is damaged or unsupported ({truncate(got, 200)})"
         unsafe = f"the archive exceeds a safety limit: it must have {expected}, but has {got}"
         super().__init__(code, damaged if code == "archive-damaged" else unsafe)
         self.expected = expected
