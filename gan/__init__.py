@@ -10,7 +10,7 @@ Two requirements shape the code. An auditor must be able to render a registered 
 depends only on the generator's file, a seed, an index and the micro-batch size. And real faces, and features
 computed from them, must stay at the producer's site, so only hashes and aggregate statistics are published.
 
-This package never talks to a node. Each step describes itself in a stage record (`stages`) that links to the
+This package never talks to a node. Each step describes itself in a stage record (`provenance_records`) that links to the
 records of its inputs. The command line signs and submits these records with the batch, and they become each
 image's provenance.
 """

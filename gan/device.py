@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 import torch
 
-from .allocator import keep_freed_memory
 from .errors import ConfigError
+from .malloc_tuning import keep_freed_memory
 
 CHOICES = ("auto", "cpu", "cuda")
 

@@ -17,21 +17,21 @@ from aiohttp import web
 from ..consensus.base.exit_codes import CodedError
 from .api.base.c2pa_manifest_index import ManifestIndex
 from .api.base.chain_snapshot import SnapshotReader
-from .api.base.image_files import ObjectFolder
+from .api.base.image_file_storage import ObjectFolder
 from .api.base.limits import SHUTDOWN_SECONDS
 from .api.base.node_interface import NodePort
-from .api.bucket_maintenance import maintain_bucket
 from .api.handlers.context import CONTEXT, ApiConfig, ApiContext, context_of
 from .api.handlers.metrics import Metrics
 from .api.middleware import answer
 from .api.openapi import PATH as OPENAPI_PATH
 from .api.openapi import openapi_document
 from .api.routes import ROUTES
+from .api.s3_monitor import maintain_bucket
 from .api.upload_cleanup import sweep_uploads
 from .explorer.page_helpers import not_found_as_page
 from .explorer.pages import add_pages
 from .explorer.thumbnails import THUMBNAILS
-from .image_store.withheld import WithheldFiles
+from .image_store.unservable_files import WithheldFiles
 from .proofs.absence import AbsenceProver
 from .proofs.cached_proof_files import ProofFiles
 from .proofs.checkpoint_chain import LinkProver

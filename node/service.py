@@ -31,16 +31,16 @@ from .api.base.events import EventHub, ReceiptChanged, StoreChanged, TipChanged
 from .api.base.marking_interface import MarkingPort
 from .api.base.node_interface import PeerInfo, Registrar, RuntimeStatus, StoreTrouble
 from .api.handlers.context import ApiConfig
+from .chain.active_chain import ChainPolicy, ChainState
+from .chain.chain_writer import ChainRunner
 from .chain.reorg_watch import ReorgWatch
-from .chain.runner import ChainRunner
-from .chain.state import ChainPolicy, ChainState
 from .chain.template import Template
 from .chain.update_results import ChainUpdate
 from .chain.version_watch import VersionWatch
 from .clock_health import ClockHealth, ClockTrouble
 from .http_server import ApiServer
 from .index.lazy_block import blocks_in_memory
-from .index.roles import producers_at
+from .index.role_holders import producers_at
 from .mempool import Drop, Mempool, Submission
 from .mining.backends import backend_from_setting
 from .mining.controller import MinerController, MiningSituation, mining_situation

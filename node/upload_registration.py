@@ -32,9 +32,9 @@ from ..media.files.zip_archive import (
 from .api.base.limits import RECEIPT_WAIT_SECONDS, RETRY_AFTER_SECONDS
 from .api.base.problems import RULE_STATUS, ApiProblem
 from .client.asynchronous import AsyncNodeClient
+from .client.base.asyncio_bridge import in_thread
 from .client.base.errors import CheckFailedError, ClientError, NotFoundError, UsageError
 from .client.base.http import NodeRefused
-from .client.base.threads import in_thread
 from .client.marking.asynchronous import AsyncMarkingClient
 from .client.marking.queue import BacklogFullError, keys_with_backlog
 from .keys.private_files import UnsafePermissions, read_private_file

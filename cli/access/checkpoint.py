@@ -148,8 +148,8 @@ def witness(
 
 async def _witness(api: str, author: Author, data_dir: DataDir, **how: Any) -> None:
     """Sign checkpoints automatically until SIGINT or SIGTERM arrives."""
-    from ...node.client.base.api import NodeApi
     from ...node.client.base.api_tokens import api_token
+    from ...node.client.base.low_level_client import NodeApi
     from ...node.client.witnessing.witness import Witness
 
     async with NodeApi(api, token=api_token(data_dir)) as client:

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from ..common.confusable_key_names import check_approval, note_with_name
 from ..common.hexadecimal import read_hash
-from ..common.key_names import check_approval, note_with_name
 from ..common.keyring import Passphrases, public_key
 from ..common.options import (
     LongNameOption,
@@ -27,7 +27,7 @@ from ..errors import UsageError
 
 if TYPE_CHECKING:
     from ...consensus.payloads import RoleProposal
-    from ...node.client.base.api import NodeApi
+    from ...node.client.base.low_level_client import NodeApi
     from ...node.client.base.responses import Proposal, Proposals, RoleHolding, Roles
     from ...node.settings.data_dir import DataDir
 

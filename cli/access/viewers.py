@@ -27,7 +27,7 @@ from ..errors import UsageError
 
 if TYPE_CHECKING:
     from ...consensus.payloads import ViewGrant
-    from ...node.client.base.api import NodeApi
+    from ...node.client.base.low_level_client import NodeApi
     from ...node.client.decrypting import DecryptionKey
     from ...node.settings.data_dir import DataDir
 

@@ -14,7 +14,7 @@ from .trusted_network import node_client, trusted_network
 
 if TYPE_CHECKING:
     from ...media.watermark.trustmark_reader import TrustMarkReader
-    from ...node.client.base.api import NodeApi
+    from ...node.client.base.low_level_client import NodeApi
     from ...node.client.detecting import Detected
     from ...node.settings.data_dir import DataDir
 

@@ -12,7 +12,7 @@ from .hexadecimal import hash_unless_file
 from .output import facts
 
 if TYPE_CHECKING:
-    from ...node.client.base.api import NodeApi
+    from ...node.client.base.low_level_client import NodeApi
 
 
 @dataclass(kw_only=True)

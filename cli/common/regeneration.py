@@ -15,9 +15,9 @@ import click
 
 from ...media.watermark.trustmark_reader import TrustMarkReader
 from ..errors import CheckFailedError, UsageError
+from .generator_options import device_option
 from .options import bundle_options, path_option
 from .output import say
-from .producer_options import device_option
 from .watermark_options import trustmark_models_option
 
 if TYPE_CHECKING:

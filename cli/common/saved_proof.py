@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 def write_proof(found: Audit, path: Path, *, trust_network: str | None, api: str, data_dir: DataDir) -> None:
     """Write the proof of an audit's result to `path`, or report on stderr why there is no proof."""
-    from ...node.client.auditing.proofs import NoProof
+    from ...node.client.auditing.proof_files import NoProof
 
     try:
         with node_client(api, data_dir, trust_network) as node:

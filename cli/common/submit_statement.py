@@ -23,9 +23,9 @@ if TYPE_CHECKING:
 
 def read_target(text: str) -> WithdrawalTarget:
     """Parse an argument that is a statement id, an image's hash or the path of an image."""
-    from ...node.client.auditing import inputs
+    from ...node.client.auditing import bulk_inputs
 
-    return inputs.read_target(hash_unless_file(text) or Path(text))
+    return bulk_inputs.read_target(hash_unless_file(text) or Path(text))
 
 
 def receipt_json(status: StatementStatus) -> dict[str, Any]:

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from ...node.client.base.api import NodeApi
+from ...node.client.base.low_level_client import NodeApi
 from ...node.client.base.responses import Fields
 
 if TYPE_CHECKING:

@@ -19,7 +19,7 @@ from ..common.output import say
 from ..errors import CheckFailedError, ExitCode, NotFoundError
 from ..testnet.create import PRODUCER
 from ..testnet.network import TrialNetwork, have_one_tip
-from ..testnet.node_snapshot import NodeSnapshot
+from ..testnet.polled_status import NodeSnapshot
 from ..testnet.process import clean_environment, facechain_command
 from ..testnet.state_file import NodeRecord
 from .sample_images import (

@@ -16,7 +16,7 @@ from ..errors import CommandError, ExitCode
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from ...node.client.base.api import NodeApi
+    from ...node.client.base.low_level_client import NodeApi
     from ...node.maintenance.doctor_checks import DoctorFinding
     from ...node.settings.config import NodeConfig
 

@@ -33,7 +33,7 @@ def hide_command(*, image: str, api: str, data_dir: DataDir) -> None:
     A running node applies this at once. The registration stays on the chain, and other nodes are not
     affected. To delete a file from all nodes, use `facechain erase`.
     """
-    from ...node.image_store.hidden import hide
+    from ...node.image_store.operator_hidden import hide
 
     for digest in _file_hashes(image, api, data_dir):
         hide(data_dir.hidden_pictures, digest)
@@ -46,7 +46,7 @@ def hide_command(*, image: str, api: str, data_dir: DataDir) -> None:
 @data_dir_option
 def show_command(*, image: str, api: str, data_dir: DataDir) -> None:
     """Show a hidden image again."""
-    from ...node.image_store.hidden import show_again
+    from ...node.image_store.operator_hidden import show_again
 
     for digest in _file_hashes(image, api, data_dir):
         show_again(data_dir.hidden_pictures, digest)
@@ -58,7 +58,7 @@ def show_command(*, image: str, api: str, data_dir: DataDir) -> None:
 @json_option
 def list_command(*, data_dir: DataDir, as_json: bool) -> None:
     """List the file hashes of the hidden images."""
-    from ...node.image_store.hidden import HiddenImages
+    from ...node.image_store.operator_hidden import HiddenImages
 
     hashes = [digest.hex() for digest in HiddenImages(data_dir.hidden_pictures).all()]
     emit(hashes, as_json=as_json, lines=hashes or ["no hidden images"])

@@ -14,7 +14,7 @@ from ..common.submit_statement import submit_statement_and_report
 from ..errors import RefusedError
 
 if TYPE_CHECKING:
-    from ...node.client.base.api import NodeApi
+    from ...node.client.base.low_level_client import NodeApi
     from ...node.client.base.responses import Upgrades
     from ...node.settings.data_dir import DataDir
 

@@ -189,8 +189,8 @@ def _call_api(
     query: Mapping[str, str] | None = None,
     content: Mapping[str, object] | None = None,
 ) -> dict[str, Any]:
-    from ...node.client.base.api import NodeApi
     from ...node.client.base.api_tokens import ask_node
+    from ...node.client.base.low_level_client import NodeApi
 
     async def act(client: NodeApi) -> dict[str, Any]:
         answer: dict[str, Any] = await client.call(method, path, query=query, content=content)

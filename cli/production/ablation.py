@@ -5,9 +5,9 @@ from typing import Any
 
 import click
 
+from ..common.generator_options import device_option, load_faces, training_holdout_option
 from ..common.options import examples, json_option, path_option
 from ..common.output import emit, say
-from ..common.producer_options import device_option, load_faces, training_holdout_option
 
 
 @click.command(

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import click
 
+from ..common.generator_options import clustering_options, load_faces, show
 from ..common.options import examples, json_option, path_option
-from ..common.producer_options import clustering_options, load_faces, show
 
 if TYPE_CHECKING:
     from ...gan.clusters.clustering import ClusteringOptions
@@ -56,7 +56,7 @@ def cluster(
     from ...gan.clusters.quality import measure_quality
     from ...gan.data.datasets import ARRAY_SUFFIX, open_array
     from ...gan.model.latents import parse_seed
-    from ...gan.stages import STAGE_FILE, extend, read_stages, write_stages
+    from ...gan.provenance_records import STAGE_FILE, extend, read_stages, write_stages
 
     options = replace(clustering, components=components)
     faces = open_array(images) if images.suffix == ARRAY_SUFFIX else load_faces(images, None)

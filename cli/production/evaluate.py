@@ -5,15 +5,15 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.options import LongNameOption, examples, file_option, folder_option, json_option, path_option
-from ..common.output import emit, say
-from ..common.producer_options import (
+from ..common.generator_options import (
     checkpoint_option,
     device_option,
     evaluation_holdout_option,
     load_faces,
     resnet_weights_option,
 )
+from ..common.options import LongNameOption, examples, file_option, folder_option, json_option, path_option
+from ..common.output import emit, say
 from ..common.progress import bars
 
 if TYPE_CHECKING:
@@ -109,7 +109,7 @@ def evaluate(
     from ...gan.metrics import evaluate as evaluation
     from ...gan.metrics.extractors import open_network
     from ...gan.metrics.merge_evaluations import join_earlier, read_earlier
-    from ...gan.stages import STAGE_FILE, extend, write_stages
+    from ...gan.provenance_records import STAGE_FILE, extend, write_stages
 
     earlier = None if beside is None else read_earlier(beside)
     asked = dict.fromkeys(names) if distances else ()

@@ -6,15 +6,15 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ..common.options import LongNameOption, examples, file_option, json_option, path_option
-from ..common.output import emit, say, show_json
-from ..common.producer_options import (
+from ..common.generator_options import (
     checkpoint_images_option,
     device_option,
     report_ingest_statistics,
     resnet_weights_option,
     show,
 )
+from ..common.options import LongNameOption, examples, file_option, json_option, path_option
+from ..common.output import emit, say, show_json
 from ..common.progress import progress_bar
 from ..common.stop_signals import exit_code_of, stop_on_signals
 from ..errors import ExitCode, UsageError
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from ...gan.expression.dataset import LabelledFaces
     from ...gan.expression.inference import Probabilities
     from ...gan.expression.predictions_file import ExpressionTable
-    from ...gan.expression.runs import ExpressionRun
+    from ...gan.expression.training_run import ExpressionRun
 
 PRESETS = ("fer-wide", "fer-resnet", "fer-resnet-64", "fer-compact", "tiny")
 
@@ -130,7 +130,7 @@ def train(
         click.echo(to_json(config))
         return ExitCode.OK
     from ...gan.device import open_device
-    from ...gan.expression.runs import ExpressionRun
+    from ...gan.expression.training_run import ExpressionRun
     from ...gan.training.run_lock import lock_run_folder
 
     where = open_device(device, bf16=config.bf16)
@@ -223,8 +223,8 @@ def evaluate(
     interval, macro-F1 with a bootstrap interval, each class, and the confusion matrix. With --json the result is one
     line. Folders of synthetic faces are refused: nobody labelled them.
     """
+    from ...gan.expression.inference_inputs import is_produced
     from ...gan.expression.scores import score
-    from ...gan.expression.unlabelled_images import is_produced
 
     if data.exists() and is_produced(data):
         raise UsageError(
@@ -319,8 +319,8 @@ def predict(
     prints each class's share and confidence with 95% intervals.
     """
     from ...gan.expression.batch_predictions import check_matches_manifest
+    from ...gan.expression.inference_inputs import open_images
     from ...gan.expression.predictions_file import make_table, write_table
-    from ...gan.expression.unlabelled_images import open_images
 
     target = _annotation_path(images) if annotate else None
     loaded = _open_classifier(classifier)
@@ -357,8 +357,8 @@ def show_table(*, table: Path, as_json: bool) -> None:
 
 
 def _annotation_path(images: tuple[Path, ...]) -> Path:
+    from ...gan.expression.inference_inputs import is_batch
     from ...gan.expression.predictions_file import EXPRESSIONS_FILE
-    from ...gan.expression.unlabelled_images import is_batch
 
     if len(images) != 1 or not is_batch(images[0]):
         raise UsageError(f"--annotate needs exactly one batch folder, not {' '.join(map(str, images))}")

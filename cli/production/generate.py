@@ -4,8 +4,7 @@ from pathlib import Path
 
 import click
 
-from ..common.options import examples, json_option, path_option
-from ..common.producer_options import (
+from ..common.generator_options import (
     batch_seed,
     checkpoint_option,
     device_option,
@@ -14,6 +13,7 @@ from ..common.producer_options import (
     show,
     warn_if_unfinished,
 )
+from ..common.options import examples, json_option, path_option
 from ..common.progress import progress_bar
 
 
@@ -51,7 +51,7 @@ def generate(
     from ...gan.device import open_device
     from ...gan.faces.generation import Renderer, write_images
     from ...gan.faces.load_generator import open_generator
-    from ...gan.stages import write_stages
+    from ...gan.provenance_records import write_stages
 
     value = batch_seed(seed)
     loaded, stages = open_generator(checkpoint)

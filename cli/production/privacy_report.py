@@ -5,14 +5,14 @@ from typing import TYPE_CHECKING
 
 import click
 
+from ..common.generator_options import device_option, load_faces
 from ..common.options import Command, examples, json_option, path_option
 from ..common.output import columns, emit, facts, say
-from ..common.producer_options import device_option, load_faces
 from ..errors import UsageError
 
 if TYPE_CHECKING:
     from ...gan.model.config import TrainingConfig
-    from ...gan.privacy.membership import Attack, OperatingPoint
+    from ...gan.privacy.attack_metrics import Attack, OperatingPoint
     from ...gan.privacy.report import PrivacyReport
 
 UNITS = ("image", "identity")

@@ -10,6 +10,17 @@ import click
 
 from ...node.interpreter_tuning import tuned_interpreter
 from ..common.certificate_options import mark_signer_options, open_marker
+from ..common.generator_options import (
+    batch_seed,
+    checkpoint_option,
+    clustering_options,
+    device_option,
+    evaluation_holdout_option,
+    load_faces,
+    micro_batch_option,
+    seed_option,
+    warn_if_unfinished,
+)
 from ..common.keyring import ledger_key_info
 from ..common.options import (
     LongNameOption,
@@ -23,17 +34,6 @@ from ..common.options import (
     wait_options,
 )
 from ..common.output import emit, facts, say
-from ..common.producer_options import (
-    batch_seed,
-    checkpoint_option,
-    clustering_options,
-    device_option,
-    evaluation_holdout_option,
-    load_faces,
-    micro_batch_option,
-    seed_option,
-    warn_if_unfinished,
-)
 from ..common.progress import bars
 from ..common.submitting import SubmissionTarget, submit_batch_folder, target_options
 from ..common.watermark_options import WatermarkCommand, watermark_options
@@ -358,7 +358,7 @@ def _check_options(
     *, model_statement: str | None, submit: bool, key: str | None, data_dir: "DataDir"
 ) -> None:
     """Check the key and --model-statement early, so that a mistake is reported before any image is generated."""
-    from ...gan.stages import is_statement_id
+    from ...gan.provenance_records import is_statement_id
 
     if submit and key is None:
         raise UsageError("no key to sign with", advice="add --key NAME, or --no-submit")

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import click
 
+from ..common.generator_options import load_faces, show
 from ..common.options import examples, file_option, folder_option, json_option, path_option
-from ..common.producer_options import load_faces, show
 
 if TYPE_CHECKING:
     from ...gan.data.datasets import Pixels

@@ -9,15 +9,15 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
-from ..common.options import LongNameOption, examples, json_option, path_option
-from ..common.output import say
-from ..common.producer_options import (
+from ..common.generator_options import (
     checkpoint_images_option,
     device_option,
     load_faces,
     show,
     training_holdout_option,
 )
+from ..common.options import LongNameOption, examples, json_option, path_option
+from ..common.output import say
 from ..common.progress import progress_bar
 from ..common.stop_signals import exit_code_of, stop_on_signals
 from ..errors import ExitCode
@@ -308,7 +308,7 @@ def _run(run: "TrainingRun", checkpoint_images: int) -> "RunResult":
 
 
 def _evaluate(run: "TrainingRun", count: int) -> dict[str, object]:
-    from ...gan.metrics.run_frechet_distance import assess_run
+    from ...gan.metrics.record_run_quality import assess_run
 
     with progress_bar(None, "evaluate") as advance:
         return assess_run(run, count=count, on_images=advance)

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import click
 
+from ..common.generator_options import show
 from ..common.options import examples, file_option, folder_option, json_option
 from ..common.output import say
-from ..common.producer_options import show
 
 
 @click.command(

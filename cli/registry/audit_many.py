@@ -17,8 +17,8 @@ from ..errors import UsageError
 if TYPE_CHECKING:
     from ...media.files.image_finder import LeftOut
     from ...node.client.auditing.bulk import Audited
-    from ...node.client.auditing.inputs import AuditInput
-    from ...node.client.base.api import NodeApi
+    from ...node.client.auditing.bulk_inputs import AuditInput
+    from ...node.client.base.low_level_client import NodeApi
     from ...node.settings.data_dir import DataDir
     from ..reports.audit_file import AuditFile
     from ..reports.audit_rows import ResultRow
@@ -120,7 +120,7 @@ def _remaining(
     `file` is the output file of `audit --out`. Images for which an earlier run wrote a result there are
     skipped.
     """
-    from ...node.client.auditing.inputs import each_input
+    from ...node.client.auditing.bulk_inputs import each_input
 
     seen: set[str] = set()
     for item in each_input(given, on_left_out=on_left_out):

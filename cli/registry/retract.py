@@ -16,7 +16,7 @@ from ..common.submit_statement import read_target, submit_statement_and_report
 
 if TYPE_CHECKING:
     from ...consensus.payloads import Retract
-    from ...node.client.base.api import NodeApi
+    from ...node.client.base.low_level_client import NodeApi
     from ...node.settings.data_dir import DataDir
 
 

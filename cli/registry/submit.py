@@ -34,7 +34,7 @@ from ..reports.submission import receipt_lines
 if TYPE_CHECKING:
     from ...consensus.params import Genesis
     from ...media.marks.generator_model import Model
-    from ...node.client.base.api import NodeApi
+    from ...node.client.base.low_level_client import NodeApi
     from ...node.client.submitting.parts_and_receipts import SubmissionReceipt
     from ...node.client.submitting.planning import BatchPlan
 

@@ -72,7 +72,7 @@ def verify(
     Exit codes: 0 verified (or: the key had the role), 1 proven not to be registered (or: the key did not have
     the role), 2 the proof is invalid, 3 wrong usage, 7 withdrawn or disputed, 8 you have no trust anchor.
     """
-    from ...node.client.auditing.proofs import verify_proof
+    from ...node.client.auditing.proof_files import verify_proof
     from ...node.client.auditing.role_proof import verify_role_proof
     from ..reports.role_proof import RoleProofReport
 

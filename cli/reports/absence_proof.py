@@ -32,7 +32,7 @@ def absence_json(found: JudgedAbsence) -> dict[str, Any]:
 
 def absence_lines(found: JudgedAbsence) -> list[str]:
     """Return a checked proof of absence as text lines."""
-    from ...consensus.audit.search_coverage import format_iso_time
+    from ...consensus.audit.not_found_reliability import format_iso_time
 
     word = Result(found.result.value).value.upper().replace("-", " ")
     as_of = f"The proof is as of {format_iso_time(found.time_ms)}. It does not cover later registrations."

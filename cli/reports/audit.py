@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
-from ...consensus.audit.content_claims import REPLACED_FACES, STAND_INS, STAND_INS_SOURCE, claimed_as
+from ...consensus.audit.declared_image_kind import REPLACED_FACES, STAND_INS, STAND_INS_SOURCE, claimed_as
 from ...consensus.audit.privacy_claims import epsilon_warning
 from ...media.verdict.wording import sentence, short, short_hashes
 from ...node.client.auditing.audit import Audit, AuditedRegistration, Result
@@ -322,7 +322,7 @@ def _file_row(audit: Audit, story: Provenance) -> Iterator[tuple[str, object]]:
 
 def _trust_anchor_row(claim: AuditedRegistration) -> Iterator[tuple[str, object]]:
     from ...consensus.audit.judgement import TrustAnchorKind
-    from ...consensus.audit.search_coverage import format_iso_time
+    from ...consensus.audit.not_found_reliability import format_iso_time
 
     if claim.judged is not None:
         words = {
@@ -335,7 +335,7 @@ def _trust_anchor_row(claim: AuditedRegistration) -> Iterator[tuple[str, object]
 
 
 def _provenance_rows(story: Provenance, *, trust: str) -> Iterator[tuple[str, object]]:
-    from ...consensus.audit.search_coverage import format_iso_time
+    from ...consensus.audit.not_found_reliability import format_iso_time
     from ...consensus.enums_and_permissions import StageType
     from ...consensus.records import NO_CLUSTER
 

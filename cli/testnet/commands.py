@@ -23,7 +23,7 @@ from .topology import DEFAULT_DEGREE, Topology
 
 if TYPE_CHECKING:
     from .network import TrialNetwork
-    from .node_snapshot import NodeSnapshot
+    from .polled_status import NodeSnapshot
     from .scenario import ScenarioStep
 
 MAX_NODES: Final = 64
@@ -367,7 +367,7 @@ def _watch(network: TrialNetwork, refresh: Callable[[], None], report: Callable[
 def _show(network: TrialNetwork, *, as_json: bool) -> tuple[NodeSnapshot, ...]:
     """Poll the nodes, print their status and return it. The format is JSON, a terminal table or plain columns."""
     from . import status_tables as testnet_view
-    from .branches import branches_of
+    from .fork_detection import branches_of
 
     views = network.look()
     branches = branches_of(views)
@@ -396,7 +396,7 @@ def _live_display(network: TrialNetwork) -> Iterator[tuple[Callable[[], None], C
     from rich.live import Live
     from rich.text import Text
 
-    from .branches import branches_of
+    from .fork_detection import branches_of
     from .status_tables import status_tables_for_terminal
 
     with Live(auto_refresh=False) as screen:

@@ -19,10 +19,10 @@ from pathlib import Path
 from typing import Any, Final
 
 from ..errors import CheckFailedError, CommandError, NotFoundError, RefusedError
-from .branches import Agreement
 from .create import ADMINISTRATOR, PRODUCER, create_testnet
-from .node_snapshot import NodeSnapshot
+from .fork_detection import Agreement
 from .placement_and_partitions import LOOPBACK, site_of
+from .polled_status import NodeSnapshot
 from .process import ProcessId, facechain_command, send, spawn, uninterrupted, wait_for_end
 from .state_file import FolderLock, NetworkRecord, NodeRecord
 
@@ -243,7 +243,7 @@ class TrialNetwork:
         return tuple(await asyncio.gather(*(self._poll_node(node) for node in self.nodes)))
 
     async def _poll_node(self, node: NodeRecord) -> NodeSnapshot:
-        from ...node.client.base.api import NodeApi
+        from ...node.client.base.low_level_client import NodeApi
 
         is_running, status = self.runs(node.name), None
         if is_running and node.url is not None:

@@ -96,7 +96,7 @@ async def _set_all_bans(beyond: Iterable[tuple[NodeRecord, set[str], str]]) -> N
 
 async def _set_bans(node: NodeRecord, keys: set[str], token: str) -> None:
     from ...node.api.base.limits import BAN_SECONDS_MAX
-    from ...node.client.base.api import NodeApi
+    from ...node.client.base.low_level_client import NodeApi
 
     if node.url is None:
         return

@@ -10,8 +10,8 @@ if TYPE_CHECKING:
     from rich.table import Table
     from rich.text import Text
 
-    from .branches import Branch
-    from .node_snapshot import NodeSnapshot
+    from .fork_detection import Branch
+    from .polled_status import NodeSnapshot
     from .state_file import NetworkRecord
 
 HEADINGS: Final = (

@@ -12,7 +12,7 @@ from enum import StrEnum
 from typing import Final, Protocol, TypeVar
 
 from ..base.exit_codes import ExitCode
-from .content_claims import REPLACED_FACES, claimed_as
+from .declared_image_kind import REPLACED_FACES, claimed_as
 from .revocation import Cause, Reason, Severity
 
 KEY_DIGITS: Final = 16

@@ -32,7 +32,9 @@ from ..state_transition import genesis_block
 from ..statement import ABSENT, BatchHeader
 from ..upgrade import has_v2_rules
 from .checkpoint_chain import SeenLink
-from .evidence_checks import (
+from .light_client import LightClient
+from .proof_file_format import BlockProof, Evidence
+from .proof_part_checks import (
     check_after_genesis,
     check_bits,
     check_in_body,
@@ -44,8 +46,6 @@ from .evidence_checks import (
     count_confirmations,
     read_checkpoint,
 )
-from .light_client import LightClient
-from .proof_file_format import BlockProof, Evidence
 from .state_proof import (
     EntryProof,
     check_ancestor,

@@ -30,10 +30,10 @@ from .combine_registrations import (
 )
 from .evidence_verification import Status, Subject, Verdict, verify_evidence
 from .light_client import LightClient
+from .not_found_reliability import Search
 from .proof_file_format import Evidence
 from .provenance import Provenance, read_provenance
 from .revocation import Cause, Reason, Severity, reasons_of
-from .search_coverage import Search
 
 __all__ = [
     "JudgedClaim",

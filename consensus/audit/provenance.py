@@ -18,10 +18,10 @@ from ..records import Record
 from ..state import RoleEntry, StageEntry
 from ..statement import ABSENT, BatchHeader, Statement
 from ..validation import median_time_past
-from .content_claims import claimed_as, has_replaced_faces
-from .evidence_checks import read_checkpoint
+from .declared_image_kind import claimed_as, has_replaced_faces
 from .key_names import name_in
 from .proof_file_format import Evidence
+from .proof_part_checks import read_checkpoint
 
 MEASUREMENTS: Final = frozenset({StageType.PRIVACY, StageType.EVALUATION})
 """The types of provenance statement that report measurements of a trained model: privacy and evaluation.

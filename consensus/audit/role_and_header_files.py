@@ -19,8 +19,8 @@ from ..params import MAX_GENESIS_BYTES, Genesis
 from ..proof_of_work import meets_target
 from ..state import RoleEntry
 from ..state_transition import genesis_block
-from .evidence_checks import check_after_genesis, check_bits, check_signed_header, count_confirmations
 from .light_client import MAX_PROVEN_HEADER_BYTES, LightClient, ProvenHeader
+from .proof_part_checks import check_after_genesis, check_bits, check_signed_header, count_confirmations
 from .state_proof import MAX_ROLE_PROOF_BYTES, RoleProof
 
 ROLE_MAGIC: Final = b"FCROLE\x00\x00"

@@ -20,15 +20,6 @@ from ..state_transition import genesis_block
 from ..upgrade import has_v2_rules
 from .absence_file import AbsenceFile
 from .checkpoint_chain import SeenLink
-from .evidence_checks import (
-    check_after_genesis,
-    check_bits,
-    check_linked,
-    check_producer,
-    check_proof_of_work,
-    check_signed_header,
-    count_confirmations,
-)
 from .evidence_verification import CheckOutcome, Status, Verdict, walk_layers
 from .judgement import (
     Result,
@@ -37,6 +28,15 @@ from .judgement import (
     covering_trust_anchor,
     has_trusted_checkpoints,
     newest_link,
+)
+from .proof_part_checks import (
+    check_after_genesis,
+    check_bits,
+    check_linked,
+    check_producer,
+    check_proof_of_work,
+    check_signed_header,
+    count_confirmations,
 )
 from .state_proof import INDEX_ROOT, check_ancestor, check_sub_roots
 

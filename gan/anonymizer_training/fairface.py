@@ -20,9 +20,9 @@ import numpy as np
 from ...media.anonymization.alignment import Array, Placement
 from ...media.anonymization.face_crop import AGE_GROUPS
 from ..data.csv_tables import CsvRow, read_table
-from ..data.decoding import Pixels, decode_image
-from ..data.files import list_files
+from ..data.decode_image import Pixels, decode_image
 from ..data.ingest_statistics import IngestStatistics
+from ..data.list_files import list_files
 from ..errors import DatasetError
 
 Network = Callable[[Pixels], Array]

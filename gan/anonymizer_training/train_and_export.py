@@ -13,8 +13,8 @@ import numpy as np
 from ...media.anonymization.face_crop import AGE, BINARY, CROP, VALUES
 from ...media.anonymization.painter import FacePainter
 from ...media.files.atomic_write import write_file
-from ..allocator import keep_large_blocks
 from ..faces.sheets import sample_grid
+from ..malloc_tuning import keep_large_blocks
 from ..model.checkpoints import state_to_resume
 from ..training.run_lock import lock_run_folder
 from .export import export_networks, require_onnx

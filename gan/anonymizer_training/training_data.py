@@ -38,9 +38,9 @@ from ...media.anonymization.face_crop import (
 from ...media.anonymization.skin_tone import measure_tone
 from ..data.csv_tables import read_table
 from ..data.datasets import LABELS_NAME, FaceSet, Pixels, open_dataset, split_by_identity
-from ..data.files import list_files
 from ..data.ingest_statistics import IngestStatistics
-from ..data.row_matching import FILE_COLUMNS
+from ..data.label_path_matching import FILE_COLUMNS
+from ..data.list_files import list_files
 from ..errors import DatasetError
 from .fairface import LabelledImage, Network, digest_of, fills_image, find_landmarks, read_fairface
 from .smile_and_glasses_labels import CHUNK, spread_labels

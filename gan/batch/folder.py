@@ -29,7 +29,7 @@ from ..faces.generation import (
     manifest_bytes,
 )
 from ..json_files import canonical_json
-from ..stages import StageRecord, extend
+from ..provenance_records import StageRecord, extend
 
 FORMAT = "facechain-batch-1"
 BATCH_FILE = "batch.json"

@@ -23,7 +23,7 @@ from ..clusters.files import write_clustering
 from ..device import Device
 from ..faces.generation import Renderer, image_name
 from ..model.checkpoints import LoadedGenerator
-from ..stages import StageRecord, find_label
+from ..provenance_records import StageRecord, find_label
 from .engine import Engine, LocalEngine, MarkingEngine
 from .folder import BatchFacts, EncodedImages, Mark, check_new, write_batch
 from .imagestore import ImageStore

@@ -18,7 +18,7 @@ from ..data.generated_duplicates import DEFAULT_RMS_LEVELS
 from ..device import Device
 from ..faces.generation import DEFAULT_MICRO_BATCH, Renderer, WrittenImages
 from ..model.checkpoints import LoadedGenerator
-from ..stages import StageRecord, extend, find_label, make_details
+from ..provenance_records import StageRecord, extend, find_label, make_details
 from .folder import EncodedImages
 from .release_filter import ReleaseFilter
 from .selection import Selection

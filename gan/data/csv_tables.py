@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import IO, Final
 
 from ..errors import DatasetError
-from .files import File
+from .list_files import File
 
 MAX_TABLE_BYTES: Final = 2**30
 MAX_LINE_CHARACTERS: Final = 2**20

@@ -17,11 +17,11 @@ from numpy.typing import NDArray
 from ...media.files.zip_archive import ARCHIVE_SUFFIX, MAX_NESTED_BYTES, MAX_NESTING
 from ...media.formats.identification import SUFFIXES
 from ..errors import DatasetError
-from .decoding import MAX_SOURCE_PIXELS, RESIZER, Pixels, decode_image
-from .files import MAX_ENTRY_BYTES, list_files
+from .decode_dataset import MAX_IMAGES, ImageLoader, Progress
+from .decode_image import MAX_SOURCE_PIXELS, RESIZER, Pixels, decode_image
 from .identities import CELEBA_IDENTITIES, LABELS_NAME, IdentityResolver
-from .image_loader import MAX_IMAGES, ImageLoader, Progress
 from .ingest_statistics import IngestStatistics
+from .list_files import MAX_ENTRY_BYTES, list_files
 
 __all__ = [
     "ARCHIVE_SUFFIX",

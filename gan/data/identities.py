@@ -14,9 +14,9 @@ from pathlib import PurePosixPath
 from typing import Final
 
 from .csv_tables import Columns, CsvRow, first_line, read_table, read_text
-from .files import File
 from .ingest_statistics import UNUSED_TABLE, IngestStatistics
-from .row_matching import FILE_COLUMNS, TableValues, fill_gaps
+from .label_path_matching import FILE_COLUMNS, TableValues, fill_gaps
+from .list_files import File
 
 LABELS_NAME: Final = "labels.csv"
 OTHER_LABELS: Final = frozenset({"labels.tsv", "labels.txt", "labels.csv.csv", "labels.csv.txt"})

@@ -14,7 +14,7 @@ from typing import Final
 import numpy as np
 
 from ...media.files.file_names import comparable_path
-from .decoding import Pixels
+from .decode_image import Pixels
 
 CONTRAST_SHARE: Final = 1 / 8
 """How much two images may differ and still count as duplicates.

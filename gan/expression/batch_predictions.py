@@ -12,8 +12,8 @@ from ..errors import DatasetError
 from .checkpoints import LoadedClassifier
 from .dataset import LabelledFaces
 from .inference import predict
+from .inference_inputs import batch_file_hashes, open_images
 from .predictions_file import EXPRESSIONS_FILE, ExpressionTable, make_table, read_table, write_table
-from .unlabelled_images import batch_file_hashes, open_images
 
 
 def annotate_batch(folder: Path, loaded: LoadedClassifier, device: Device) -> ExpressionTable:

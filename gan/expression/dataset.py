@@ -16,12 +16,13 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
-from ..data.decoding import Pixels
-from ..data.files import File, list_files, one_file
-from ..data.image_loader import ImageLoader, TrainingSplit
+from ..data.decode_dataset import ImageLoader, TrainingSplit
+from ..data.decode_image import Pixels
 from ..data.ingest_statistics import COPY, NO_CLASS, UNDECIDED, IngestStatistics
+from ..data.list_files import File, list_files, one_file
 from ..errors import DatasetError
 from .classes import CLASS_NUMBERS
+from .csv_faces import TABLE_SUFFIX, read_faces
 from .labels import (
     ALIASES,
     SELECTION,
@@ -33,7 +34,6 @@ from .labels import (
     read_votes,
     usage_by_folder,
 )
-from .pixel_tables import TABLE_SUFFIX, read_faces
 
 __all__ = [
     "ALIASES",

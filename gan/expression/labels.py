@@ -14,10 +14,10 @@ from pathlib import PurePosixPath
 from typing import Final
 
 from ..data.csv_tables import Columns, CsvRow, first_line, read_table
-from ..data.files import File
 from ..data.identities import LABELS_NAME
 from ..data.ingest_statistics import IngestStatistics
-from ..data.row_matching import FILE_COLUMNS, TableValues, fill_gaps
+from ..data.label_path_matching import FILE_COLUMNS, TableValues, fill_gaps
+from ..data.list_files import File
 from ..errors import DatasetError
 from .classes import CLASS_NUMBERS, CLASSES
 

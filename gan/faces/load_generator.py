@@ -15,7 +15,7 @@ import torch
 from ...consensus.enums_and_permissions import StageType
 from ..errors import CheckpointError
 from ..model.checkpoints import GENERATOR_FILE, LoadedGenerator, load_generator, save_generator
-from ..stages import STAGE_FILE, StageRecord, make_details, read_stages, write_stages
+from ..provenance_records import STAGE_FILE, StageRecord, make_details, read_stages, write_stages
 
 ASSETS = Path(__file__).parents[1] / "assets"
 EARLIER = ASSETS / "earlier"

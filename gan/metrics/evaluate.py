@@ -20,14 +20,14 @@ from ..model.checkpoints import LoadedGenerator, load_state, newest_state, state
 from ..model.config import LossKind, from_json
 from ..model.networks import make_discriminator
 from ..plots import histogram_comparison, roc_curve
-from ..stages import StageRecord, find_label, make_details
+from ..provenance_records import StageRecord, find_label, make_details
 from .discriminator import DiscriminatorMetrics, discriminator_scores, evaluate_discriminator
-from .distances import Sample, compare, inception_score
 from .extractors import FeatureNetwork
+from .feature_metrics import Sample, compare, inception_score
 from .pixel_statistics import compare_pairs, compare_statistics
 from .png_timing import CodecTimes, measure_codec
+from .record_run_quality import evenly_spaced
 from .results_and_intervals import MetricResult
-from .run_frechet_distance import evenly_spaced
 from .speed import Speed, measure_speed
 
 LEAST_IMAGES = 10

@@ -10,10 +10,10 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils.flop_counter import flop_registry
 
 from .config import LossKind, TrainingConfig
+from .efficientnet_features import PooledFeatures
 from .face_embedding import FaceEmbedding
 from .losses import gradient_penalty
 from .networks import make_discriminator, make_generator, parameter_count
-from .pooled_features import PooledFeatures
 
 BYTES_PER_WEIGHT = 16
 """Memory per parameter in training: the float32 weight, its gradient and both Adam moments."""

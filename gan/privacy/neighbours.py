@@ -12,7 +12,7 @@ from PIL import Image, ImageDraw, ImageFont
 from ..data.datasets import FaceSet, Pixels
 from ..faces.generation import encode_png
 from ..faces.sheets import BACKGROUND, CAPTION_HEIGHT, FACE_SIDE, FONT_SIZE, INK, MARGIN
-from .attacks import choose_people, nearest_images
+from .membership_attacks import choose_people, nearest_images
 
 FOLDER = "operator-only"
 SHEET_FILE = "nearest-training-faces.png"

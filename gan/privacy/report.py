@@ -35,11 +35,19 @@ from ..model.checkpoints import (
     state_tensors,
 )
 from ..model.networks import make_discriminator
-from ..stages import STAGE_FILE, StageRecord, extend, find_label, make_details, read_stages, write_stages
+from ..provenance_records import (
+    STAGE_FILE,
+    StageRecord,
+    extend,
+    find_label,
+    make_details,
+    read_stages,
+    write_stages,
+)
 from ..training.runs import DATASET_FILE
-from .attacks import AttackCalibration, calibrate, choose_people, run_attacks
+from .attack_metrics import FALSE_POSITIVE_RATES, Attack, max_true_positive_rate
 from .face_verification import verify_faces
-from .membership import FALSE_POSITIVE_RATES, Attack, max_true_positive_rate
+from .membership_attacks import AttackCalibration, calibrate, choose_people, run_attacks
 from .neighbours import find_neighbours, write_sheet
 
 REPORT_SEED = hashlib.sha256(b"facechain/privacy-report").digest()

@@ -21,8 +21,8 @@ from ..expression.predictions_file import EXPRESSIONS_FILE
 from ..faces.generation import image_name
 from ..faces.sheets import RegisteredFace, contact_sheet
 from ..json_files import DOCUMENT_BYTES_MAX, PNG_BYTES_MAX, read_bounded
-from ..stages import StageRecord
-from .source_checks import identity
+from ..provenance_records import StageRecord
+from .same_generator_checks import identity
 
 SHEET_FACES: Final = 24
 SHEET_COLUMNS: Final = 6

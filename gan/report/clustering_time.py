@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from ..clusters.clustering import ClusteringOptions, cluster_images
 from ..clusters.kmeans import KMeansBackend
-from ..stages import StageRecord
+from ..provenance_records import StageRecord
 from .batch import read_images
 
 IMAGES_MAX: Final = 20_000

@@ -20,12 +20,12 @@ from ..json_files import PNG_BYTES_MAX, read_bounded, read_document
 from ..metrics.evaluate import HISTOGRAM_FILE as PIXELS_FILE
 from ..metrics.evaluate import REPORT_FILE, ROC_FILE
 from ..model.checkpoints import GENERATOR_FILE
-from ..stages import STAGE_FILE, StageRecord, read_stages
+from ..provenance_records import STAGE_FILE, StageRecord, read_stages
 from ..training.runs import CONFIG_FILE, DATASET_FILE, LOSSES_FILE, SAMPLES, read_stats
 from .batch import SubmittedPart, expressions, placed_parts, provenance_rows, read_records, registered_sheet
 from .clustering_time import ClusteringTime, time_clustering
 from .mining_benchmark import MinedBlocks
-from .source_checks import check_batch, check_evaluation, check_receipt, generator_hash, identity
+from .same_generator_checks import check_batch, check_evaluation, check_receipt, generator_hash, identity
 
 ABLATION_FILE = "ablation.json"
 REAL_FACES = 64
@@ -90,7 +90,7 @@ class ReportData:
     anchored: Mapping[str, Mapping[str, Any]]
     """Where each submitted provenance record is on the chain: its statement id, confirmation level and block height.
 
-    The keys come from `source_checks.identity`.
+    The keys come from `same_generator_checks.identity`.
     """
     parts: tuple[SubmittedPart, ...]
     """The statements that registered the batch's images, as listed in the submission receipt."""

@@ -11,10 +11,10 @@ from typing import Final
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
 from ...consensus.enums_and_permissions import StageType
-from .checklist import PARTS, answers
 from .collect import ReportData
 from .mining_benchmark import rows as mining_rows
 from .paper_claims import CLAIMS, PaperClaim
+from .paper_figure_checklist import PARTS, answers
 from .published_results import PUBLISHED
 from .tables import (
     codec_of,

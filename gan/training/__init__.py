@@ -7,7 +7,7 @@ uninterrupted one. Under `torchrun`, the processes share each batch (`distribute
 
 There are three trainers, each a subclass of the one before. `step.Trainer` is ordinary adversarial training,
 with a moving average of the generator as its result. `moment_matching.MatchingTrainer` fine-tunes a generator by
-matching the mean and covariance of real faces' features in frozen networks. `adaptation.AdaptingTrainer` does
+matching the mean and covariance of real faces' features in frozen networks. `feature_fine_tuning.AdaptingTrainer` does
 the same from bounded sums over the data, which it reads only once.
 
 `dp` adds differential privacy in two ways: DP-SGD on the discriminator, or noise that is added once to

@@ -20,10 +20,10 @@ from ..device import Device
 from ..errors import DatasetError
 from ..model.checkpoints import state_tensors
 from ..model.config import TrainingConfig
+from ..model.efficientnet_features import PooledFeatures
 from ..model.face_embedding import FaceEmbedding
-from ..model.pooled_features import PooledFeatures
 from .distributed import ALONE, ProcessGroup
-from .moments import (
+from .frechet_loss import (
     COVARIANCE_IMAGES,
     IMAGES_PER_AXIS,
     LEAST,

@@ -50,11 +50,11 @@ from ..model.config import TrainingConfig, to_json
 from ..model.latents import latent_batch
 from ..model.networks import parameter_count
 from ..plots import loss_curves
-from ..stages import StageRecord, make_details, write_stages
-from .adaptation import AdaptingTrainer
+from ..provenance_records import StageRecord, make_details, write_stages
 from .collapse import GRACE_IMAGES, CollapseWatch, variety
 from .distributed import ALONE, ProcessGroup
 from .dp.secret_noise import SecretFolder
+from .feature_fine_tuning import AdaptingTrainer
 from .loop import Tick, train
 from .moment_matching import MatchingTrainer
 from .starting_weights import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - part of this folder's layout
@@ -143,7 +143,7 @@ class TrainingRun:
                 images = images.repeat(math.ceil(config.batch / len(images)), axis=0)
             kind = AdaptingTrainer if config.adapt else MatchingTrainer if config.matching_side else Trainer
             return kind(config, images, device, group=self.group, compiled=compiled)
-        from .dp.adaptation import PrivateAdaptingTrainer
+        from .dp.private_fine_tuning import PrivateAdaptingTrainer
         from .dp.step import open_private_trainer, open_secret, with_noise_multiplier
 
         if config.adapt:

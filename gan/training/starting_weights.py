@@ -27,7 +27,7 @@ from ..model.checkpoints import (
     newest_state,
 )
 from ..model.config import TrainingConfig, differences, hash_of_parts
-from ..stages import STAGE_FILE, read_stages
+from ..provenance_records import STAGE_FILE, read_stages
 
 EMBEDDED = "embedded"
 DATASET_FILE = "dataset.json"

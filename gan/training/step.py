@@ -14,10 +14,10 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
-from ..allocator import keep_large_blocks
 from ..data.datasets import HALF_RANGE, Pixels
 from ..device import Device
 from ..errors import CheckpointError, ConfigError, DatasetError, TrainingDivergedError
+from ..malloc_tuning import keep_large_blocks
 from ..model.checkpoints import state_tensors
 from ..model.config import Family, LossKind, TrainingConfig, differences, from_json, to_json
 from ..model.ema import AveragedModel

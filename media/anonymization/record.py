@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from itertools import chain, repeat
 from typing import Any, Final
 
-from ...consensus.audit.content_claims import REPLACED_FACES_DETAIL, stand_in_details
+from ...consensus.audit.declared_image_kind import REPLACED_FACES_DETAIL, stand_in_details
 from ...consensus.base.hashing import HASH_BYTES, sha256
 from ..errors import FileRejected, MarkError
 from ..marks.anonymized_guard import FORMAT, FORMAT_1

@@ -16,8 +16,8 @@ from ..errors import MarkError
 from ..formats.identification import JPEG, PNG, WEBP, Format
 from ..pixels.frames import open_checked
 from ..pixels.limits import check_size
-from ..reencoding.edited_file import EditedFile
-from ..reencoding.pixel_edits import encoded
+from ..reencoding.edit_helpers import encoded
+from ..reencoding.edit_result import EditedFile
 from ..reencoding.png import encode_png
 from ..watermark.embedding import check_readable, embed_unchecked
 

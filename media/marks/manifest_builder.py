@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from PIL.Image import Image
 
-from ...consensus.audit.content_claims import REPLACED_FACES, STAND_INS
+from ...consensus.audit.declared_image_kind import REPLACED_FACES, STAND_INS
 from ...consensus.base.hashing import sha256
 from ..pixels.perceptual_hashing import perceptual_hash
 from ..pixels.pixel_hashing import Pixels, pixel_hash

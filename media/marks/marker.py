@@ -20,7 +20,7 @@ from ..formats.identification import AVIF, GIF, JPEG, PNG, TIFF, WEBP, Format, d
 from ..metadata.jpeg_mpf_index import repair_mpf_index, with_index_of
 from ..pixels.perceptual_hashing import perceptual_hash
 from ..pixels.pixel_hashing import Pixels, decode_image
-from ..reencoding.edited_file import EditedFile
+from ..reencoding.edit_result import EditedFile
 from ..watermark.add_to_file import add_watermark
 from ..watermark.interface import BUILT_IN_WATERMARKS, Watermarks
 from ..watermark.reading import read_in_file

@@ -28,8 +28,8 @@ from ..metadata.jpeg_mpf_index import first_image_end
 from ..pixels.frames import read_frames
 from ..pixels.full_depth_frame import OPAQUE, RGBA, Frame, Samples
 from ..pixels.open_image import open_with_pillow
-from ..reencoding.edited_file import EditedFile
-from ..reencoding.pixel_edits import Survival
+from ..reencoding.edit_helpers import Survival
+from ..reencoding.edit_result import EditedFile
 from ..reencoding.reencode import reencode
 from .c2pa_reader import C2paStore
 from .facts.generator_labels import NOVELAI, is_prompt_field, read_labels

@@ -13,9 +13,9 @@ from typing import Final
 from ..errors import MarkError
 from ..metadata import xmp
 from ..metadata.blocks import MetadataKind, PacketTooLarge, edit_blocks
-from ..reencoding.edited_file import EditedFile
+from ..reencoding.edit_result import EditedFile
 from .facts.fact_types import Origin
-from .facts.manifest_chain import ORIGINS
+from .facts.origin_from_history import ORIGINS
 from .facts.reader import read_manifest_facts
 from .source_type_reader import FIELD, SOURCES, read_sources, term_of
 from .xmp_writer import main_packet, put_packet

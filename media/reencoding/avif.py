@@ -16,8 +16,8 @@ from ..metadata.heif_items import find_items, inner_boxes
 from ..pixels.frames import open_checked, read_frames
 from ..pixels.full_depth_frame import RGBA
 from ..pixels.open_image import find_orientation
-from .edited_file import EditedFile
-from .pixel_edits import Edit, channels_of, choose_quality, edited_frames, encoded, image_of
+from .edit_helpers import Edit, channels_of, choose_quality, edited_frames, encoded, image_of
+from .edit_result import EditedFile
 
 HIGH_DEPTH: Final = 0x40
 SUBSAMPLING: Final[Mapping[int, str]] = MappingProxyType(

@@ -14,8 +14,7 @@ from ..metadata.jpeg_mpf_index import first_image_end, repair_mpf_index
 from ..pixels.frames import open_checked
 from ..pixels.full_depth_frame import Samples
 from ..pixels.open_image import find_orientation
-from .edited_file import EditedFile
-from .pixel_edits import (
+from .edit_helpers import (
     QUALITY_RAISED,
     Edit,
     channels_of,
@@ -25,6 +24,7 @@ from .pixel_edits import (
     image_of,
     inks_for,
 )
+from .edit_result import EditedFile
 
 STEPS: Final = ((255, 0), (12, 3), (8, 5), (4, 7), (2, 14))
 """The JPEG quality settings to try in turn until a watermark survives re-encoding.

@@ -18,8 +18,8 @@ from PIL import Image
 from ..formats.chunks import PNG_START, Chunk, png_chunk, png_chunks
 from ..pixels.full_depth_frame import Box, Samples
 from ..pixels.open_image import exif_orientation
-from .edited_file import EditedFile
-from .pixel_edits import Edit, channels_of, edited_frames, encoded, image_of, with_changed_boxes
+from .edit_helpers import Edit, channels_of, edited_frames, encoded, image_of, with_changed_boxes
+from .edit_result import EditedFile
 
 GREY, RGB, PALETTE, ALPHA = 0, 2, 3, 4
 """The PNG colour types, and the bit that adds an alpha channel to them."""

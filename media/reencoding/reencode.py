@@ -8,9 +8,9 @@ from typing import Final
 
 from ..formats.identification import AVIF, JPEG, PNG, TIFF, WEBP, Format, format_of
 from .avif import reencode_avif
-from .edited_file import EditedFile
+from .edit_helpers import Edit
+from .edit_result import EditedFile
 from .jpeg import reencode_jpeg
-from .pixel_edits import Edit
 from .png import reencode_png
 from .tiff import reencode_tiff
 from .webp import reencode_webp

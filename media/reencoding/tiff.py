@@ -20,8 +20,8 @@ from ..metadata.tiff import C2PA_TAG, LONG, SHORT, SUBDIRECTORIES, Directory, Ti
 from ..pixels.frames import TIFF_REDUCED, TIFF_SUBFILE, open_checked, read_frames
 from ..pixels.full_depth_frame import RGBA, Samples
 from ..pixels.open_image import ORIENTATION, TURNS
-from .edited_file import EditedFile
-from .pixel_edits import Edit, as_stored, channels_of, inks_for
+from .edit_helpers import Edit, as_stored, channels_of, inks_for
+from .edit_result import EditedFile
 
 Fields: TypeAlias = dict[int, tuple[int, bytes]]
 """The fields of a TIFF directory, as (type, value) by tag."""

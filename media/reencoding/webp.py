@@ -13,8 +13,8 @@ from typing import Final
 from ..formats.chunks import Chunk, webp_chunk, webp_chunks, webp_file
 from ..pixels.full_depth_frame import Box, Samples
 from ..pixels.open_image import exif_orientation
-from .edited_file import EditedFile
-from .pixel_edits import Edit, choose_quality, edited_frames, encoded, image_of, with_changed_boxes
+from .edit_helpers import Edit, choose_quality, edited_frames, encoded, image_of, with_changed_boxes
+from .edit_result import EditedFile
 
 PIXEL_CHUNKS: Final = frozenset({b"ALPH", b"VP8 ", b"VP8L"})
 FRAME_HEAD_BYTES: Final = 16

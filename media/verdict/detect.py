@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from ..marks.facts.reader import read_facts
 from ..pixels.pixel_hashing import ImageRejected
-from .audited_image import AuditedImage, examine_image
+from .examine_image import AuditedImage, examine_image
 from .rules import NoLookup, make_verdict, omitted_watermarks, verdict_by_metadata
 
 if TYPE_CHECKING:
     from ..marks.facts.trust_lists import TrustLists
     from ..watermark.trustmark_reader import TrustMarkReader
-    from .lookup import Lookup
+    from .registry_search import Lookup
     from .results import Detection
 
 _T = TypeVar("_T")

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import Final
 
-from ...consensus.audit.content_claims import claimed_as
+from ...consensus.audit.declared_image_kind import claimed_as
 from ..marks.facts import Certificate, FileFacts, ManifestFacts, Origin, Presence, Step
 from ..marks.manifest_parser import FACES_REPLACED
 from .results import Confidence, Finding, Signal, SignalResult

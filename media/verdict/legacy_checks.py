@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from ..marks.facts import Certificate, ManifestFacts, Presence, Step
-from ..marks.facts.manifest_chain import find_origin
+from ..marks.facts.origin_from_history import find_origin
 from ..marks.facts.reader import read_facts, read_manifest_facts
 from ..marks.facts.trust_lists import TrustLists
 from ..marks.source_type_reader import term_of

@@ -18,7 +18,7 @@ from .wording import on_date, sentence
 
 if TYPE_CHECKING:
     from ...consensus.audit.provenance import Provenance
-    from .lookup import Candidate, Lookup, Watermark
+    from .registry_search import Candidate, Lookup, Watermark
 
 _FINDINGS: Final = {
     Result.VERIFIED: Finding.MARKED,

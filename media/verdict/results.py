@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from ...consensus.audit.combine_registrations import Result
     from ...consensus.audit.provenance import Provenance
     from ..marks.facts import FileFacts
-    from .lookup import Candidate, Lookup
+    from .registry_search import Candidate, Lookup
 
 
 class Signal(StrEnum):

@@ -19,8 +19,8 @@ from .wording import sentence
 
 if TYPE_CHECKING:
     from ..pixels.pixel_hashing import ImageRejected
-    from .audited_image import AuditedImage
-    from .lookup import Lookup, Watermark
+    from .examine_image import AuditedImage
+    from .registry_search import Lookup, Watermark
 
 RULES: Final[tuple[tuple[Finding, Callable[[SignalResult], bool]], ...]] = (
     (Finding.WITHDRAWN, lambda signal: signal.layer is Signal.PIXELS),

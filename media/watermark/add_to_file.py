@@ -20,8 +20,8 @@ from ..formats.identification import Format
 from ..pixels.full_depth_frame import OPAQUE, RGBA, STRIP_PIXELS, Samples, flatten
 from ..pixels.pixel_hashing import Pixels, decode_as_displayed, decode_image
 from ..pixels.scaling import reduced
-from ..reencoding.edited_file import EditedFile
-from ..reencoding.pixel_edits import Survival, encoded
+from ..reencoding.edit_helpers import Survival, encoded
+from ..reencoding.edit_result import EditedFile
 from ..reencoding.reencode import WRITERS, reencode
 from .interface import BUILT_IN_WATERMARKS, Watermarks
 

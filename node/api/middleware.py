@@ -14,7 +14,7 @@ from aiohttp import web
 from aiohttp.typedefs import Handler
 
 from ...consensus.base.errors import ConsensusError
-from ..chain.runner import StorePaused
+from ..chain.chain_writer import StorePaused
 from ..image_store.s3_bucket import StorageUnavailable
 from ..store.errors import StoreError
 from ..wire.limits import MAX_HTTP_BODY_BYTES
@@ -22,7 +22,7 @@ from .auth.admin_access import token_required
 from .auth.named_tokens import Scope
 from .auth.token_file import carries_token
 from .base.http_caching import not_modified_or
-from .base.image_files import storage_unavailable
+from .base.image_file_storage import storage_unavailable
 from .base.limits import RETRY_AFTER_SECONDS
 from .base.parameters import check_query_names
 from .base.problems import ApiProblem, problem_of

@@ -14,7 +14,7 @@ from typing import Final
 
 from ...consensus.payloads import ImageBatch
 from .base.chain_snapshot import ChainSnapshot
-from .base.image_files import ObjectFolder
+from .base.image_file_storage import ObjectFolder
 from .handlers.context import ApiContext
 
 log = logging.getLogger(__name__)

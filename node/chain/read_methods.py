@@ -14,8 +14,8 @@ from ..index.block_store import stored_block
 from ..index.chain_index import ChainReader
 from ..index.erasure_requests import ErasureIndex
 from ..store.interface import Reader, Store
+from ..store.record_runs.absence_proof_trees import RunTrees, StoredRuns
 from ..store.record_runs.bloom_filters import RunFilters
-from ..store.record_runs.merkle_trees import RunTrees, StoredRuns
 from .pending_blocks import PendingBlocks
 from .template import TemplateBase
 

@@ -15,8 +15,8 @@ from ...consensus.validation import check_payload_hash
 from ..index.chain_index import references
 from ..mempool import DurableMempool, MempoolRefusal, SequenceGap, TipState
 from ..mempool.pool import FIXABLE
-from .orphans import Orphans
-from .state import ChainState
+from .active_chain import ChainState
+from .orphan_statements import Orphans
 
 Relayed = tuple[Statement, RuleViolation | MempoolRefusal | None]
 """A relayed statement with the reason for its rejection, or with None if the mempool accepted it."""

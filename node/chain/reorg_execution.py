@@ -22,7 +22,7 @@ from ..index.lazy_block import HeldBodies, ReadBlock
 from ..mempool.limits import KEEP_ROWS_BLOCKS
 from ..store.interface import Writer
 from ..store.meta_keys import CHECKPOINT_KEY
-from ..store.record_runs.merkle_trees import RunTrees, StoredRuns
+from ..store.record_runs.absence_proof_trees import RunTrees, StoredRuns
 from ..store.schema import LEFT_TIP_KEY, Table
 from .checkpoint_votes import BlockPlace, votes_among
 from .update_results import ExecutedPlan, InvalidBlock

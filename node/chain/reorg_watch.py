@@ -20,7 +20,7 @@ from typing import Final
 
 from ...consensus.chain import HeaderNode
 from ..mempool import Drop
-from .state import ChainState
+from .active_chain import ChainState
 from .update_results import ChainUpdate
 
 DEEP: Final = "deep-reorganisation"

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from ...consensus.block import SealedHeader
     from ...consensus.statement import Statement
     from ..mempool.persistence import DurableMempool
-    from .state import ChainState
+    from .active_chain import ChainState
 
 BLOCKS_MAX: Final = 32
 """Maximum number of blocks that are mined in a row before they are written."""

@@ -14,7 +14,7 @@ import time
 from typing import Final
 
 from ...consensus.upgrade import UpgradeNeeded
-from .state import ChainState
+from .active_chain import ChainState
 
 _log = logging.getLogger(__name__)
 

@@ -30,8 +30,7 @@ if TYPE_CHECKING:
     from .asynchronous import AsyncNodeClient
     from .auditing.audit import Audit
     from .auditing.bulk import Audited
-    from .auditing.proofs import Proof, verify_proof
-    from .base.api import NodeApi
+    from .auditing.proof_files import Proof, verify_proof
     from .base.checkpoint_status import Checkpoints
     from .base.errors import (
         CheckFailedError,
@@ -45,6 +44,7 @@ if TYPE_CHECKING:
     from .base.http import NodeBusy, NodeRefused
     from .base.image_responses import PerceptualMatch, PerceptualSearch, Registration
     from .base.listing_responses import BatchImage, ImageStatus, RegisteredStep
+    from .base.low_level_client import NodeApi
     from .base.responses import (
         Account,
         BlockName,
@@ -141,14 +141,14 @@ _MODULES = {
     ".asynchronous": "AsyncNodeClient",
     ".auditing.audit": "Audit",
     ".auditing.bulk": "Audited",
-    ".auditing.proofs": "Proof verify_proof",
-    ".base.api": "NodeApi",
+    ".auditing.proof_files": "Proof verify_proof",
     ".base.checkpoint_status": "Checkpoints",
     ".base.errors": "CheckFailedError ClientError NotFoundError RefusedError UnreachableError UsageError",
     ".base.events": "Event ReceiptEvent TipEvent",
     ".base.http": "NodeBusy NodeRefused",
     ".base.image_responses": "PerceptualMatch PerceptualSearch Registration",
     ".base.listing_responses": "BatchImage ImageStatus RegisteredStep",
+    ".base.low_level_client": "NodeApi",
     ".base.responses": "Account BlockName NodeStatus Proposals Receipt Roles StatementStatus Upgrades",
     ".compliance.report": "Compliance",
     ".decrypting": "SavedImages",

@@ -18,15 +18,15 @@ from ...media.files.temporary import temporary_folder
 from ..settings.data_dir import DataDir
 from .auditing.audit import Audit, audit_hash, audit_image
 from .auditing.bulk import audit_each
+from .auditing.bulk_inputs import each_input, read_digest, read_target
 from .auditing.image_reading import AuditedImage, open_image, read_image, read_image_file
-from .auditing.inputs import each_input, read_digest, read_target
 from .auditing.trust_store import TrustStore, read_network
 from .base.address import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
-from .base.api import NodeApi
 from .base.api_tokens import api_token
+from .base.asyncio_bridge import in_thread
 from .base.errors import CheckFailedError
 from .base.events import follow
-from .base.threads import in_thread
+from .base.low_level_client import NodeApi
 from .compliance import SAMPLE_IMAGES
 from .detecting import Detected, MarkDetector
 from .submitting.outbox import Outbox
@@ -39,8 +39,8 @@ if TYPE_CHECKING:
     from ...media.marks.generator_model import Model
     from ...media.watermark.trustmark_reader import TrustMarkReader
     from .auditing.bulk import Audited
-    from .auditing.inputs import AuditSource
-    from .auditing.proofs import Proof
+    from .auditing.bulk_inputs import AuditSource
+    from .auditing.proof_files import Proof
     from .base.events import Event
     from .base.image_responses import Registration
     from .base.responses import NodeStatus, StatementStatus
@@ -203,7 +203,7 @@ class AsyncNodeClient:
         Raises:
             NotFoundError: no proof is available; the message says why.
         """
-        from .auditing.proofs import fetch_proof
+        from .auditing.proof_files import fetch_proof
 
         found = image if isinstance(image, Audit) else await self.audit(image)
         return await fetch_proof(self.api, found, trusted=self._trusted, keeper=self._trust_store())

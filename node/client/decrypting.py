@@ -14,9 +14,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from .base.asyncio_bridge import in_thread
 from .base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError
 from .base.responses import Fields
-from .base.threads import in_thread
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from ...consensus.payloads import AnyPayload, ImageBatch, ViewGrant
     from ...consensus.records import Record
     from ...consensus.statement import BatchHeader, Statement
-    from .base.api import NodeApi
+    from .base.low_level_client import NodeApi
 
 FETCHED_AT_ONCE: Final = 8
 
@@ -215,7 +215,7 @@ def _decrypt_and_check(number: int, record: Record, sealed: bytes, key: bytes) -
     from ...consensus.base.hashing import sha256
     from ...media.formats.identification import format_of
     from ...media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
-    from ..keys.encrypted_files import EncryptedFileInvalid, decrypt_image
+    from ..keys.image_encryption import EncryptedFileInvalid, decrypt_image
 
     fault = None
     if sha256(sealed) != record.file_hash:
@@ -242,7 +242,7 @@ async def authors_key(client: NodeApi, batch_id: bytes, author: LedgerKey, netwo
         CheckFailedError: the derived key does not decrypt the image.
         NotFoundError: the node does not have the image, so the key cannot be tested.
     """
-    from ..keys.encrypted_files import content_key
+    from ..keys.image_encryption import content_key
 
     batch = await find_batch(client, batch_id, network_id)
     if batch.author != author.public:

@@ -11,19 +11,19 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from .base.asyncio_bridge import in_thread
 from .base.errors import ClientError, ExitCode, UnreachableError, UsageError
-from .base.threads import in_thread
 
 if TYPE_CHECKING:
     from ...media.files.image_finder import LeftOut
     from ...media.marks.facts.trust_lists import TrustLists
-    from ...media.verdict.audited_image import AuditedImage
-    from ...media.verdict.lookup import Lookup
+    from ...media.verdict.examine_image import AuditedImage
+    from ...media.verdict.registry_search import Lookup
     from ...media.verdict.results import Detection
     from ...media.verdict.rules import NoLookup
     from ...media.watermark.trustmark_reader import TrustMarkReader
     from .auditing.trust_store import TrustStore
-    from .base.api import NodeApi
+    from .base.low_level_client import NodeApi
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,7 +77,7 @@ class MarkDetector:
         )
 
     async def _look_up(self, image: AuditedImage) -> Lookup | NoLookup:
-        from ...media.verdict.lookup import look_up
+        from ...media.verdict.registry_search import look_up
         from ...media.verdict.rules import NoLookup
         from .auditing.remote_registry import RemoteRegistry
 
@@ -107,7 +107,7 @@ def _each_file(
 ) -> Iterator[tuple[str, bytes | ClientError]]:
     """Yield name and bytes of each file, and of all images in a folder or archive."""
     from ...media.files.image_finder import each_image
-    from .batch.errors_and_readers import BatchRejected
+    from .batch.batch_rejection import BatchRejected
 
     for item in given:
         if isinstance(item, bytes):

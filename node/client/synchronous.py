@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from .asynchronous import PATIENCE_SECONDS, WAIT_SECONDS, AsyncNodeClient, Id, Image, Images
-from .base.threads import LoopThread
+from .base.asyncio_bridge import LoopThread
 from .compliance import SAMPLE_IMAGES
 
 if TYPE_CHECKING:
@@ -20,11 +20,11 @@ if TYPE_CHECKING:
     from ...media.watermark.trustmark_reader import TrustMarkReader
     from .auditing.audit import Audit
     from .auditing.bulk import Audited
-    from .auditing.inputs import AuditSource
-    from .auditing.proofs import Proof
-    from .base.api import NodeApi
+    from .auditing.bulk_inputs import AuditSource
+    from .auditing.proof_files import Proof
     from .base.events import Event
     from .base.image_responses import Registration
+    from .base.low_level_client import NodeApi
     from .base.responses import NodeStatus, StatementStatus
     from .compliance.report import Compliance
     from .decrypting import DecryptionKey, SavedImages

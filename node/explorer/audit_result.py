@@ -1,6 +1,6 @@
 """Prepares the data that the explorer shows after checking whether an uploaded image is registered.
 
-The search itself is done by `media.verdict.lookup`.
+The search itself is done by `media.verdict.registry_search`.
 """
 
 from __future__ import annotations
@@ -13,10 +13,10 @@ from typing import Any, Final
 from ...consensus.audit.combine_registrations import Result
 from ...consensus.audit.evidence_verification import Subject
 from ...consensus.audit.judgement import Judgement
-from ...consensus.audit.search_coverage import Search
+from ...consensus.audit.not_found_reliability import Search
 from ...media.pixels.pixel_hashing import ImageRejected, Pixels
-from ...media.verdict.audited_image import examine_image
-from ...media.verdict.lookup import Candidate, Lookup
+from ...media.verdict.examine_image import examine_image
+from ...media.verdict.registry_search import Candidate, Lookup
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.base.limits import CLAIMS_MAX, LOOK_BITS, LOOK_MATCH_DISTANCE, LOOK_PAIRS_MEASURED
 from ..api.base.not_registered import search_in

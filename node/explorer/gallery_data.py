@@ -20,7 +20,7 @@ from ...consensus.payloads import Stage
 from ...consensus.records import NO_CLUSTER, RECORD_BYTES
 from ...media.pixels.perceptual_hashing import HASH_BYTES as LOOK_BYTES
 from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.base.image_files import ObjectFolder
+from ..api.base.image_file_storage import ObjectFolder
 from ..api.views.accounts import role_entries
 from ..api.views.revocation_status import reasons_view
 from ..api.views.statements import stage_view

@@ -12,7 +12,7 @@ from ...consensus.payloads import ImageBatch
 from ...consensus.records import NO_CLUSTER, Record
 from ...consensus.statement import BatchHeader, Statement
 from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.base.image_files import ObjectFolder
+from ..api.base.image_file_storage import ObjectFolder
 from ..api.base.limits import NEWEST_FACES
 from ..index.chain_index import Place
 from ..proofs.batch_cache import CachedBatch

@@ -14,7 +14,7 @@ from PIL import Image
 
 from ...media.pixels.pixel_hashing import Pixels, decode_as_displayed
 from ...media.pixels.scaling import reduced
-from ..api.base.image_files import ObjectFolder
+from ..api.base.image_file_storage import ObjectFolder
 from ..api.base.parameters import path_hash
 from ..api.base.problems import ApiProblem, not_found
 from ..api.base.upload_decoding import UploadDecoder

@@ -1,7 +1,7 @@
 """Deletes this node's copies of an image when the chain contains a request to erase it.
 
 That includes the small copy kept for visual comparison. All requests are carried out again at each start,
-since a restored backup may have brought files back. Until a file is deleted, the module `withheld` stops the
+since a restored backup may have brought files back. Until a file is deleted, the module `unservable_files` stops the
 node from serving it.
 """
 
@@ -14,11 +14,11 @@ from contextlib import suppress
 from typing import Final
 
 from ...consensus.publication import Erasure, FileState
-from ..chain.runner import ChainRunner
+from ..chain.chain_writer import ChainRunner
 from ..index.chain_index import ChainReader
-from ..proofs.publication_status import FileStates
+from ..proofs.file_serving_status import FileStates
 from .block_images import batch_files
-from .folders import ImageFolders
+from .storage_locations import ImageFolders
 
 AGAIN_SECONDS: Final = 60.0
 """Delay before an erasure is repeated, to catch files that were still in transit or to retry a failure."""

@@ -20,19 +20,19 @@ from ...consensus.enums_and_permissions import Kind
 from ...consensus.payloads import Retract
 from ...media.pixels.frames import check_image
 from ...media.pixels.png_batch_decoder import is_plain
-from ..chain.runner import ChainRunner
+from ..chain.chain_writer import ChainRunner
 from ..chain.update_results import ChainUpdate
 from ..index.lazy_block import blocks_in_memory
-from ..keys.encrypted_files import is_encrypted_image
+from ..keys.image_encryption import is_encrypted_image
 from ..mempool import Drop
 from ..store.errors import StoreError
 from ..sync.actions import Action, PeerId
 from ..sync.image_fetch import FileDelivery, FileFetch, WantedFiles
 from ..sync.image_fetch_schedule import ImageFetchSchedule
-from ..sync.reply_timing import ReplyClock
+from ..sync.request_timeouts import ReplyClock
 from ..wire.messages import Files, HeldFiles
-from .folders import ImageFolders
 from .missing import MissingImages
+from .storage_locations import ImageFolders
 
 SEARCHES_MAX: Final = 4
 """Maximum number of lists of missing images that the node asks its peers for at the same time.

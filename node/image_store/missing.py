@@ -14,14 +14,14 @@ from ...consensus.payloads import Retract
 from ...consensus.publication import FileState, Publication
 from ...consensus.state import StateView
 from ...consensus.statement import Statement
-from ..chain.state import ChainState
+from ..chain.active_chain import ChainState
 from ..index.chain_index import ChainReader, Place
-from ..proofs.publication_status import FileStates
+from ..proofs.file_serving_status import FileStates
 from ..store.schema import Table, height_key
 from ..sync.image_fetch import WantedFiles
 from ..wire.limits import MAX_FILES_LISTED
 from .block_images import BlockImages, batch_files, block_files, images_at
-from .folders import ImageFolders
+from .storage_locations import ImageFolders
 
 BLOCKS_PER_SEARCH: Final = 256
 """Maximum number of blocks that one search for missing images examines."""

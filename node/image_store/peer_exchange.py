@@ -8,14 +8,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
-from ..chain.runner import ChainRunner
+from ..chain.chain_writer import ChainRunner
 from ..sync.actions import Action, PeerId, Send
-from ..sync.reply_timing import ReplyClock
+from ..sync.request_timeouts import ReplyClock
 from ..wire.messages import BY_TYPE, Files, GetFiles, GetHeldFiles, HeldFiles
 from .erasing import Eraser
 from .fetching import ImageFetcher
-from .folders import ImageFolders
 from .serving import ImageServer
+from .storage_locations import ImageFolders
 
 FileMessage = GetHeldFiles | HeldFiles | GetFiles | Files
 """The wire messages that concern image files."""

@@ -16,7 +16,7 @@ from typing import Final, TypeAlias, TypeVar
 
 from ...consensus.base.errors import ConsensusError
 from ...consensus.block import Block
-from ..keys.encrypted_files import MAGIC, is_encrypted_image
+from ..keys.image_encryption import MAGIC, is_encrypted_image
 from ..store.errors import StoreError
 from ..sync.actions import PeerId
 from ..sync.byte_rate_limit import ByteAllowance
@@ -31,7 +31,7 @@ from ..wire.limits import (
 from ..wire.messages import Files, GetFiles, GetHeldFiles, HeldFiles
 from ..wire.reply_packing import cut_files
 from .block_images import block_files, private_files
-from .folders import ImageFolders
+from .storage_locations import ImageFolders
 
 T = TypeVar("T")
 

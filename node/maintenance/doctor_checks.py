@@ -26,7 +26,7 @@ from ..settings.value_types import Endpoint
 from ..store.errors import StoreError
 from ..store.lmdb_file_check import DATA_NAME
 from .errors import MaintenanceRefused
-from .read_only_store import ReadOnlyStore
+from .open_store import ReadOnlyStore
 
 FREE_DISK_BYTES_MIN: Final = 2**30
 """Free disk space that `facechain doctor` recommends for the chain to grow.

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from ...consensus.block import Body, SealedHeader
-from ..chain.state import GROUP_BLOCKS_MAX
+from ..chain.active_chain import GROUP_BLOCKS_MAX
 from ..index.chain_index import BODY_DECODE_BYTES_MAX, payload_rows
 from ..index.errors import StoreDamaged
 from ..index.pruned_body import PRUNED_ROWS_KEY, PrunedBody, RowSum
@@ -23,8 +23,8 @@ from ..store.lmdb_store import LmdbStore
 from ..store.meta_keys import PRUNED_KEY
 from ..store.schema import Table, height_key
 from .errors import damage_at
+from .open_store import exclusive_access, require_store
 from .progress import Progress, silent
-from .read_only_store import exclusive_access, require_store
 from .replace_data_file import compact
 from .verify_index import decoded
 

@@ -15,7 +15,7 @@ from ...consensus.block import Block, Body, SealedHeader
 from ...consensus.params import Genesis
 from ...consensus.statement import Statement
 from ...consensus.validation import check_payload_hash
-from ..chain.state import ChainState
+from ..chain.active_chain import ChainState
 from ..index.chain_index import BODY_DECODE_BYTES_MAX, HEADER_FLAG_BODY, HEADER_FLAG_INVALID, TIP_KEY
 from ..store.errors import INTACT, StoreCorrupt
 from ..store.interface import Reader, Writer
@@ -24,8 +24,8 @@ from ..store.lmdb_store import LmdbStore
 from ..store.meta_keys import CHECKPOINT_KEY, GENESIS_KEY, PRUNED_KEY
 from ..store.schema import OLDEST_SCHEMA, Table
 from .errors import MaintenanceRefused, damage_at
+from .open_store import ReadOnlyStore, exclusive_access
 from .progress import STEP_ROWS, Progress, silent
-from .read_only_store import ReadOnlyStore, exclusive_access
 from .replace_data_file import new_file
 
 NAMED_MAX: Final = 20

@@ -16,7 +16,7 @@ from ...media.files.atomic_write import sync_folder
 from ..store.errors import INTACT
 from ..store.lmdb_file_check import DATA_NAME, find_damage
 from .errors import MaintenanceRefused, StoreDamage
-from .read_only_store import ReadOnlyStore
+from .open_store import ReadOnlyStore
 
 WORK_NAME: Final = "rebuild"
 """Subfolder of the store in which the new data file is built. The next run removes any leftovers."""

@@ -14,7 +14,7 @@ from ...consensus import pixel_hash_index as rules
 from ...consensus.base.hashing import HASH_BYTES
 from ...consensus.pixel_hash_index import Run, run_root, sorted_hashes
 from ..store.interface import Reader
-from ..store.record_runs.merkle_trees import rows_of
+from ..store.record_runs.absence_proof_trees import rows_of
 
 KEPT_ROWS_MAX: Final = rules.MAX_RUN_ROWS // rules.MERGE_FAN_IN
 """Maximum number of pixel hashes in a sorted run that the replay keeps in memory.

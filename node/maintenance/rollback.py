@@ -21,7 +21,7 @@ from ...consensus.block import SealedHeader
 from ...consensus.enums_and_permissions import Kind
 from ...consensus.state import StateView
 from ...consensus.statement import Statement
-from ..chain.state import GROUP_BLOCKS_MAX
+from ..chain.active_chain import GROUP_BLOCKS_MAX
 from ..index.block_store import stored_block, write_disconnected
 from ..index.chain_index import HEADER_FLAG_INVALID, ChainReader
 from ..store.interface import Reader, Store, Writer
@@ -29,8 +29,8 @@ from ..store.lmdb_store import LmdbStore
 from ..store.meta_keys import BASE_KEY, CHECKPOINT_KEY, PRUNED_KEY
 from ..store.schema import Table, height_key
 from .errors import MaintenanceRefused
+from .open_store import require_store
 from .progress import Progress, silent
-from .read_only_store import require_store
 
 DECISIONS: Final = frozenset({Kind.ROLE_PROPOSAL, Kind.ROLE_APPROVAL, Kind.PROTOCOL_UPGRADE})
 """The kinds of statement with which administrators change roles or rules. A mistaken one can halt a chain.

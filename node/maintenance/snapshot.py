@@ -39,8 +39,8 @@ from ..store.lmdb_store import LmdbStore
 from ..store.meta_keys import BASE_KEY, CHECKPOINT_KEY, GENESIS_KEY, NETWORK_KEY
 from ..store.schema import Table, height_key
 from .errors import MaintenanceRefused, SnapshotDamage, StoreDamage, check_same, damage_at
+from .open_store import ReadOnlyStore
 from .progress import STEP_ROWS, Progress, silent
-from .read_only_store import ReadOnlyStore
 from .replace_data_file import new_file, sync_file
 from .snapshot_file import SnapshotFrame, SnapshotWriter, read_frames
 from .snapshot_pruned import check_dropped, read_dropped, write_dropped

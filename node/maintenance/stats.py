@@ -10,7 +10,7 @@ from ..store.lmdb_file_check import DATA_NAME
 from ..store.meta_keys import BASE_KEY, PRUNED_KEY
 from ..store.record_runs.run_list import live_runs
 from ..store.schema import SCHEMA_VERSION, Table
-from .read_only_store import ReadOnlyStore
+from .open_store import ReadOnlyStore
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -20,8 +20,8 @@ from ..store.lmdb_file_check import DATA_NAME, check_file, find_damage
 from ..store.meta_keys import BASE_KEY, CHECKPOINT_KEY, GENESIS_KEY, NETWORK_KEY, PRUNED_KEY, WORK_PREFIX
 from ..store.schema import LEFT_TIP_KEY, PROBE_KEY, SCHEMA_KEY, Table, height_key
 from .errors import MaintenanceRefused, StoreDamage, check_same, damage_at
+from .open_store import ReadOnlyStore, exclusive_access, no_chain_error
 from .progress import Progress, silent
-from .read_only_store import ReadOnlyStore, exclusive_access, no_chain_error
 from .verify_chain import check_bodies, check_headers
 from .verify_index import check_indexes
 from .verify_report import Check, Level, VerifyContext, VerifyReport

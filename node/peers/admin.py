@@ -13,10 +13,10 @@ from ..settings.value_types import PeerPattern
 from ..sync.actions import PeerId
 from ..wire.errors import DisconnectReason
 from .admission import PeerAdmission
-from .link import PeerLink
+from .peer_send_queue import PeerLink
 from .rules.address_entry import Endpoint
 from .rules.bans import Ban
-from .rules.counts import BY_OPERATOR, PeerCounts
+from .rules.metric_counters import BY_OPERATOR, PeerCounts
 
 
 class TooManyPeers(Exception):

@@ -1,7 +1,7 @@
 """Admission control for peers: applies allow and deny lists, bans, and the limit on inbound connections.
 
 Decisions depend on a peer's address and node key. The policies are in `rules.bans` and `rules.eviction`, and
-`hub` handles the traffic of admitted peers.
+`message_loop` handles the traffic of admitted peers.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ from ..wire.address_groups import canonical_host, network_group
 from ..wire.connection import PeerConnection
 from ..wire.errors import DisconnectReason, HandshakeError
 from ..wire.limits import PROTOCOL_BAN_SECONDS
-from .link import PeerLink
+from .peer_send_queue import PeerLink
 from .rules.address_book import AddressBook
 from .rules.address_entry import Endpoint
 from .rules.bans import BanList
-from .rules.counts import PeerCounts
 from .rules.eviction import InboundPeer, choose_to_evict
+from .rules.metric_counters import PeerCounts
 
 KEYS_MAX: Final = 1_024
 """Maximum number of peer addresses for which this node remembers the public key of the node that answered."""

@@ -15,8 +15,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from ...consensus.base.errors import ConsensusError, RuleViolation
 from ...consensus.block import Block
 from ...consensus.statement import Statement
+from ..chain.chain_writer import ChainRunner
 from ..chain.relayed_statements import Relayed
-from ..chain.runner import ChainRunner
 from ..chain.update_results import ChainUpdate
 from ..index.lazy_block import blocks_in_memory
 from ..mempool import Drop, MempoolRefusal
@@ -26,7 +26,7 @@ from ..sync.statement_relay import Relay
 from ..sync.synchronizer import Synchronizer
 from ..wire.limits import MAX_INVENTORY
 from .equivocation_watch import EquivocationWatch
-from .link import PeerLink
+from .peer_send_queue import PeerLink
 from .received_queue import Backlog
 from .recent_statements import RecentStatements
 

@@ -20,7 +20,7 @@ from ..wire.limits import ConnectionLimits
 from ..wire.messages import Service
 from ..wire.transport import connect
 from .admission import PeerAdmission
-from .hub import PeerHub
+from .message_loop import PeerHub
 from .rules import address_entry as peer_entry
 from .rules.outbound import Dial, DialKind, Outbound, OutboundPlan
 

@@ -15,7 +15,7 @@ from typing import Final
 from ...consensus.base.errors import RuleViolation
 from ...consensus.block import Block
 from ...consensus.statement import Statement
-from ..chain.state import ChainState
+from ..chain.active_chain import ChainState
 from ..chain.update_results import ChainUpdate
 from ..index.lazy_block import blocks_in_memory
 from ..mempool import Drop, Mempool, MempoolRefusal, SequenceTaken, Submission

@@ -14,7 +14,7 @@ from typing import Any
 
 from ...consensus.base.errors import ConsensusError
 from ...consensus.block import SealedHeader
-from ..chain.state import ChainState
+from ..chain.active_chain import ChainState
 from ..image_store.peer_exchange import FileMessage, ImageExchange
 from ..store.errors import StoreError
 from ..sync.actions import Action, PeerId, Punish, Send
@@ -42,7 +42,7 @@ from ..wire.messages import (
     Status,
 )
 from .address_gossip import AddressGossip
-from .link import PeerLink
+from .peer_send_queue import PeerLink
 
 HEADERS_CHECKED_ON_LOOP = 8
 """Maximum number of new headers in a peer's message whose signatures are verified on the event loop.

@@ -15,11 +15,11 @@ from dataclasses import replace
 from functools import partial
 from random import SystemRandom
 
-from ..chain.runner import ChainRunner
-from ..image_store.folders import ImageFolders
+from ..chain.chain_writer import ChainRunner
 from ..image_store.reference_copies import References
 from ..image_store.s3_files import BucketFiles
-from ..image_store.withheld import WithheldFiles
+from ..image_store.storage_locations import ImageFolders
+from ..image_store.unservable_files import WithheldFiles
 from ..settings.config import NodeConfig
 from ..store.errors import StoreError
 from ..store.interface import Store
@@ -31,7 +31,7 @@ from ..wire.transport import Listener
 from .admin import PeerAdmin
 from .admission import PeerAdmission
 from .dialer import Dialer
-from .hub import PeerHub
+from .message_loop import PeerHub
 from .persistence import SECRET_BYTES, load_stored_peers, save_peer_snapshot, take_peer_snapshot
 from .rules.address_entry import Endpoint
 from .rules.outbound import OutboundPlan, OutboundPolicy

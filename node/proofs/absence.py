@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from ...consensus.base.kv import StateReader
     from ...consensus.block import SealedHeader
     from ...consensus.pixel_hash_index import RootedRun
-    from ..store.record_runs.merkle_trees import RunTrees
+    from ..store.record_runs.absence_proof_trees import RunTrees
 
 
 _BUSY: Final = "another proof is being made; ask again in a few seconds"

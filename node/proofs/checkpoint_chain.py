@@ -38,7 +38,7 @@ from ...consensus.state import (
 from ...consensus.statement import Statement
 from ..index.chain_index import ChainReader, RecordPlace
 from ..index.checkpoint_votes import Endorsed, changed_quorums, voted_blocks, votes_above
-from ..index.roles import role_entries
+from ..index.role_holders import role_entries
 from ..store.meta_keys import GENESIS_KEY
 from ..store.schema import Table
 from .checkpoint_cache import LinkCache, read_links, write_links

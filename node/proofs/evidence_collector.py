@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from ...consensus.audit.checkpoint_chain import CheckpointLink
-from ...consensus.audit.evidence_checks import read_checkpoint
 from ...consensus.audit.proof_file_format import (
     MAX_LATER,
     MAX_STATEMENT_PAYLOAD_BYTES,
@@ -23,6 +22,7 @@ from ...consensus.audit.proof_file_format import (
     RecordProof,
     StatementProof,
 )
+from ...consensus.audit.proof_part_checks import read_checkpoint
 from ...consensus.audit.state_proof import EntryProof
 from ...consensus.base import merkle
 from ...consensus.base.kv import Bucket, StateReader

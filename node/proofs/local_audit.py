@@ -12,8 +12,8 @@ from typing import Final
 
 from ...consensus.audit.evidence_verification import Subject
 from ...consensus.audit.judgement import Judgement, TrustAnchors, judge
+from ...consensus.audit.not_found_reliability import Search
 from ...consensus.audit.proof_file_format import Evidence
-from ...consensus.audit.search_coverage import Search
 from ..index.chain_index import ChainReader, RecordPlace
 from .errors import EvidenceUnavailable
 from .evidence_collector import build_evidence

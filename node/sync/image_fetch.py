@@ -25,7 +25,7 @@ from ..wire.limits import (
 )
 from ..wire.messages import Files, GetFiles, GetHeldFiles, HeldFiles
 from .actions import Action, PeerId, Punish, Send
-from .reply_timing import ReplyClock
+from .request_timeouts import ReplyClock
 
 BAD_FILE = "bad-file"
 """The reason for punishing a peer whose reply does not contain the requested files."""

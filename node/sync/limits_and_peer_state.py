@@ -14,7 +14,7 @@ from ..wire.limits import MAX_ANNOUNCERS, MAX_HEADERS_AHEAD, MAX_IN_FLIGHT, MAX_
 from .actions import Action, DropPeer, PeerId, Punish
 from .body_download_state import Download, ReadyBlock
 from .low_work_header_check import Presync
-from .reply_timing import ReplyClock
+from .request_timeouts import ReplyClock
 
 __all__ = [
     "DEFAULT_LIMITS",

@@ -36,7 +36,7 @@ from ..wire.reply_packing import cut_statements
 from .actions import Action, DropPeer, PeerId, Punish, Send, StatementReceived
 from .body_assembly import StatementByLeaf
 from .relay_counts import RelayCounts
-from .reply_timing import ReplyClock
+from .request_timeouts import ReplyClock
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

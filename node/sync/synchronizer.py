@@ -51,7 +51,7 @@ from .high_bandwidth_peers import HighBandwidthPeers
 from .limits_and_peer_state import DEFAULT_LIMITS, ChainPort, SyncLimits, SyncPeer, blame
 from .low_work_header_check import HeaderRules
 from .relay_counts import RelayCounts, announcement_bytes
-from .reply_timing import ReplyClock
+from .request_timeouts import ReplyClock
 from .status_throttle import StatusThrottle
 from .sync_progress import SyncLag, how_far_behind
 

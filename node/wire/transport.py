@@ -36,6 +36,7 @@ from .errors import (
     WireError,
 )
 from .handshake import Handshake, HandshakeDone, HandshakeResult, LocalNode
+from .handshake_slots import PendingSockets
 from .limits import (
     MAX_HTTP_FIELD_BYTES,
     MAX_HTTP_HEADERS,
@@ -46,7 +47,6 @@ from .limits import (
 )
 from .listening import open_socket
 from .messages import HandshakeRole
-from .pending_sockets import PendingSockets
 from .tls import TlsIdentity, client_context, server_context
 
 PATH: Final = "/p2p"

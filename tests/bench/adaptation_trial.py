@@ -25,12 +25,12 @@ from facechain.gan.faces.generation import quantize
 from facechain.gan.faces.sheets import sample_grid
 from facechain.gan.metrics.extractors import RESNET18, open_network
 from facechain.gan.metrics.frechet import frechet_distance
-from facechain.gan.metrics.run_frechet_distance import evenly_spaced
+from facechain.gan.metrics.record_run_quality import evenly_spaced
 from facechain.gan.model.config import PrivacyConfig, PrivacyUnit
 from facechain.gan.model.presets import PPSA_ADAPT
-from facechain.gan.training.adaptation import AdaptingTrainer
-from facechain.gan.training.dp.adaptation import PrivateAdaptingTrainer
+from facechain.gan.training.dp.private_fine_tuning import PrivateAdaptingTrainer
 from facechain.gan.training.dp.secret_noise import KEY_BYTES, Secret
+from facechain.gan.training.feature_fine_tuning import AdaptingTrainer
 from facechain.gan.training.runs import DEFAULT_HOLDOUT_SHARE
 from facechain.gan.training.starting_weights import EMBEDDED, open_start
 

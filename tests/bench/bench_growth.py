@@ -34,7 +34,7 @@ from facechain.consensus.block import Block, seal_header
 from facechain.consensus.pixel_hash_index import MAX_RUN_ROWS, MERGE_FAN_IN
 from facechain.consensus.records import RECORD_BYTES
 from facechain.node.chain import reorg_execution
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.index import block_store, chain_index
 from facechain.node.store.lmdb_file_check import DATA_NAME
 from facechain.node.store.lmdb_store import LmdbStore

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from facechain.consensus.audit.light_client import LightClient
 from facechain.consensus.base import signing
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.proofs.role_and_header_proofs import HeaderProver
 from facechain.node.store.lmdb_store import LmdbStore
 from support.chain import SUBMITTER, ChainBuilder, make_genesis

@@ -39,9 +39,9 @@ from facechain.consensus.statement import (
     Statement,
     sign_statement,
 )
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.client.auditing.audit import Result, audit_hash
-from facechain.node.client.base.api import NodeApi
+from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.service import clock_ms
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.store.lmdb_file_check import DATA_NAME

@@ -22,7 +22,7 @@ from statistics import median
 from typing import Any, Final
 
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.service import clock_ms
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.store.lmdb_store import LmdbStore

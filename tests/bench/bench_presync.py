@@ -14,7 +14,7 @@ import time
 from collections.abc import Sequence
 
 from facechain.consensus.block import SealedHeader
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.store.memory import MemoryStore
 from facechain.node.sync.low_work_header_check import HeaderRules
 from facechain.node.sync.synchronizer import Synchronizer, SyncLimits

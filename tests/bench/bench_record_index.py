@@ -27,7 +27,7 @@ from facechain.consensus.records import RECORD_BYTES, Records
 from facechain.node.index.block_store import apply_delta
 from facechain.node.store.interface import Writer
 from facechain.node.store.lmdb_store import LmdbStore
-from facechain.node.store.record_runs.merkle_trees import RunTrees, StoredRuns
+from facechain.node.store.record_runs.absence_proof_trees import RunTrees, StoredRuns
 from facechain.node.store.record_runs.row_layout import PlacedRecords
 from facechain.node.store.record_runs.update_and_lookup import add_block
 from facechain.node.store.schema import Table, height_key

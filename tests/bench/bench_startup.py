@@ -26,8 +26,8 @@ from typing import Any
 from facechain.consensus.block import Block, Header
 from facechain.consensus.chain import BlockTree
 from facechain.consensus.params import Genesis
-from facechain.node.chain.runner import ChainRunner
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.chain_writer import ChainRunner
 from facechain.node.service import clock_ms
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.store.lmdb_store import LmdbStore

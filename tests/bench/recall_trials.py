@@ -20,8 +20,8 @@ from facechain.gan.data.datasets import open_dataset, split_by_identity
 from facechain.gan.device import open_device
 from facechain.gan.faces.generation import quantize
 from facechain.gan.faces.load_generator import EARLIER, open_generator
-from facechain.gan.metrics.distances import NEIGHBOURS, Sample, compare
 from facechain.gan.metrics.extractors import DLIB_FACE, EFFICIENTNET, open_network
+from facechain.gan.metrics.feature_metrics import NEIGHBOURS, Sample, compare
 from facechain.gan.model.config import override
 from facechain.gan.model.presets import PPSA_PLUS
 from facechain.gan.training.starting_weights import open_start

@@ -24,7 +24,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from facechain.node.maintenance.read_only_store import exclusive_access
+from facechain.node.maintenance.open_store import exclusive_access
 from facechain.node.maintenance.replace_data_file import compact
 from fault.bit_flips import Flips, flip_bits
 from fault.chain_script import Script, write_script

@@ -32,7 +32,7 @@ from facechain.consensus.statement import Statement
 from facechain.consensus.validation import check_statement
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.maintenance.errors import MaintenanceRefused, StoreDamage
-from facechain.node.maintenance.read_only_store import ReadOnlyStore
+from facechain.node.maintenance.open_store import ReadOnlyStore
 from facechain.node.maintenance.verify import Level, verify_store
 from facechain.node.store.errors import StoreError
 from facechain.node.store.interface import Reader

@@ -15,8 +15,8 @@ from pathlib import Path
 from facechain.consensus.base.kv import Bucket
 from facechain.consensus.params import Genesis
 from facechain.consensus.statement import Statement
-from facechain.node.chain.runner import open_tip
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.chain_writer import open_tip
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.maintenance.prune import prune
 from facechain.node.mempool import DurableMempool

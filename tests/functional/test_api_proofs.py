@@ -12,7 +12,7 @@ from facechain.consensus.audit.state_proof import RoleProof
 from facechain.consensus.enums_and_permissions import Role
 from facechain.node.api.handlers import proof_handlers
 from facechain.node.api.handlers.proof_handlers import OCTETS
-from facechain.node.client.base.api import NodeApi
+from facechain.node.client.base.low_level_client import NodeApi
 from support.api import serve
 from support.chain import PRODUCER, STRANGER, SUBMITTER
 from support.pictures import make_picture, picture_batch

@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 from facechain.consensus.payloads import Retract
-from facechain.node.client.base.api import NodeApi
+from facechain.node.client.base.low_level_client import NodeApi
 from support.api import TOKEN, register, serve
 from support.chain import SUBMITTER
 from support.lone_node import LoneNode

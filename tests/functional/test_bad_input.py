@@ -29,8 +29,8 @@ from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.cli.testnet.state_file import NetworkRecord
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch
-from facechain.gan.stages import StageRecord
-from facechain.node.client.base.api import NodeApi
+from facechain.gan.provenance_records import StageRecord
+from facechain.node.client.base.low_level_client import NodeApi
 from support.deadline import wait_until
 from support.node_processes import ANY_PORT, NodeProcess, error_line
 from support.pictures import make_picture

@@ -10,9 +10,9 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from facechain.cli.main import run
 from facechain.media.watermark.registration_code import watermark_code
-from facechain.node.client.base.api import NodeApi
-from facechain.node.client.compliance.earlier_marks import has_lost_marks, manifests_in
-from facechain.node.client.compliance.trial_detection import is_local_address, is_self_made
+from facechain.node.client.base.low_level_client import NodeApi
+from facechain.node.client.compliance.preserved_manifests import has_lost_marks, manifests_in
+from facechain.node.client.compliance.trial_setup_check import is_local_address, is_self_made
 from support.api_thread import ApiThread
 from support.commands import Capture, output
 from support.marking import chain, marker

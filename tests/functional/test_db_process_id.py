@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from facechain.cli.testnet.process import clean_environment
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.store.lmdb_store import LmdbStore
 from support.chain import make_genesis
 

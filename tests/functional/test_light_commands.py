@@ -15,7 +15,7 @@ from facechain.consensus.audit.role_and_header_files import RoleFile, encode_fra
 from facechain.consensus.audit.state_proof import RoleProof
 from facechain.consensus.enums_and_permissions import Role
 from facechain.node.client.auditing.header_chain import HeaderChain
-from facechain.node.client.base.api import NodeApi
+from facechain.node.client.base.low_level_client import NodeApi
 from support.api_thread import ApiThread
 from support.chain import PRODUCER, STRANGER, ChainBuilder, make_genesis
 from support.commands import Capture, failure, output, report

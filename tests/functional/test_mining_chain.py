@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from facechain.consensus.block import Block, SealedHeader
-from facechain.node.chain import runner as runner_module
-from facechain.node.chain.runner import ChainRunner
-from facechain.node.chain.state import ChainState
+from facechain.node.chain import chain_writer as runner_module
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.chain_writer import ChainRunner
 from facechain.node.chain.template import Template
 from facechain.node.mining import controller as controller_module
 from facechain.node.mining.controller import MinerController, MiningSituation, mining_situation

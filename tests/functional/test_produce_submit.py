@@ -8,7 +8,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.gan.faces.load_generator import ASSETS
-from facechain.node.keys.encrypted_files import is_encrypted_image
+from facechain.node.keys.image_encryption import is_encrypted_image
 from facechain.node.keys.keystore import Keystore
 from support.api_thread import ApiThread
 from support.chain import SUBMITTER, make_genesis

@@ -10,8 +10,8 @@ import pytest
 from facechain.consensus.block import Block
 from facechain.node.api.base.events import Event, Subscription
 from facechain.node.api.handlers.event_stream import event_view
+from facechain.node.chain.active_chain import ChainPolicy
 from facechain.node.chain.reorg_watch import ReorgAlarm
-from facechain.node.chain.state import ChainPolicy
 from support.api import Served, serve
 from support.chain import make_genesis
 from support.live import live_node

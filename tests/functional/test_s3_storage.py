@@ -10,7 +10,7 @@ import pytest
 
 from facechain.gan.batch.imagestore import ImageStore
 from facechain.gan.errors import ImageStoreError
-from facechain.node.api import bucket_maintenance
+from facechain.node.api import s3_monitor
 from facechain.node.api.base.c2pa_manifest_index import ManifestIndex, manifest_of
 from facechain.node.client import AsyncNodeClient
 from facechain.node.image_store.s3_bucket import StorageUnavailable
@@ -195,7 +195,7 @@ async def fetch(node, path):
 
 
 async def test_a_node_serves_from_its_bucket_and_gets_over_an_outage(server, url, tmp_path, monkeypatch):
-    monkeypatch.setattr(bucket_maintenance, "STEP_SECONDS", 0.05)
+    monkeypatch.setattr(s3_monitor, "STEP_SECONDS", 0.05)
     genesis, path = make_genesis(time_ms=clock_ms(), heartbeat_ms=0), f"/v1/objects/{ONE.file_hash.hex()}"
     async with (
         live_node(tmp_path / "a", genesis, mining=PRODUCER, image_store=url) as node,

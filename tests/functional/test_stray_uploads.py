@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from facechain.node.api import upload_cleanup
-from facechain.node.api.base.image_files import ObjectFolder
+from facechain.node.api.base.image_file_storage import ObjectFolder
 from support.api import register, serve, write_objects
 from support.chain import SUBMITTER
 from support.pictures import make_picture, picture_batch

@@ -11,7 +11,7 @@ from PIL import Image
 from facechain.cli.main import run
 from facechain.media.files import atomic_write
 from facechain.node.client import NodeClient, UnreachableError
-from facechain.node.client.base.api import NodeApi
+from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.client.batch.batch_reader import read_batch
 from facechain.node.client.submitting import delivery, outbox
 from facechain.node.mempool import MempoolLimits

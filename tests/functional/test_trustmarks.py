@@ -13,7 +13,7 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.model.checkpoints import GENERATOR_FILE, load_generator, save_generator
 from facechain.gan.model.networks import make_generator
 from facechain.gan.model.presets import TINY
-from facechain.gan.stages import StageRecord, write_stages
+from facechain.gan.provenance_records import StageRecord, write_stages
 from support.commands import output
 from support.trustmarks import write_models
 

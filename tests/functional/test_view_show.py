@@ -9,9 +9,9 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
-from facechain.node.api.base.image_files import ObjectFolder
+from facechain.node.api.base.image_file_storage import ObjectFolder
 from facechain.node.client import NodeClient
-from facechain.node.keys.encrypted_files import is_encrypted_image
+from facechain.node.keys.image_encryption import is_encrypted_image
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from support.api_thread import ApiThread

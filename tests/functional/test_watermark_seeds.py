@@ -15,7 +15,7 @@ from facechain.cli.main import run
 from facechain.media.formats.chunks import png_chunks
 from facechain.media.watermark.registration_code import NUMBERING_FILE, Numbering, watermark_code
 from facechain.node.api.auth.named_tokens import Scope, Tokens
-from facechain.node.client.base.api import NodeApi
+from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.client.batch.batch_reader import read_batch, read_images
 from facechain.node.client.batch.open_input import open_source
 from facechain.node.client.batch.worker_process import HashingWorker

@@ -18,8 +18,8 @@ import pytest
 from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.params import Genesis, Grant
-from facechain.node.client.base.api import NodeApi
 from facechain.node.client.base.checkpoint_status import Checkpoints
+from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.settings.network_presets import PRESETS

@@ -11,7 +11,7 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.errors import ConfigError, StageError
 from facechain.gan.model.config import from_json, to_json
 from facechain.gan.model.presets import find_preset
-from facechain.gan.stages import STAGE_FILE, StageRecord, read_stages, write_stages
+from facechain.gan.provenance_records import STAGE_FILE, StageRecord, read_stages, write_stages
 
 from .target import Form, Target, check_again
 

@@ -28,8 +28,8 @@ from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import AnyPayload, Cancel, Stage
 from facechain.consensus.state_transition import genesis_block
 from facechain.consensus.statement import NEVER_EXPIRES, BatchHeader, Statement, sign_statement
-from facechain.node.chain.state import ChainState
-from facechain.node.client.base.api import NodeApi
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.keys.keystore import Keystore
 from facechain.node.service import clock_ms
 from facechain.node.settings.data_dir import DataDir

@@ -18,7 +18,7 @@ from typing import Final, Self
 
 from facechain.cli.errors import CommandError
 from facechain.consensus.statement import Statement
-from facechain.node.client.base.api import NodeApi
+from facechain.node.client.base.low_level_client import NodeApi
 from hostile.arena import Arena
 from support.chain import SUBMITTER
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from facechain.consensus.base.errors import RuleViolation, Temporary
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import Cancel
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.store.memory import MemoryStore
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
 

@@ -16,7 +16,7 @@ from facechain.consensus.base.errors import RuleViolation, Temporary
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import AnyPayload, Cancel, Checkpoint
 from facechain.consensus.validation import check_statement
-from facechain.node.chain.state import ChainPolicy, ChainState
+from facechain.node.chain.active_chain import ChainPolicy, ChainState
 from facechain.node.store.memory import MemoryStore
 from support.chain import ADMIN, SUBMITTER, ChainBuilder, make_genesis
 

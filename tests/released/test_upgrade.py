@@ -11,8 +11,8 @@ from facechain.consensus.block import Block, seal_header
 from facechain.consensus.enums_and_permissions import SEALING_ROLE, Kind, Role
 from facechain.consensus.payloads import ProtocolUpgrade
 from facechain.consensus.statement import sign_statement
-from facechain.node.chain.runner import ChainRunner
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.chain_writer import ChainRunner
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.genesis_file import read_genesis
 from facechain.node.store.lmdb_store import LmdbStore

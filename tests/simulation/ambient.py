@@ -19,12 +19,12 @@ from unittest.mock import patch
 
 from facechain.consensus import state_transition
 from facechain.node import service
-from facechain.node.chain.runner import ChainRunner
+from facechain.node.chain.chain_writer import ChainRunner
 from facechain.node.mempool import MempoolLimits
 from facechain.node.peers import chain_bridge as hub_work
-from facechain.node.peers import dialer, hub, networking_service
+from facechain.node.peers import dialer, message_loop, networking_service
 from facechain.node.peers.admission import PeerAdmission
-from facechain.node.peers.link import PeerLink
+from facechain.node.peers.peer_send_queue import PeerLink
 from facechain.node.sync import header_sync
 from facechain.node.sync.low_work_header_check import HeaderRules, PresyncLimits
 from facechain.node.sync.statement_relay import Relay, RelayLimits
@@ -71,9 +71,9 @@ def installed(events: Scheduler, pool_limits: MempoolLimits) -> Iterator[None]:
         (dialer, "POLL_SECONDS", POLL_SECONDS),
         (hub_work, "TICK_SECONDS", POLL_SECONDS),
         (header_sync, "MAX_HEADERS", HEADERS_MAX),
-        (hub, "DEFAULT_LIMITS", SYNC_LIMITS),
-        (hub, "HeaderRules", partial(HeaderRules, limits=PRESYNC_LIMITS)),
-        (hub, "Relay", partial(Relay, limits=RELAY_LIMITS)),
+        (message_loop, "DEFAULT_LIMITS", SYNC_LIMITS),
+        (message_loop, "HeaderRules", partial(HeaderRules, limits=PRESYNC_LIMITS)),
+        (message_loop, "Relay", partial(Relay, limits=RELAY_LIMITS)),
         (state_transition, "UPGRADE_NOTICE_DAYS", 0),  # a run is minutes long, and sees several versions
         (reference, "NOTICE_DAYS", 0),
         (service, "ApiServer", NoApi),

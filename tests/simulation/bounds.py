@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from facechain.consensus.chain import context_headers
-from facechain.node.peers.hub import SMALL_BYTES
-from facechain.node.peers.link import OUTBOX_MESSAGES_MAX, PeerLink
+from facechain.node.peers.message_loop import SMALL_BYTES
+from facechain.node.peers.peer_send_queue import OUTBOX_MESSAGES_MAX, PeerLink
 from facechain.node.peers.received_queue import BACKLOG_BYTES_MAX
 from facechain.node.wire.limits import (
     MAX_BANS,

@@ -18,7 +18,7 @@ from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block, Body, seal_header
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import Statement
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.store.memory import MemoryStore
 from facechain.node.wire import messages as wire
 from facechain.node.wire.codec import decode, encode

@@ -22,11 +22,11 @@ from facechain.consensus.chain import UNLIMITED_REORG
 from facechain.consensus.statement import Statement
 from facechain.consensus.upgrade import UpgradeNeeded
 from facechain.consensus.validation import earliest_time
+from facechain.node.chain.active_chain import ChainPolicy, ChainState
 from facechain.node.chain.relayed_statements import StatementIntake
-from facechain.node.chain.state import ChainPolicy, ChainState
 from facechain.node.chain.update_results import ChainUpdate
 from facechain.node.mempool import Drop, DurableMempool, Submission
-from facechain.node.peers.link import PeerLink
+from facechain.node.peers.peer_send_queue import PeerLink
 from facechain.node.peers.rules.address_book import AddressBook
 from facechain.node.peers.rules.bans import BanList
 from facechain.node.service import Node, NodeKeys

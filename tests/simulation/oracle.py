@@ -14,7 +14,7 @@ from typing import Final
 from facechain.consensus.chain import HeaderNode
 from facechain.consensus.params import Genesis
 from facechain.consensus.statement import Statement
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.store.interface import Store
 from facechain.node.store.memory import MemoryStore
 from facechain.node.store.schema import BUCKETS, Table

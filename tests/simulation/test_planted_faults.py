@@ -12,12 +12,12 @@ import pytest
 from facechain.consensus.chain import UNLIMITED_REORG, BlockTree
 from facechain.consensus.statement import Statement
 from facechain.consensus.upgrade import Schedule
-from facechain.node.chain.runner import ChainRunner
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.chain_writer import ChainRunner
 from facechain.node.mempool import DurableMempool
 from facechain.node.peers.address_gossip import AddressGossip
 from facechain.node.peers.chain_bridge import ChainBridge
-from facechain.node.peers.hub import PeerHub
+from facechain.node.peers.message_loop import PeerHub
 from facechain.node.sync import low_work_header_check
 from facechain.node.sync.equivocation import Equivocations
 from facechain.node.sync.synchronizer import Synchronizer

@@ -14,7 +14,7 @@ from facechain.consensus.audit.light_client import LightClient
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import Cancel
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.proofs.role_and_header_proofs import HeaderProver
 from facechain.node.sync.synchronizer import Synchronizer
 from facechain.node.wire import messages as wire

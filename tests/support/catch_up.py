@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from facechain.consensus.block import Block
 from facechain.consensus.params import Genesis
 from facechain.consensus.statement import Statement
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.store.memory import MemoryStore
 from facechain.node.sync.actions import Action, BlockReady, DropPeer, PeerId, Punish, Send
 from facechain.node.sync.statement_relay import DEFAULT_LIMITS as DEFAULT_RELAY_LIMITS

@@ -16,10 +16,10 @@ from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.block import Block
 from facechain.consensus.params import Genesis
 from facechain.consensus.statement import Statement
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.chain_writer import open_tip
 from facechain.node.chain.checkpoint_votes import votes_among
 from facechain.node.chain.relayed_statements import StatementIntake
-from facechain.node.chain.runner import open_tip
-from facechain.node.chain.state import ChainState
 from facechain.node.chain.update_results import ChainUpdate
 from facechain.node.mempool import DurableMempool
 from facechain.node.store.memory import MemoryStore

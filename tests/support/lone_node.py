@@ -15,9 +15,9 @@ from facechain.consensus.payloads import AnyPayload
 from facechain.consensus.statement import NEVER_EXPIRES, BatchHeader, Statement, sign_statement
 from facechain.node.api.base.events import EventHub, ReceiptChanged, TipChanged
 from facechain.node.api.base.node_interface import PeerInfo, RuntimeStatus, StoreTrouble
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.chain_writer import ChainRunner
 from facechain.node.chain.reorg_watch import ReorgWatch
-from facechain.node.chain.runner import ChainRunner
-from facechain.node.chain.state import ChainState
 from facechain.node.chain.template import Template
 from facechain.node.chain.update_results import ChainUpdate
 from facechain.node.clock_health import ClockTrouble

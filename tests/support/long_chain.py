@@ -10,7 +10,7 @@ from facechain.consensus.params import Genesis
 from facechain.consensus.state import StateView
 from facechain.consensus.state_transition import Transition
 from facechain.consensus.statement import Statement
-from facechain.node.chain.state import GROUP_BLOCKS_MAX, ChainState
+from facechain.node.chain.active_chain import GROUP_BLOCKS_MAX, ChainState
 from support.chain import PRODUCER, DictState, solve
 
 

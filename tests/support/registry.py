@@ -19,7 +19,7 @@ from facechain.consensus.records import Record, Records
 from facechain.consensus.statement import ABSENT, BatchHeader, Statement, group_id, seed_commitment
 from facechain.media.pixels.perceptual_hashing import perceptual_hash
 from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.store.memory import MemoryStore
 from support.chain import ADMIN, SUBMITTER, ChainBuilder, make_genesis, make_stage, seed
 

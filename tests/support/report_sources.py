@@ -16,12 +16,12 @@ from facechain.gan.batch.provenance import ProduceOptions
 from facechain.gan.clusters.clustering import ClusteringOptions
 from facechain.gan.data.datasets import open_dataset
 from facechain.gan.device import Device
+from facechain.gan.expression.inference_inputs import batch_file_hashes
 from facechain.gan.expression.predictions_file import make_table, write_table
-from facechain.gan.expression.unlabelled_images import batch_file_hashes
 from facechain.gan.faces.load_generator import open_generator
 from facechain.gan.metrics.evaluate import EvaluationOptions, evaluate, evaluation_record, write_evaluation
 from facechain.gan.metrics.results_and_intervals import MetricResult
-from facechain.gan.stages import StageRecord, extend, write_stages
+from facechain.gan.provenance_records import StageRecord, extend, write_stages
 from support.faces import made_faces, write_zip
 
 OPTIONS = ("evaluation", "batch", "receipt", "ablation", "faces")

@@ -8,8 +8,8 @@ from pathlib import Path
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import Checkpoint, Retract
 from facechain.consensus.statement import Statement
-from facechain.node.chain.runner import open_tip
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.chain_writer import open_tip
 from facechain.node.mempool import DurableMempool
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.schema import BUCKETS, Table

@@ -9,7 +9,7 @@ import pytest
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch
 from facechain.gan.data.datasets import Pixels
-from facechain.gan.stages import StageRecord
+from facechain.gan.provenance_records import StageRecord
 from support.api_thread import ApiThread
 from support.chain import make_genesis
 from support.pictures import make_picture

@@ -18,7 +18,7 @@ from ..manifest_parser import embedded_stores, split_store
 from ..source_type_reader import read_source, term_of
 from .fact_types import FileFacts, ManifestFacts, Presence
 from .generator_labels import read_labels
-from .manifest_chain import find_origin, follow_chain, shorten_name
+from .origin_from_history import find_origin, follow_chain, shorten_name
 from .trust_lists import NO_TRUST, TrustLists
 from .unverified_manifest import read_unchecked
 from .validation import validate

@@ -13,7 +13,7 @@ from ...formats.cbor import read_cbor, read_cose
 from ..generator_model import DISCLOSURE
 from ..manifest_parser import ACTIONS, ASSERTION_BYTES_MAX, read_assertions
 from .fact_types import Step
-from .manifest_chain import METADATA, shorten_name
+from .origin_from_history import METADATA, shorten_name
 
 INGREDIENT: Final = "c2pa.ingredient"
 CERTIFICATES_MAX: Final = 10

@@ -19,7 +19,7 @@ from ..c2pa_reader import C2paStore, open_context, read_bare_store, read_store
 from ..certificates import is_for_claims, is_issued_under
 from ..manifest_parser import maps_in, read_assertions, store_of
 from .fact_types import Certificate, ManifestFacts, Presence, Step, TimeStamp
-from .manifest_chain import find_origin, follow_chain, shorten_name
+from .origin_from_history import find_origin, follow_chain, shorten_name
 from .trust_lists import TrustLists
 from .unverified_manifest import read_signer_chain
 

@@ -17,13 +17,13 @@ from ....consensus.base.errors import DecodeError
 from ....consensus.block import SealedHeader
 from ....consensus.params import Genesis
 from ....consensus.state import StateView
-from ...chain.state import ChainState
+from ...chain.active_chain import ChainState
 from ...index.chain_index import ChainReader
 from ...index.errors import RowDamaged
 from ...index.perceptual_index import HashIndex
 from ...index.watermark_index import WatermarkIndex
 from ...proofs.batch_cache import BatchCache
-from ...proofs.publication_status import FileStates
+from ...proofs.file_serving_status import FileStates
 from .grouped_reads import GroupedReads
 from .limits import BLOCK_COUNTS_KEPT, READER_THREADS, TRANSFER_THREADS
 

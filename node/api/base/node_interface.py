@@ -12,8 +12,8 @@ from typing import Any, Protocol
 
 from ....consensus.base.signing import LedgerKey
 from ....consensus.statement import Statement
+from ...chain.active_chain import ChainState
 from ...chain.reorg_watch import ReorgWatch
-from ...chain.state import ChainState
 from ...clock_health import ClockTrouble
 from ...mempool import Mempool, Submission
 from ...peers.admin import PeerAdmin

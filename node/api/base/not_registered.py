@@ -1,7 +1,7 @@
 """Builds the response for an image that is not found on the chain.
 
 "Not found" means little from a node that is behind, isolated or pruned, so the response describes the state
-of this node. `consensus.audit.search_coverage` decides what can be concluded from it.
+of this node. `consensus.audit.not_found_reliability` decides what can be concluded from it.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import Final
 
 from ....consensus.audit.evidence_verification import Subject
 from ....consensus.audit.judgement import Judgement, TrustAnchors, judge
-from ....consensus.audit.search_coverage import Search
+from ....consensus.audit.not_found_reliability import Search
 from .chain_snapshot import ChainSnapshot
 from .node_interface import NodePort
 from .problems import ApiProblem

@@ -13,9 +13,9 @@ from aiohttp import web
 
 from ....consensus.base.errors import ConsensusError
 from ....consensus.base.hashing import HASH_BYTES, sha256
-from ...keys.encrypted_files import is_encrypted_image
+from ...keys.image_encryption import is_encrypted_image
 from ...wire.length_prefixed_files import split_objects
-from ..base.image_files import ObjectFolder, storage_error
+from ..base.image_file_storage import ObjectFolder, storage_error
 from ..base.limits import OBJECTS_PER_REQUEST_MAX
 from ..base.parameters import read_body
 from ..base.problems import ApiProblem, bad_request, problem_of

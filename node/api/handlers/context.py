@@ -14,8 +14,8 @@ from aiohttp import web
 
 from ....consensus.payloads import ImageBatch
 from ....media.marks.facts.trust_lists import NO_TRUST, TrustLists
-from ...image_store.folders import ImageFolders
 from ...image_store.reference_copies import References
+from ...image_store.storage_locations import ImageFolders
 from ...mempool import TipState
 from ...proofs.absence import AbsenceProver
 from ...proofs.cached_proof_files import ProofFiles
@@ -25,7 +25,7 @@ from ..auth.named_tokens import Tokens
 from ..base.c2pa_manifest_index import ManifestIndex
 from ..base.chain_snapshot import ChainSnapshot, SnapshotReader
 from ..base.events import Subscription
-from ..base.image_files import ObjectFolder
+from ..base.image_file_storage import ObjectFolder
 from ..base.limits import (
     CONNECTIONS_MAX,
     IDLE_SECONDS,

@@ -11,13 +11,13 @@ from aiohttp import web
 
 from ....consensus.audit.evidence_verification import Subject
 from ....consensus.audit.judgement import Judgement
-from ....consensus.audit.search_coverage import Search
+from ....consensus.audit.not_found_reliability import Search
 from ....media.matching.comparison import Comparison
 from ....media.pixels.pixel_hashing import ImageRejected, Pixels, file_hash
 from ....media.pixels.query_transforms import QueryHash
-from ....media.verdict.audited_image import AuditedImage
 from ....media.verdict.detect import detect_image
-from ....media.verdict.lookup import Candidate, VisualSearch, Watermark, look_up
+from ....media.verdict.examine_image import AuditedImage
+from ....media.verdict.registry_search import Candidate, VisualSearch, Watermark, look_up
 from ....media.verdict.results import Detection
 from ...proofs.local_audit import judge_places
 from ..base.chain_snapshot import ChainSnapshot
@@ -140,7 +140,7 @@ def judge_hashes(snapshot: ChainSnapshot, subject: Subject, asked: Search | None
 class _OwnRegistry:
     """Lets image detection search this node's own chain and stored files for one uploaded image.
 
-    It implements `media.verdict.lookup.Registry`. Use it only inside `UploadDecoder.turn`, which limits how
+    It implements `media.verdict.registry_search.Registry`. Use it only inside `UploadDecoder.turn`, which limits how
     many images are in memory.
     """
 

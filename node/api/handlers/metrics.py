@@ -11,7 +11,7 @@ from prometheus_client import CollectorRegistry, Counter, Histogram, generate_la
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from ...sync.relay_counts import COUNTS
-from ..base.image_files import ObjectFolder
+from ..base.image_file_storage import ObjectFolder
 from ..base.node_interface import NodePort
 from ..views.blocks import JsonObject
 from ..views.node_status import live_status, uploads_view

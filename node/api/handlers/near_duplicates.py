@@ -12,7 +12,7 @@ from ....media.matching.best_match import NOMINATED_MAX, choose_best_match
 from ....media.matching.comparison import Comparison, compare_file
 from ....media.pixels.pixel_hashing import Pixels
 from ....media.pixels.query_transforms import QueryHash
-from ....media.verdict.lookup import Candidate, VisualSearch
+from ....media.verdict.registry_search import Candidate, VisualSearch
 from ...index.hamming_scan import HashQuery
 from ..base.chain_snapshot import ChainSnapshot
 from ..views.images import search_perceptual_hashes

@@ -11,7 +11,7 @@ from typing import Final
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from ...peers.admin import PeerAdmin
-from ...peers.link import INBOUND
+from ...peers.peer_send_queue import INBOUND
 from ...peers.rules.outbound import DialKind
 from ...sync.equivocation import EquivocationKind
 from ..views.blocks import JsonObject

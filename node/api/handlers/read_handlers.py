@@ -11,8 +11,8 @@ from typing import Final, TypeVar
 
 from aiohttp import web
 
+from ....consensus.audit.not_found_reliability import Search
 from ....consensus.audit.proof_file_format import VERSION_WITHOUT_LINKS, read_version
-from ....consensus.audit.search_coverage import Search
 from ....media.watermark.registration_code import CODE_BYTES
 from ...index.hamming_scan import HashQuery
 from ...proofs.absence import AbsenceUnprovable
@@ -20,7 +20,7 @@ from ...proofs.errors import EvidenceUnavailable
 from ...settings.genesis_file import params_to_json
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.http_caching import IMMUTABLE, with_etag
-from ..base.image_files import media_type
+from ..base.image_file_storage import media_type
 from ..base.limits import (
     BATCHES_BY_ROOT_MAX,
     BLOCKS_PER_PAGE,

@@ -21,7 +21,7 @@ from ....media.marks.manifest_parser import FINGERPRINT, store_with_newest_manif
 from ....media.matching.best_match import COMPARED_MAX, NOMINATED_MAX
 from ....media.matching.comparison import ComparisonOutcome
 from ....media.pixels.pixel_hashing import ImageRejected, Pixels
-from ....media.verdict.audited_image import AuditedImage, examine_image
+from ....media.verdict.examine_image import AuditedImage, examine_image
 from ....media.watermark.trustmark_payload import TRUSTMARK
 from ...index.chain_index import RecordPlace
 from ...index.hamming_scan import HashQuery

@@ -18,10 +18,10 @@ from ....consensus.publication import FileState
 from ....consensus.statement import Statement
 from ....media.matching.reference_thumbnail import REFERENCE_BYTES_MAX
 from ...image_store.block_images import batch_files
-from ...proofs.publication_status import BatchChoice, FileStatus
+from ...proofs.file_serving_status import BatchChoice, FileStatus
 from ...wire.reference_upload import read_references
 from ..base.chain_snapshot import ChainSnapshot
-from ..base.image_files import storage_error
+from ..base.image_file_storage import storage_error
 from ..base.parameters import read_body
 from ..base.problems import ApiProblem, problem_of
 from .context import ApiContext, context_of

@@ -11,11 +11,11 @@ from aiohttp import web
 from ....consensus.base.encoding import as_bytes, as_list, unpack
 from ....consensus.base.errors import ConsensusError, DecodeError
 from ....consensus.statement import Statement
-from ...keys.encrypted_files import is_encrypted_image
+from ...keys.image_encryption import is_encrypted_image
 from ...mempool import Submission
 from ...wire.limits import MAX_HTTP_BODY_BYTES
 from ..base.chain_snapshot import ChainSnapshot
-from ..base.image_files import storage_error
+from ..base.image_file_storage import storage_error
 from ..base.limits import STATEMENTS_PER_REQUEST_MAX
 from ..base.parameters import check_media_type, path_hash, read_body
 from ..base.problems import ApiProblem, problem_of

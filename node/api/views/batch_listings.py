@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from ....consensus.audit.combine_registrations import result_of
-from ....consensus.audit.search_coverage import Search
+from ....consensus.audit.not_found_reliability import Search
 from ....consensus.enums_and_permissions import Kind, StageType
 from ....consensus.payloads import Stage
 from ....consensus.records import NO_CLUSTER, RECORD_BYTES, Records
@@ -22,7 +22,7 @@ from ...proofs.batch_cache import CachedBatch
 from ...proofs.revocation_status import RevocationReader
 from ...store.schema import Table
 from ..base.chain_snapshot import ChainSnapshot
-from ..base.image_files import ObjectFolder
+from ..base.image_file_storage import ObjectFolder
 from ..base.problems import STATEMENT_NOT_FOUND, ApiProblem, not_found
 from .blocks import JsonObject
 from .images import image_view

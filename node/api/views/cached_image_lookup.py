@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 
-from ....consensus.audit.search_coverage import Search
+from ....consensus.audit.not_found_reliability import Search
 from ...index.chain_index import RecordPlace
 from ...proofs.batch_cache import CachedBatch
 from ..base.chain_snapshot import ChainSnapshot

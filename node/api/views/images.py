@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from ....consensus.audit.not_found_reliability import Search
 from ....consensus.audit.provenance import disputed_since
-from ....consensus.audit.search_coverage import Search
 from ....consensus.enums_and_permissions import PERMISSIONS, Kind
 from ....consensus.payloads import ImageBatch, Retract, Stage
 from ....consensus.records import NO_CLUSTER, Record

@@ -10,7 +10,7 @@ from ...chain.reorg_watch import ReorgAlarm, ReorgWatch
 from ...clock_health import ClockTrouble
 from ...settings.genesis_file import GenesisDocument
 from ..base.chain_snapshot import ChainSnapshot
-from ..base.image_files import ObjectFolder
+from ..base.image_file_storage import ObjectFolder
 from ..base.node_interface import NodePort, PeerInfo, RuntimeStatus, StoreTrouble
 from .blocks import JsonObject
 from .equivocations import counts_view

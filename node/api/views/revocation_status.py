@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from ....consensus.audit.combine_registrations import LocalRegistration, Outcome, author_label, outcome_of
-from ....consensus.audit.content_claims import has_replaced_faces
+from ....consensus.audit.declared_image_kind import has_replaced_faces
 from ....consensus.audit.revocation import Cause, Reason, Severity
 from .blocks import JsonObject
 

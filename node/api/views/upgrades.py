@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from ....consensus.state import upgrade_prefix
-from ...chain.state import ChainState
+from ...chain.active_chain import ChainState
 from ...store.schema import Table, prefix_stop
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.limits import UPGRADE_REQUESTS_MAX

@@ -9,7 +9,7 @@ from ..base.errors import CheckFailedError, UsageError
 if TYPE_CHECKING:
     from ....consensus.audit.light_client import LightClient
     from ....consensus.audit.verify_absence import JudgedAbsence
-    from ..base.api import NodeApi
+    from ..base.low_level_client import NodeApi
     from .trust_store import TrustStore
 
 

@@ -1,6 +1,6 @@
 """Audits one image or hash, through a node or from a proof file, and defines the `Audit` result.
 
-An audit finds out whether an image is registered. The steps of the search are in `media.verdict.lookup`. The
+An audit finds out whether an image is registered. The steps of the search are in `media.verdict.registry_search`. The
 node is not trusted: it only supplies possible matches and their proofs, and every proof is verified in this
 process.
 """
@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from ....consensus.audit.combine_registrations import Result
-from ..base.threads import in_thread
+from ..base.asyncio_bridge import in_thread
 from .registration_evidence import (
     CLAIMS_MAX,
     JudgedClaims,
@@ -28,8 +28,8 @@ if TYPE_CHECKING:
     from ....consensus.audit.light_client import LightClient
     from ....consensus.audit.provenance import Provenance
     from ....consensus.records import Record
-    from ....media.verdict.lookup import Candidate, Lookup
-    from ..base.api import NodeApi
+    from ....media.verdict.registry_search import Candidate, Lookup
+    from ..base.low_level_client import NodeApi
     from .image_reading import AuditedImage
     from .trust_store import TrustStore
 
@@ -126,7 +126,7 @@ async def audit_image(
 
     `ready` is evidence for `image.digest` that was already fetched or verified, if there is any.
     """
-    from ....media.verdict.lookup import look_up
+    from ....media.verdict.registry_search import look_up
     from .remote_registry import RemoteRegistry
 
     registry = RemoteRegistry(client=client, image=image, network_id=trusted, keeper=keeper, ready=ready)

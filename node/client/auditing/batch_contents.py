@@ -10,7 +10,7 @@ from ....consensus.statement import Statement
 from ..base.errors import NotFoundError
 
 if TYPE_CHECKING:
-    from ..base.api import NodeApi
+    from ..base.low_level_client import NodeApi
     from ..submitting.outbox import Outbox
 
 

@@ -13,17 +13,17 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import TYPE_CHECKING, Final, TypeAlias
 
+from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, ExitCode
-from ..base.threads import in_thread
 from .audit import Unproven, audit_hash, audit_image
+from .bulk_inputs import ImageFile
 from .image_reading import AuditedImage, read_image, read_small
-from .inputs import ImageFile
 from .registration_evidence import PrefetchedVerifier
 
 if TYPE_CHECKING:
-    from ..base.api import NodeApi
+    from ..base.low_level_client import NodeApi
     from .audit import Audit
-    from .inputs import AuditInput
+    from .bulk_inputs import AuditInput
     from .registration_evidence import PrefetchedEvidence
     from .trust_store import TrustStore
 

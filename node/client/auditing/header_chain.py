@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from ....consensus.audit.state_proof import EntryProof
     from ....consensus.base.errors import ConsensusError
     from ....consensus.params import Genesis
-    from ..base.api import NodeApi
+    from ..base.low_level_client import NodeApi
 
 PAGE_HEADERS: Final = 2_000
 """Headers requested at a time, about 1 MiB."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from ....media.verdict.audited_image import AuditedImage, examine_image, hash_image
+from ....media.verdict.examine_image import AuditedImage, examine_image, hash_image
 from ..base.errors import UsageError
 
 __all__ = ["AuditedImage", "open_image", "read_image", "read_image_file", "read_small"]

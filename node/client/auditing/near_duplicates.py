@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING
 
 from ....media.matching.best_match import NOMINATED_MAX, choose_best_match
 from ....media.matching.comparison import Comparison, compare, compare_file, open_reference
-from ....media.verdict.lookup import Candidate, VisualSearch
-from ..base.threads import in_thread
+from ....media.verdict.registry_search import Candidate, VisualSearch
+from ..base.asyncio_bridge import in_thread
 
 if TYPE_CHECKING:
     from ....media.pixels.pixel_hashing import Pixels
     from ....media.pixels.query_transforms import QueryHash
-    from ..base.api import NodeApi
     from ..base.image_responses import PerceptualMatch
+    from ..base.low_level_client import NodeApi
     from .image_reading import AuditedImage
 
 

@@ -11,19 +11,19 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, TypeAlias
 
+from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError, NotFoundError
-from ..base.threads import in_thread
-from .node_search_status import search_of
+from .not_found_context import search_of
 
 if TYPE_CHECKING:
     from ....consensus.audit.evidence_verification import Subject
     from ....consensus.audit.judgement import Judgement, TrustAnchors
     from ....consensus.audit.light_client import LightClient
+    from ....consensus.audit.not_found_reliability import Search
     from ....consensus.audit.proof_file_format import Evidence
-    from ....consensus.audit.search_coverage import Search
     from ....consensus.block import SealedHeader
     from ....consensus.params import Genesis
-    from ..base.api import NodeApi
+    from ..base.low_level_client import NodeApi
     from .trust_store import TrustStore
 
 Claims: TypeAlias = "dict[bytes, Evidence]"

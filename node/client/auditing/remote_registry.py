@@ -6,18 +6,18 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from ....consensus.audit.evidence_verification import Subject
-from ....media.verdict.lookup import Candidate, VisualSearch, Watermark
+from ....media.verdict.registry_search import Candidate, VisualSearch, Watermark
+from ..base.asyncio_bridge import in_thread
 from ..base.errors import NotFoundError
-from ..base.threads import in_thread
 from .near_duplicates import compare_registered, search_near_duplicates
 from .registration_evidence import JudgedClaims, judge_claims
 
 if TYPE_CHECKING:
     from ....consensus.audit.judgement import Judgement
     from ....media.matching.comparison import Comparison
-    from ....media.verdict.audited_image import AuditedImage
+    from ....media.verdict.examine_image import AuditedImage
     from ....media.watermark.trustmark_reader import TrustMarkReader
-    from ..base.api import NodeApi
+    from ..base.low_level_client import NodeApi
     from .registration_evidence import PrefetchedEvidence
     from .trust_store import TrustStore
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 class RemoteRegistry:
     """Looks up one image's registration by sending requests to a node.
 
-    This class implements the `Registry` interface of `media.verdict.lookup`, which decides what to look up.
+    This class implements the `Registry` interface of `media.verdict.registry_search`, which decides what to look up.
     """
 
     client: NodeApi

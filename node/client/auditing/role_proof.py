@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from ....consensus.audit.light_client import LightClient
     from ....consensus.audit.role_and_header_files import RoleFile, RoleVerdict
     from ...settings.data_dir import DataDir
-    from ..base.api import NodeApi
+    from ..base.low_level_client import NodeApi
     from .trust_store import TrustStore
 
 

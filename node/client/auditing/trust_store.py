@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from ....consensus.audit.proof_file_format import Evidence
     from ....consensus.params import Genesis
     from ...settings.data_dir import DataDir
-    from ..base.api import NodeApi
+    from ..base.low_level_client import NodeApi
 
 HEADERS_KEPT: Final = 1_000
 """How many of the latest headers are stored. They take 160 kB, and ten milliseconds to read."""
@@ -145,7 +145,7 @@ def read_network(named: Path | str | None, data_dir: DataDir | None) -> bytes | 
     The default is the data directory's network, or None if there is none. Raise UsageError for invalid input.
     """
     from ....consensus.base.errors import DecodeError
-    from .inputs import read_digest
+    from .bulk_inputs import read_digest
 
     try:
         return trusted_network(read_digest(named) if isinstance(named, str) else named, data_dir)

@@ -18,7 +18,7 @@ from .http import NodeBusy, split_events
 from .responses import AnswerError, Fields, Receipt
 
 if TYPE_CHECKING:
-    from .api import NodeApi
+    from .low_level_client import NodeApi
 
 PATH: Final = "/v1/events"
 MEDIA: Final = "text/event-stream"

@@ -20,14 +20,14 @@ from ....consensus.base.hashing import sha256
 from ....consensus.records import NO_CLUSTER, RECORD_BYTES, Record, Records
 from ....media.files.file_sources import Source, SubSource
 from ....media.watermark.registration_code import NUMBERING_FILE
-from .anonymized import select_results
-from .errors_and_readers import BatchRejected
-from .image_facts import ImageFacts
+from .batch_rejection import BatchRejected
+from .decode_and_hash import ImageFacts
 from .image_folder import SizeRun, read_images_of
 from .image_list import ListedImages
 from .open_input import open_source
 from .parallel_hashing import IMAGES_MAX, Progress, examine_all, manifest_bytes
-from .stages import MODEL_LABEL, StageDraft, model_stage, read_stage_list
+from .provenance_stages import MODEL_LABEL, StageDraft, model_stage, read_stage_list
+from .recognize_anonymized import select_results
 from .watermark_numbers import find_numbers, indices_of
 
 if TYPE_CHECKING:

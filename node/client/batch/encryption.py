@@ -1,7 +1,7 @@
 """Encrypts the images of a private batch for its viewers, before they leave this machine.
 
 A record's file hash identifies the file that nodes store, so for an encrypted batch it is the hash of the
-encrypted file. The format is defined in `keys.encrypted_files`.
+encrypted file. The format is defined in `keys.image_encryption`.
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ from dataclasses import replace
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from ...keys.encrypted_files import content_key, encrypt_image, encrypted_image_size
+from ...keys.image_encryption import content_key, encrypt_image, encrypted_image_size
 from .batch_reader import read_objects
-from .errors_and_readers import BatchRejected
+from .batch_rejection import BatchRejected
 
 if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey

@@ -14,8 +14,8 @@ from typing import Final
 from ....media.files.file_sources import Source
 from ....media.files.image_finder import split_images
 from ....media.files.nested_archives import NestedSource
-from .errors_and_readers import BatchRejected
-from .image_facts import ImageFacts
+from .batch_rejection import BatchRejected
+from .decode_and_hash import ImageFacts
 from .parallel_hashing import Progress, examine_each
 
 SKIPPED: Final = "to leave them out, add --skip-damaged"

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from ....media.files.file_sources import HEAD_BYTES, read_path
 from ....media.pixels.pixel_hashing import MAX_FILE_BYTES
-from .errors_and_readers import BatchRejected
+from .batch_rejection import BatchRejected
 
 
 class ListedImages:

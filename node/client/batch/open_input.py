@@ -11,7 +11,7 @@ from ....media.files.file_sources import HEAD_BYTES, Source
 from ....media.files.image_finder import is_folder_or_archive
 from ....media.files.nested_archives import open_container
 from ....media.formats.identification import describe_bytes, format_of
-from .errors_and_readers import BatchRejected
+from .batch_rejection import BatchRejected
 from .image_list import ListedImages
 
 EXPECTED: Final = "a folder, a zip archive or an image"

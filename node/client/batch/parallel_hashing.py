@@ -18,8 +18,8 @@ from queue import SimpleQueue
 from typing import Final
 
 from ....media.files.file_sources import FolderSource, Source
-from .errors_and_readers import BatchRejected
-from .image_facts import ImageFacts, examine_names
+from .batch_rejection import BatchRejected
+from .decode_and_hash import ImageFacts, examine_names
 from .worker_process import HashingWorker, can_start
 
 MANIFEST_FORMAT: Final = "facechain-manifest-1"

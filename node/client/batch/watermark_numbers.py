@@ -27,8 +27,8 @@ from ....media.watermark.registration_code import (
     split_code,
     watermark_code,
 )
-from .errors_and_readers import BatchRejected
-from .image_facts import ImageFacts
+from .batch_rejection import BatchRejected
+from .decode_and_hash import ImageFacts
 from .image_list import ListedImages
 from .watermark_reading import read_code
 

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from ....consensus.audit.content_claims import STAND_INS
+from ....consensus.audit.declared_image_kind import STAND_INS
 from ....consensus.base.errors import DecodeError
 from ....media.errors import MarkError
 from ....media.pixels.pixel_hashing import Pixels

@@ -19,8 +19,8 @@ from typing import IO, Final, cast
 
 from ....consensus.base.hashing import HASH_BYTES
 from ....media.files.file_sources import Source
-from .errors_and_readers import BatchRejected
-from .image_facts import ImageFacts, examine_names
+from .batch_rejection import BatchRejected
+from .decode_and_hash import ImageFacts, examine_names
 from .image_list import ListedImages
 
 PROGRAM: Final = (

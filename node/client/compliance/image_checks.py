@@ -13,17 +13,17 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from ....media.marks.facts.trust_lists import NO_TRUST, TrustLists
-from ....media.verdict.lookup import VisualSearch, look_up
+from ....media.verdict.registry_search import VisualSearch, look_up
 from ..auditing.remote_registry import RemoteRegistry
+from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, UsageError
-from ..base.threads import in_thread
 
 if TYPE_CHECKING:
     from ....consensus.records import Record
     from ....consensus.statement import BatchHeader
     from ....media.watermark.trustmark_reader import TrustMarkReader
     from ..auditing.trust_store import TrustStore
-    from ..base.api import NodeApi
+    from ..base.low_level_client import NodeApi
 
 COPY_QUALITY: Final = 75
 """The JPEG quality at which an image is re-encoded without metadata, to test whether its marks survive."""
@@ -123,7 +123,7 @@ class CopyTracer:
 
     async def leads_to(self, copy: bytes, record: Record) -> bool:
         """Return whether a search for the edited image `copy` finds `record`, the registration of its original."""
-        from ....media.verdict.audited_image import examine_image
+        from ....media.verdict.examine_image import examine_image
 
         registry = (RemoteRegistry if self.has_perceptual_hashes else _WatermarkRegistry)(
             client=self.client,
@@ -159,8 +159,8 @@ def _read_manifests(
     from ....media.errors import MarkError
     from ....media.marks.facts.unverified_manifest import read_signer_chain
     from ....media.marks.mark_summary import read_marks
-    from .earlier_marks import has_lost_marks, manifests_in
-    from .trial_detection import is_self_made
+    from .preserved_manifests import has_lost_marks, manifests_in
+    from .trial_setup_check import is_self_made
 
     try:
         manifest = (read_marks(data, trust=trust) or {}).get("manifest")
@@ -211,7 +211,7 @@ async def _has_manifest(client: NodeApi, copy: bytes, labels: Collection[str]) -
 
 
 def _originals(folder: Path, names: Sequence[str]) -> dict[str, frozenset[str]]:
-    from .earlier_marks import manifests_of_originals
+    from .preserved_manifests import manifests_of_originals
 
     found = manifests_of_originals(folder, names)
     if names and not found:

@@ -15,8 +15,8 @@ from ....consensus.statement import BatchHeader, Statement
 from ....media.watermark.trustmark_reader import TrustMarkReader
 from ..auditing.audit import Result, audit_hash
 from ..base.errors import NotFoundError, UsageError
+from .code_of_practice import ComplianceFacts, Measure, MeasureState, judge_measures
 from .image_checks import CopyTracer, check_image_marks
-from .measures import ComplianceFacts, Measure, MeasureState, judge_measures
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from ....consensus.audit.provenance import Provenance
     from ....media.marks.facts.trust_lists import TrustLists
     from ..auditing.trust_store import TrustStore
-    from ..base.api import NodeApi
+    from ..base.low_level_client import NodeApi
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

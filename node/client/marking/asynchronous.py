@@ -21,15 +21,15 @@ from ....media.errors import CertificateError, MarkError, SigningError
 from ....media.marks.generator_model import Model
 from ....media.watermark.registration_code import watermark_code
 from ...settings.data_dir import DataDir
-from ..auditing.inputs import read_digest
+from ..auditing.bulk_inputs import read_digest
 from ..auditing.trust_store import read_network
 from ..base.address import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
-from ..base.api import POLL_SECONDS, NodeApi
 from ..base.api_tokens import api_token
+from ..base.asyncio_bridge import in_thread
 from ..base.checkpoint_status import MARGIN_BLOCKS
 from ..base.errors import CheckFailedError, NotFoundError, RefusedError, UnreachableError, UsageError
+from ..base.low_level_client import POLL_SECONDS, NodeApi
 from ..base.responses import Receipt
-from ..base.threads import in_thread
 from ..submitting.statement_signing import Author
 from .queue import BacklogLimits, BatchKey, ImageQueue, QueuedImage, queue_folder
 from .queue_delivery import Courier, now_ms

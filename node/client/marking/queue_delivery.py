@@ -19,17 +19,17 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from ....consensus.base.hashing import sha256
 from ....consensus.publication import Publication
 from ....media.files.locks import file_lock
+from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, NotFoundError, RefusedError
 from ..base.http import NodeBusy
 from ..base.responses import Receipt
-from ..base.threads import in_thread
-from ..batch.stages import MODEL_LABEL, mark_unpublished, model_stage
+from ..batch.provenance_stages import MODEL_LABEL, mark_unpublished, model_stage
 from ..submitting.outbox import Draft, Outbox, OutboxBatch
 from ..submitting.statement_signing import Author
 from ..submitting.submitter import Submitter
 
 if TYPE_CHECKING:
-    from ..base.api import NodeApi
+    from ..base.low_level_client import NodeApi
     from .queue import BatchKey, ImageQueue, PendingBatch
 
 TICK_SECONDS: Final = 0.25

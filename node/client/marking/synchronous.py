@@ -7,8 +7,8 @@ from collections.abc import Coroutine, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
+from ..base.asyncio_bridge import LoopThread
 from ..base.checkpoint_status import MARGIN_BLOCKS
-from ..base.threads import LoopThread
 from .asynchronous import BACKLOG_BYTES_MAX, BACKLOG_MAX, WAIT_SECONDS, AsyncMarkingClient, Markable
 
 if TYPE_CHECKING:

@@ -17,13 +17,13 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.publication import Publication
+from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from ..base.http import NodeRefused
 from ..base.responses import Receipt
-from ..base.threads import in_thread
 from .file_upload import send_objects
 from .parts_and_receipts import MISSING, Part, StatementProgress, SubmissionReceipt, part_header, split
-from .unpublished import ALREADY_PUBLIC, find_public, publication_of, send_references
+from .unpublished_batch_steps import ALREADY_PUBLIC, find_public, publication_of, send_references
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -32,10 +32,10 @@ if TYPE_CHECKING:
     from ....consensus.params import Genesis
     from ....consensus.payloads import AnyPayload
     from ....consensus.statement import BatchHeader, Statement
-    from ..base.api import NodeApi
+    from ..base.low_level_client import NodeApi
     from ..base.responses import StatementStatus
     from ..batch.batch_reader import BatchFolder
-    from ..batch.stages import StageDraft
+    from ..batch.provenance_stages import StageDraft
     from .outbox import Draft, Outbox, OutboxBatch
 
 POLL_SECONDS: Final = 0.25
@@ -396,7 +396,7 @@ class BatchDelivery:
         )
 
     def _content_key(self) -> bytes:
-        from ...keys.encrypted_files import content_key
+        from ...keys.image_encryption import content_key
 
         return content_key(self._author(), self.draft.manifest_hash)
 

@@ -22,8 +22,8 @@ from .withdrawal_targets import (
 )
 
 if TYPE_CHECKING:
-    from ..base.api import NodeApi
     from ..base.listing_responses import ImageStatus
+    from ..base.low_level_client import NodeApi
     from ..base.responses import StatementStatus
     from .outbox import Outbox
     from .statement_signing import Author

@@ -18,13 +18,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from ...wire.limits import MAX_FILE_BYTES
+from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError
 from ..base.http import NodeRefused, NotANode
-from ..base.threads import in_thread
 
 if TYPE_CHECKING:
     from ....consensus.records import Records
-    from ..base.api import NodeApi
+    from ..base.low_level_client import NodeApi
     from ..batch.batch_reader import BatchFolder
     from .outbox import Draft
 

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from ....consensus.records import Records
     from ....consensus.statement import Statement
     from ...settings.data_dir import DataDir
-    from ..batch.stages import StageDraft
+    from ..batch.provenance_stages import StageDraft
 
 FORMAT: Final = "facechain-outbox-1"
 FOLDER: Final = "outbox"
@@ -117,8 +117,8 @@ class Draft:
 
         Raises CheckFailedError if the content is damaged. `what` names the file in that error.
         """
-        from ..batch.errors_and_readers import BatchRejected
-        from ..batch.stages import read_stage_list
+        from ..batch.batch_rejection import BatchRejected
+        from ..batch.provenance_stages import read_stage_list
 
         try:
             # Outboxes of earlier releases lack these fields.

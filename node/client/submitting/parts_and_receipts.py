@@ -52,7 +52,7 @@ def make_draft(
     The batch is private if `folder.public` is False, or if `private` or `sealed` (encrypted) is set.
     """
     from ....consensus.statement import seed_commitment
-    from ..batch.stages import mark_unpublished
+    from ..batch.provenance_stages import mark_unpublished
     from .outbox import Draft
 
     public = folder.public and not private and not sealed
@@ -161,7 +161,7 @@ def part_header(draft: Draft, parts: Sequence[Part], part: Part, ids: Mapping[st
     `ids` maps the labels of the batch's provenance stages to their statement ids.
     """
     from ....consensus.statement import ABSENT, BatchHeader, group_id
-    from ..batch.stages import resolve
+    from ..batch.provenance_stages import resolve
 
     def reference(name: str | None) -> bytes:
         return ABSENT if name is None else resolve(name, ids)

@@ -105,8 +105,8 @@ def draft_batch(
     key. `key_name` is saved so that a resumed submission can load the key. A dry run needs neither.
     """
     from ....media.marks.generator_model import Model
-    from ..batch.model_option import with_model
-    from ..batch.publication import apply_publication
+    from ..batch.attach_model import with_model
+    from ..batch.publication_choice import apply_publication
 
     folder = with_model(folder, None if model is None else Model.of(model))
     folder = apply_publication(folder, private=private or encrypt, unpublished=unpublished, upload=upload)

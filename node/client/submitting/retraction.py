@@ -13,7 +13,7 @@ from ..base.errors import RefusedError, UsageError
 from .withdrawal_targets import WithdrawalTarget, claims_of, is_administrator
 
 if TYPE_CHECKING:
-    from ..base.api import NodeApi
+    from ..base.low_level_client import NodeApi
     from .outbox import Outbox
 
 

@@ -9,14 +9,14 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from ....consensus.audit.content_claims import STAND_INS_SOURCE
+from ....consensus.audit.declared_image_kind import STAND_INS_SOURCE
 from ....consensus.base.errors import DecodeError
 from ....consensus.payloads import MAX_STAGE_INPUTS, MAX_VALUE_BYTES, ImageBatch, Stage
 from ....consensus.statement import Statement
 from ..base.errors import ClientError, NotFoundError
 
 if TYPE_CHECKING:
-    from ..base.api import NodeApi
+    from ..base.low_level_client import NodeApi
     from ..batch.batch_reader import BatchFolder
 
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from ....consensus.enums_and_permissions import Kind
     from ....consensus.payloads import AnyPayload
     from ...settings.data_dir import DataDir
-    from ..base.api import NodeApi
+    from ..base.low_level_client import NodeApi
     from ..base.responses import NodeStatus, StatementStatus
 
 

@@ -12,8 +12,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, NotRequired, TypedDict, Unpack
 
+from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, UsageError
-from ..base.threads import in_thread
 from .delivery import BatchDelivery, Progress
 from .file_upload import max_file_bytes
 from .planning import DraftOptions, draft_batch
@@ -21,7 +21,7 @@ from .planning import DraftOptions, draft_batch
 if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
     from ....consensus.records import Records
-    from ..base.api import NodeApi
+    from ..base.low_level_client import NodeApi
     from ..batch.batch_reader import BatchFolder
     from .outbox import Outbox, OutboxBatch
     from .parts_and_receipts import SubmissionReceipt

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 from ..base.errors import NotFoundError, RefusedError
 
 if TYPE_CHECKING:
-    from ..base.api import NodeApi
     from ..base.image_responses import Registration
+    from ..base.low_level_client import NodeApi
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

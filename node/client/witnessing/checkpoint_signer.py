@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
     from ....consensus.statement import Statement
     from ...settings.data_dir import DataDir
-    from ..base.api import NodeApi
     from ..base.checkpoint_status import Checkpoints
+    from ..base.low_level_client import NodeApi
     from ..base.responses import StatementStatus
     from ..submitting.statement_signing import Author
     from .vote_file import VoteLog

@@ -18,8 +18,8 @@ from .checkpoint_signer import CheckpointSigner, Contradiction
 
 if TYPE_CHECKING:
     from ...settings.data_dir import DataDir
-    from ..base.api import NodeApi
     from ..base.checkpoint_status import Checkpoints
+    from ..base.low_level_client import NodeApi
     from ..submitting.statement_signing import Author
 
 RETRY_SECONDS: Final = 1.0

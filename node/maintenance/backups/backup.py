@@ -18,10 +18,10 @@ from ...store.errors import INTACT
 from ...store.lmdb_file_check import DATA_NAME, find_damage
 from ...store.schema import Table, height_key
 from ..errors import MaintenanceRefused, StoreDamage
+from ..open_store import ReadOnlyStore, require_store
 from ..progress import Progress, silent
-from ..read_only_store import ReadOnlyStore, require_store
 from ..replace_data_file import require_disk_space, sync_file
-from .saved_files import Copied, files_left_out, image_store_of, save_files, size_of_files
+from .non_store_files import Copied, files_left_out, image_store_of, save_files, size_of_files
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

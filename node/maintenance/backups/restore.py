@@ -14,10 +14,10 @@ from ...settings.genesis_file import read_genesis
 from ...store.instance_lock import InstanceLock
 from ...store.lmdb_file_check import DATA_NAME
 from ..errors import MaintenanceRefused
-from ..read_only_store import require_store
+from ..open_store import require_store
 from ..replace_data_file import new_file
 from .backup import Backup, check_copy
-from .saved_files import restore_files
+from .non_store_files import restore_files
 
 
 def restore(backup: Path, layout: DataDir, *, replace: bool) -> Backup:

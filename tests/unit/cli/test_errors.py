@@ -77,7 +77,7 @@ def test_error_becomes_one_line_and_a_code(
         ("facechain.node.settings.config.SettingsError", 3),
         ("facechain.node.store.errors.StoreLocked", 5),
         ("facechain.node.store.errors.StoreCorrupt", 2),
-        ("facechain.node.chain.state.ChainMismatch", 5),
+        ("facechain.node.chain.active_chain.ChainMismatch", 5),
         ("facechain.node.wire.errors.PeerTimeout", 4),
         ("facechain.node.wire.errors.WrongNetwork", 5),
         ("facechain.node.keys.keystore.KeyNotFound", 1),

@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
+from facechain.cli.common.generator_options import show
 from facechain.cli.common.output import emit, emit_report, facts, say
-from facechain.cli.common.producer_options import show
 from facechain.cli.errors import report
 from facechain.cli.terminal_text import WIDTH, wrapped
 

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from facechain.cli.testnet.branches import Branch, SharedTip
-from facechain.cli.testnet.node_snapshot import NodeSnapshot
+from facechain.cli.testnet.fork_detection import Branch, SharedTip
+from facechain.cli.testnet.polled_status import NodeSnapshot
 from facechain.cli.testnet.state_file import NetworkRecord, NodeRecord, node_names
 from facechain.cli.testnet.status_tables import (
     HEADINGS,

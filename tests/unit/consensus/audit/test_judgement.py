@@ -14,9 +14,9 @@ from facechain.consensus.audit.checkpoint_chain import SeenLink
 from facechain.consensus.audit.evidence_verification import Subject
 from facechain.consensus.audit.judgement import Judgement, Result, TrustAnchorKind, TrustAnchors, judge
 from facechain.consensus.audit.light_client import LightClient
+from facechain.consensus.audit.not_found_reliability import Search
 from facechain.consensus.audit.proof_file_format import Evidence
 from facechain.consensus.audit.revocation import Cause, Severity
-from facechain.consensus.audit.search_coverage import Search
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.enums_and_permissions import Role, StageType
 from facechain.consensus.payloads import AnyPayload, Attestation, Checkpoint, Retract

@@ -29,7 +29,7 @@ from facechain.gan.model.checkpoints import LoadedGenerator, load_generator, sav
 from facechain.gan.model.config import hash_of_parts
 from facechain.gan.model.networks import make_generator
 from facechain.gan.model.presets import TINY
-from facechain.gan.stages import read_stages
+from facechain.gan.provenance_records import read_stages
 from facechain.media.errors import MarkError
 from facechain.media.marks.mark_summary import read_marks
 from facechain.media.pixels.perceptual_hashing import perceptual_hash

@@ -7,7 +7,7 @@ import pytest
 
 from facechain.gan.data import csv_tables
 from facechain.gan.data.csv_tables import read_table
-from facechain.gan.data.files import File, one_file
+from facechain.gan.data.list_files import File, one_file
 from facechain.gan.errors import DatasetError
 
 TEXT = 'file,identity,note\n0.png,José Müller,"a, b"\n1.png,李雷,\n'

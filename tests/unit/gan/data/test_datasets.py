@@ -225,7 +225,7 @@ def test_members_that_do_not_unpack_are_all_named(tmp_path):
 
 
 def test_reading_ends_at_the_first_picture_too_many(tmp_path, monkeypatch):
-    monkeypatch.setattr("facechain.gan.data.image_loader.MAX_IMAGES", 2)
+    monkeypatch.setattr("facechain.gan.data.decode_dataset.MAX_IMAGES", 2)
     with pytest.raises(DatasetError, match=r"^the data set has too many images"):
         open_dataset(write_folder(made_faces(people=3, per_person=2), tmp_path / "a"), resolution=16)
 

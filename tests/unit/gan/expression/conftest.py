@@ -8,7 +8,7 @@ from facechain.gan.device import Device
 from facechain.gan.expression.checkpoints import LoadedClassifier, load_classifier
 from facechain.gan.expression.config import TINY
 from facechain.gan.expression.dataset import LabelledFaces, open_faces
-from facechain.gan.expression.runs import ExpressionRun
+from facechain.gan.expression.training_run import ExpressionRun
 from support.expressions import expression_files, zipped
 
 

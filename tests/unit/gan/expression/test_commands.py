@@ -15,7 +15,7 @@ from facechain.cli.production.expression import PRESETS, expression
 from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch
 from facechain.gan.expression import config
 from facechain.gan.expression.classes import CLASSES
-from facechain.gan.expression.runs import DEFAULT_CHECKPOINT_IMAGES
+from facechain.gan.expression.training_run import DEFAULT_CHECKPOINT_IMAGES
 from support.deadline import wait_until
 from support.expressions import expression_files, grey_png, made_expression, table, unpacked, zipped
 

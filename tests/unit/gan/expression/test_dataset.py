@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from facechain.gan.data.files import File
+from facechain.gan.data.list_files import File
 from facechain.gan.errors import DatasetError
 from facechain.gan.expression.classes import CLASSES
 from facechain.gan.expression.dataset import UNLABELLED, class_number, open_faces, with_selection

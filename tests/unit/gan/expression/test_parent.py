@@ -8,7 +8,7 @@ from facechain.gan.errors import ProducerError
 from facechain.gan.expression.checkpoints import load_classifier
 from facechain.gan.expression.config import TINY
 from facechain.gan.expression.ensemble import join_classifiers
-from facechain.gan.expression.runs import ExpressionRun
+from facechain.gan.expression.training_run import ExpressionRun
 
 
 def test_a_run_begins_with_the_weights_of_its_parent(classifier, expression_data, tmp_path):

@@ -17,7 +17,7 @@ from facechain.gan.expression.checkpoints import load_classifier
 from facechain.gan.expression.config import FER_RESNET
 from facechain.gan.expression.inference import views
 from facechain.gan.expression.network import ExpressionClassifier
-from facechain.gan.expression.runs import ExpressionRun
+from facechain.gan.expression.training_run import ExpressionRun
 from facechain.gan.model.resnet_weights import SHA256, open_resnet_weights
 
 SMALL = replace(

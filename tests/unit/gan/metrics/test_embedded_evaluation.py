@@ -8,7 +8,7 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.faces.load_generator import ASSETS
 from facechain.gan.metrics.discriminator import DiscriminatorMetrics
 from facechain.gan.metrics.results_and_intervals import MetricResult
-from facechain.gan.stages import read_stages
+from facechain.gan.provenance_records import read_stages
 
 DOCUMENT = ASSETS / "evaluation.json"
 TOLD: dict[str, Any] = json.loads(DOCUMENT.read_text())

@@ -13,7 +13,7 @@ from facechain.gan.errors import CheckpointError, DatasetError
 from facechain.gan.metrics.evaluate import EvaluationOptions, evaluate
 from facechain.gan.metrics.extractors import NAMES
 from facechain.gan.model.checkpoints import load_generator
-from facechain.gan.stages import read_stages
+from facechain.gan.provenance_records import read_stages
 from support.faces import made_faces, write_zip
 
 FACES = made_faces(people=20, per_person=3)

@@ -7,7 +7,7 @@ from click.testing import CliRunner, Result
 from facechain.cli.production.evaluate import evaluate as command
 from facechain.gan.errors import ReportError
 from facechain.gan.metrics.results_and_intervals import MetricResult
-from facechain.gan.stages import read_stages
+from facechain.gan.provenance_records import read_stages
 from support.faces import made_faces, write_zip
 
 

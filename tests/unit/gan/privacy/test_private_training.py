@@ -22,7 +22,7 @@ from facechain.gan.model.config import (
     to_json,
 )
 from facechain.gan.model.presets import PPSA_PLUS, R3_ATTN_32, TINY
-from facechain.gan.stages import read_stages
+from facechain.gan.provenance_records import read_stages
 from facechain.gan.training.distributed import ProcessGroup
 from facechain.gan.training.dp.accounting import Mechanism, spending, steps_within
 from facechain.gan.training.dp.adjust_config import changes, private_recipe

@@ -26,9 +26,9 @@ from facechain.gan.model.checkpoints import load_generator, save_generator
 from facechain.gan.model.latents import latent_batch
 from facechain.gan.model.networks import make_generator
 from facechain.gan.model.presets import TINY
-from facechain.gan.privacy.attacks import CALIBRATED, NEAREST
+from facechain.gan.privacy.membership_attacks import CALIBRATED, NEAREST
 from facechain.gan.privacy.report import REPORT_SEED, ReportOptions, report_on
-from facechain.gan.stages import anchor, read_stages
+from facechain.gan.provenance_records import anchor, read_stages
 from facechain.gan.training.runs import TrainingRun
 from support.faces import made_faces, write_zip
 

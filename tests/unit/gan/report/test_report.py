@@ -10,10 +10,10 @@ from click.testing import CliRunner, Result
 from facechain.cli.production.report import report
 from facechain.gan.device import Device
 from facechain.gan.errors import ReportError
-from facechain.gan.report.checklist import CHECKLIST, PARTS, answers
 from facechain.gan.report.collect import Sources, gather
 from facechain.gan.report.page import SECTIONS, present_parts
 from facechain.gan.report.paper_claims import CLAIMS
+from facechain.gan.report.paper_figure_checklist import CHECKLIST, PARTS, answers
 from support.faces import made_faces, write_zip
 from support.report_sources import HOSTILE_NAME, OPTIONS, STATEMENTS, make_report_sources
 

@@ -8,10 +8,10 @@ from facechain.gan.metrics.frechet import frechet_distance
 from facechain.gan.model.checkpoints import load_state, save_state
 from facechain.gan.model.config import LossConfig, LossKind, PrivacyConfig, PrivacyUnit
 from facechain.gan.model.efficientnet import IMAGENET_MEAN, IMAGENET_STD, open_efficientnet
-from facechain.gan.model.pooled_features import PooledFeatures
+from facechain.gan.model.efficientnet_features import PooledFeatures
 from facechain.gan.model.presets import TINY
+from facechain.gan.training.frechet_loss import GaussianTransport, GeneratedMoments, RealMoments
 from facechain.gan.training.moment_matching import MatchingTrainer
-from facechain.gan.training.moments import GaussianTransport, GeneratedMoments, RealMoments
 from support.faces import made_faces
 
 IMAGES = made_faces(people=4, per_person=2).images

@@ -9,7 +9,7 @@ from facechain.gan.device import Device
 from facechain.gan.errors import CheckpointError, ConfigError
 from facechain.gan.model.config import TrainingConfig
 from facechain.gan.model.presets import PPSA_PLUS, TINY
-from facechain.gan.stages import read_stages
+from facechain.gan.provenance_records import read_stages
 from facechain.gan.training.dp.adjust_config import private_recipe
 from facechain.gan.training.runs import TrainingRun
 from facechain.gan.training.starting_weights import EMBEDDED, StartingWeights, open_start

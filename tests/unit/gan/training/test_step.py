@@ -14,7 +14,7 @@ from facechain.gan.errors import CheckpointError, ConfigError, DatasetError, Tra
 from facechain.gan.model import winograd
 from facechain.gan.model.checkpoints import checkpoint_folder, load_generator
 from facechain.gan.model.presets import PPSA_PAPER, R3_ATTN_32, TINY
-from facechain.gan.stages import read_stages
+from facechain.gan.provenance_records import read_stages
 from facechain.gan.training.runs import TrainingRun, read_stats
 from facechain.gan.training.step import Trainer, shifted
 from support.faces import made_faces

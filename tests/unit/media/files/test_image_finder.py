@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from facechain.gan.data.files import list_files
 from facechain.gan.data.ingest_statistics import IngestStatistics
+from facechain.gan.data.list_files import list_files
 from facechain.gan.errors import DatasetError
 from facechain.media.errors import FileRejected
 from facechain.media.files import nested_archives, zip_bomb_limits

@@ -9,7 +9,7 @@ from PIL import Image, ImageCms
 from facechain.media.marks.encode_image import Encoding, plain_image
 from facechain.media.pixels.perceptual_hashing import perceptual_hash
 from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
-from facechain.media.reencoding.pixel_edits import encoded
+from facechain.media.reencoding.edit_helpers import encoded
 from facechain.media.reencoding.png import encode_png
 from facechain.media.watermark import read
 from facechain.media.watermark.embedding import embed

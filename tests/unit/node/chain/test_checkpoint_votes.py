@@ -11,8 +11,8 @@ from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import Checkpoint
 from facechain.consensus.statement import Statement
+from facechain.node.chain.active_chain import ChainPolicy, ChainState
 from facechain.node.chain.checkpoint_votes import VOTES_EACH
-from facechain.node.chain.state import ChainPolicy, ChainState
 from facechain.node.store.memory import MemoryStore
 from support.chain import PRODUCER, STRANGER, ChainBuilder, keys, make_genesis
 

@@ -6,7 +6,7 @@ import pytest
 
 from facechain.consensus.block import Block
 from facechain.node.chain import reorg_execution
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.store.errors import StoreFull
 from facechain.node.store.memory import MemoryStore
 from facechain.node.store.schema import BUCKETS
@@ -65,7 +65,7 @@ def test_steps_add_up_to_one_move(builder: ChainBuilder, monkeypatch: pytest.Mon
 def test_a_move_that_was_broken_off_ends_when_the_store_is_opened(
     builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch, steps: int
 ) -> None:
-    monkeypatch.setattr("facechain.node.chain.state.MOVE_BYTES_MAX", 0)
+    monkeypatch.setattr("facechain.node.chain.active_chain.MOVE_BYTES_MAX", 0)
     short, long = branch(builder, 2, "short"), branch(builder, 3, "long")
     store = MemoryStore.open()
     chain = ChainState.open(store, builder.genesis)

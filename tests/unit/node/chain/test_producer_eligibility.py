@@ -6,7 +6,7 @@ import pytest
 
 from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.enums_and_permissions import Role
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.store.memory import MemoryStore
 from support.chain import ADMIN, PRODUCER, ChainBuilder, keys, make_genesis
 from support.light import active_blocks, authority_story

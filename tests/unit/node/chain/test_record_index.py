@@ -14,12 +14,12 @@ from facechain.consensus.base.kv import Bucket
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import ProtocolUpgrade
 from facechain.consensus.state import record_index
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.index import chain_index
 from facechain.node.proofs.absence import AbsenceProver, AbsenceUnprovable
 from facechain.node.proofs.checkpoint_chain import LinkProver
 from facechain.node.store.memory import MemoryStore
-from facechain.node.store.record_runs.merkle_trees import RunTrees
+from facechain.node.store.record_runs.absence_proof_trees import RunTrees
 from support.chain import ADMIN, SUBMITTER, ChainBuilder, make_batch, make_genesis, make_records, seed
 from support.links import vouch
 from support.registry import follow

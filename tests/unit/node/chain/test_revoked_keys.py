@@ -11,8 +11,8 @@ from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.block import Block
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.payloads import Cancel, Checkpoint
-from facechain.node.chain.runner import ChainRunner
-from facechain.node.chain.state import ChainPolicy, ChainState
+from facechain.node.chain.active_chain import ChainPolicy, ChainState
+from facechain.node.chain.chain_writer import ChainRunner
 from facechain.node.store.memory import MemoryStore
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder, keys, make_genesis
 from support.statements import revoke

@@ -5,8 +5,8 @@ import pytest
 from facechain.consensus.block import Block, seal_header
 from facechain.consensus.payloads import ProtocolUpgrade
 from facechain.node.chain import speculative_template
-from facechain.node.chain.runner import ChainRunner
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.chain_writer import ChainRunner
 from facechain.node.store.memory import MemoryStore
 from support.chain import (
     ADMIN,

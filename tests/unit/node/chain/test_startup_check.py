@@ -10,8 +10,8 @@ import pytest
 
 from facechain.consensus.base.kv import Bucket
 from facechain.node.chain import startup_check
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.chain.startup_check import StoreUnsound
-from facechain.node.chain.state import ChainState
 from facechain.node.index.chain_index import HEADER_FLAG_INVALID, TIP_KEY
 from facechain.node.maintenance.prune import prune
 from facechain.node.store.interface import Writer

@@ -9,9 +9,9 @@ import pytest
 
 from facechain.consensus.block import Block, SealedHeader
 from facechain.consensus.payloads import Cancel
-from facechain.node.chain import state as chainstate
-from facechain.node.chain.state import ChainState
-from facechain.node.chain.synchronous import run_synchronously
+from facechain.node.chain import active_chain as chainstate
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.run_coroutines_inline import run_synchronously
 from facechain.node.chain.update_results import InvalidBlock
 from facechain.node.index.chain_index import HEADER_FLAG_INVALID
 from facechain.node.index.errors import StoreDamaged

@@ -2,15 +2,15 @@
 
 import asyncio
 
-from facechain.node.chain.runner import ChainRunner
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.chain_writer import ChainRunner
 from facechain.node.image_store.fetching import ImageFetcher
-from facechain.node.image_store.folders import ImageFolders
+from facechain.node.image_store.storage_locations import ImageFolders
 from facechain.node.service import clock_ms
 from facechain.node.store.memory import MemoryStore
 from facechain.node.sync import image_fetch_schedule
 from facechain.node.sync.actions import Send
-from facechain.node.sync.reply_timing import ReplyClock
+from facechain.node.sync.request_timeouts import ReplyClock
 from facechain.node.wire.messages import GetHeldFiles
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
 from support.deadline import eventually

@@ -3,11 +3,11 @@
 import pytest
 
 from facechain.consensus.payloads import Retract
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.image_store import missing
-from facechain.node.image_store.folders import ImageFolders
-from facechain.node.image_store.hidden import hide
 from facechain.node.image_store.missing import MissingImages
+from facechain.node.image_store.operator_hidden import hide
+from facechain.node.image_store.storage_locations import ImageFolders
 from facechain.node.index.pruned_body import PrunedBody
 from facechain.node.store.memory import MemoryStore
 from facechain.node.store.schema import Table

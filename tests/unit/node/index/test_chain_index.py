@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.index.chain_index import BODIES_KEPT, ChainReader
 from facechain.node.maintenance.prune import prune_store
 from facechain.node.store.memory import MemoryStore

@@ -4,7 +4,7 @@ import pytest
 
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.publication import Erasure
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.index.erasure_requests import ErasureIndex
 from facechain.node.store.memory import MemoryStore
 from support.chain import SUBMITTER, ChainBuilder, make_genesis

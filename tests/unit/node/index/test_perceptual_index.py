@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from facechain.consensus.block import Block
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.index import multi_index_hashing, perceptual_index, perceptual_segment
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.index.hamming_scan import HashQuery, find_near

@@ -1,7 +1,7 @@
 """The batches that a watermark names are found by their seed, also after a reorganisation and after pruning."""
 
 from facechain.media.watermark.registration_code import watermark_code
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.index.chain_index import ChainReader, Place
 from facechain.node.index.watermark_index import WatermarkIndex, records_with
 from facechain.node.maintenance.prune import prune_store

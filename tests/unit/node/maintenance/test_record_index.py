@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from facechain.consensus import pixel_hash_index as rules
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.maintenance.snapshot import export_snapshot, import_snapshot
 from facechain.node.maintenance.verify import Level, verify_store
 from facechain.node.store.lmdb_store import LmdbStore

@@ -10,8 +10,8 @@ from facechain.consensus.block import Block, seal_header
 from facechain.consensus.enums_and_permissions import Kind, Role
 from facechain.consensus.payloads import AnyPayload, Cancel, ProtocolUpgrade
 from facechain.consensus.statement import sign_statement
-from facechain.node.chain.runner import ChainRunner
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.chain_writer import ChainRunner
 from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.maintenance.rollback import Rollback, roll_back_store
 from facechain.node.store.memory import MemoryStore

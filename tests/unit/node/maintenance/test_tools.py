@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from facechain.consensus.base.encoding import pack
-from facechain.node.chain.runner import open_tip
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.chain_writer import open_tip
 from facechain.node.index.chain_index import ChainReader, Place
 from facechain.node.index.pruned_body import PrunedBody
 from facechain.node.maintenance.backups.backup import back_up

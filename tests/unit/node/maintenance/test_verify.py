@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from facechain.consensus.base.kv import Bucket, Delta
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.index.chain_index import TIP_KEY
 from facechain.node.maintenance.errors import MaintenanceRefused, StoreDamage
 from facechain.node.maintenance.prune import prune_store

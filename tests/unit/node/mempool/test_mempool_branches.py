@@ -11,8 +11,8 @@ import pytest
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import Cancel, Checkpoint
 from facechain.consensus.statement import Statement
-from facechain.node.chain.runner import open_tip
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.chain_writer import open_tip
 from facechain.node.mempool import Drop, DurableMempool
 from facechain.node.mempool.limits import KEEP_ROWS_BLOCKS, SPARE_ROWS_BLOCKS
 from facechain.node.store.memory import MemoryStore, Operation

@@ -15,7 +15,7 @@ from facechain.consensus.params import Genesis
 from facechain.node.peers import dialer
 from facechain.node.peers.admission import PeerAdmission
 from facechain.node.peers.dialer import Dialer
-from facechain.node.peers.hub import PeerHub
+from facechain.node.peers.message_loop import PeerHub
 from facechain.node.peers.rules.bans import BanList
 from facechain.node.peers.rules.outbound import OutboundPlan, OutboundPolicy
 from facechain.node.service import clock_ms

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from facechain.consensus.base.signing import NodeKey
-from facechain.node.peers import hub
+from facechain.node.peers import message_loop
 from facechain.node.service import clock_ms
 from facechain.node.wire.connection import PeerConnection
 from facechain.node.wire.handshake import LocalNode
@@ -22,7 +22,7 @@ async def test_a_connection_in_the_way_of_its_peers_other_one_is_probed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The node dialed a peer that was cut off at once and comes back by itself: the two connections seem to cross."""
-    monkeypatch.setattr(hub, "PROBE_SECONDS", 0.2)
+    monkeypatch.setattr(message_loop, "PROBE_SECONDS", 0.2)
     genesis = make_genesis(time_ms=clock_ms() - 3_600_000)
     cut_off = asyncio.Event()
 

@@ -19,7 +19,7 @@ from facechain.consensus.audit.provenance import read_provenance
 from facechain.consensus.enums_and_permissions import Role, StageType
 from facechain.consensus.payloads import Attestation, Checkpoint, Retract
 from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.index.chain_index import RecordPlace
 from facechain.node.proofs import checkpoint_chain as links_module
 from facechain.node.proofs.checkpoint_cache import read_links

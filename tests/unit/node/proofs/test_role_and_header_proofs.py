@@ -11,7 +11,7 @@ from facechain.consensus.audit.state_proof import RoleProof
 from facechain.consensus.base.kv import Bucket
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.state import sub_roots
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.index.errors import StoreDamaged
 from facechain.node.proofs.evidence_collector import EvidenceUnavailable
 from facechain.node.proofs.role_and_header_proofs import HeaderProver, PastState, prove_role

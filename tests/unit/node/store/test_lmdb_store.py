@@ -13,7 +13,7 @@ from threading import Event
 import lmdb
 import pytest
 
-from facechain.node.maintenance.read_only_store import ReadOnlyStore
+from facechain.node.maintenance.open_store import ReadOnlyStore
 from facechain.node.store import lmdb_store
 from facechain.node.store.errors import StoreCorrupt, StoreError, StoreFull, StoreLocked, StoreSchema
 from facechain.node.store.interface import Writer

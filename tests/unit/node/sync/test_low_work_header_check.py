@@ -14,7 +14,7 @@ from facechain.consensus.chain import BlockTree, HeaderNode, context_headers
 from facechain.consensus.params import Genesis, Retarget
 from facechain.consensus.proof_of_work import block_work
 from facechain.consensus.retarget import fixed_bits
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.store.memory import MemoryStore
 from facechain.node.sync import header_sync
 from facechain.node.sync.low_work_header_check import (

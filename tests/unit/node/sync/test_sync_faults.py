@@ -9,7 +9,7 @@ import pytest
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import Statement
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.store.memory import MemoryStore
 from facechain.node.sync.actions import Action, BlockReady, DropPeer, Punish, Send
 from facechain.node.sync.body_assembly import BodyAssembly

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from facechain.consensus.block import Block
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.maintenance.prune import prune_store
 from facechain.node.store.memory import MemoryStore
 from facechain.node.sync import header_sync

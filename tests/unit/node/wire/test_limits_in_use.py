@@ -9,7 +9,7 @@ import pytest
 
 from facechain.node.image_store import serving
 from facechain.node.image_store import serving as image_serving
-from facechain.node.peers import hub
+from facechain.node.peers import message_loop
 from facechain.node.peers.rules.address_book import AddressBook
 from facechain.node.peers.rules.address_entry import PeerPolicy
 from facechain.node.peers.rules.address_relay import AddressAllowance, relay_targets
@@ -24,6 +24,7 @@ from facechain.node.sync.low_work_header_check import PresyncLimits
 from facechain.node.wire import connection, reply_packing, transport
 from facechain.node.wire.errors import DisconnectReason
 from facechain.node.wire.fields import fields_of
+from facechain.node.wire.handshake_slots import PendingSockets
 from facechain.node.wire.limits import LIMITS, ConnectionLimits, Limit, Timeouts
 from facechain.node.wire.messages import (
     Address,
@@ -43,7 +44,6 @@ from facechain.node.wire.messages import (
     ShareAddresses,
     Statements,
 )
-from facechain.node.wire.pending_sockets import PendingSockets
 from support.peer_books import NOW_MS, SECRET, heard, make_book, public_host
 
 POLICY, OUTBOUND, TIMEOUTS, CONNECTIONS = PeerPolicy(), OutboundPolicy(), Timeouts(), ConnectionLimits()
@@ -183,7 +183,7 @@ USED: dict[str, Callable[[], float]] = {
     "equivocations": lambda: EQUIVOCATIONS.per_key,
     "statements-seen": lambda: EQUIVOCATIONS.seen,
     "send-queue": lambda: CONNECTIONS.send_queue_bytes,
-    "send-total": lambda: vars(hub)["SEND_TOTAL_BYTES"],
+    "send-total": lambda: vars(message_loop)["SEND_TOTAL_BYTES"],
     "chunk": lambda: vars(reply_packing)["CHUNK_BYTES"],
     "file-peers": lambda: FetchLimits().peers_asked,
     "file-requests": lambda: FetchLimits().requests,
@@ -200,8 +200,8 @@ USED: dict[str, Callable[[], float]] = {
 """How each row about messages, connections and addresses is found where it is used."""
 
 ELSEWHERE = {
-    "orphans": "tests/unit/node/chain/test_orphans.py",
-    "orphan-bytes": "tests/unit/node/chain/test_orphans.py",
+    "orphans": "tests/unit/node/chain/test_orphan_statements.py",
+    "orphan-bytes": "tests/unit/node/chain/test_orphan_statements.py",
     "pace": "tests/unit/node/wire/test_session_rules.py",
     "protected-group": "tests/unit/node/peers/rules/test_eviction.py",
     "protected-ping": "tests/unit/node/peers/rules/test_eviction.py",

@@ -15,8 +15,8 @@ from facechain.gan.device import Device
 from facechain.gan.errors import ConfigError
 from facechain.gan.model.config import PrivacyConfig, PrivacyUnit, TrainingConfig
 from facechain.gan.model.presets import PRESETS, TINY
-from facechain.gan.training.dp.adaptation import PrivateAdaptingTrainer
 from facechain.gan.training.dp.adjust_config import private_recipe
+from facechain.gan.training.dp.private_fine_tuning import PrivateAdaptingTrainer
 from facechain.gan.training.dp.secret_noise import Secret
 from facechain.gan.training.dp.step import PrivateTrainer, records_of
 from support.faces import made_faces

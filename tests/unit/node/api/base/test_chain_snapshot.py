@@ -8,7 +8,7 @@ import pytest
 
 from facechain.node.api.base import grouped_reads
 from facechain.node.api.base.chain_snapshot import ChainSnapshot, SnapshotReader
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.store.memory import MemoryStore
 from support.chain import ChainBuilder, make_genesis
 

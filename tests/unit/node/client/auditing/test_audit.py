@@ -13,15 +13,15 @@ from PIL import Image
 
 from facechain.cli.errors import ExitCode, NotFoundError, UsageError
 from facechain.cli.reports.audit import audit_json, audit_lines
+from facechain.consensus.audit.not_found_reliability import STALE_MS
 from facechain.consensus.audit.proof_file_format import Evidence
-from facechain.consensus.audit.search_coverage import STALE_MS
 from facechain.consensus.enums_and_permissions import Role, RoleAction, StageType
 from facechain.consensus.payloads import Attestation, Retract, RoleProposal
 from facechain.node.client.auditing.audit import Audit, Result, Unproven, audit_hash, audit_image, audit_proof
 from facechain.node.client.auditing.image_reading import AuditedImage, open_image
 from facechain.node.client.auditing.trust_store import TrustStore
-from facechain.node.client.base.api import NodeApi
 from facechain.node.client.base.image_responses import PerceptualMatch, PerceptualSearch
+from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.clock_health import ClockTrouble
 from support.api_thread import ApiThread
 from support.chain import ADMIN, PRODUCER, SUBMITTER, make_genesis, make_stage

@@ -12,8 +12,8 @@ from facechain.consensus.audit.judgement import Result, TrustAnchors
 from facechain.consensus.payloads import Checkpoint
 from facechain.node.client.auditing.registration_evidence import PrefetchedVerifier
 from facechain.node.client.auditing.trust_store import TrustStore
-from facechain.node.client.base.api import NodeApi
 from facechain.node.client.base.errors import UsageError
+from facechain.node.client.base.low_level_client import NodeApi
 from support.api_thread import ApiThread
 from support.chain import ADMIN, SUBMITTER, make_genesis
 from support.pictures import make_picture, picture_batch

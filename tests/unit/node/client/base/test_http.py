@@ -14,8 +14,8 @@ from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import sign_statement
 from facechain.node.client.base import http
-from facechain.node.client.base.api import NodeApi
 from facechain.node.client.base.http import NodeBusy, NodeRefused, base_url
+from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.client.base.responses import AnswerError, StatementStatus
 from support.api_thread import ApiThread
 from support.chain import PRODUCER, make_genesis

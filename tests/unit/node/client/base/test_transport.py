@@ -9,9 +9,9 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
-from facechain.node.client.base.api import NodeApi
 from facechain.node.client.base.errors import UnreachableError
 from facechain.node.client.base.http import _reason
+from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.wire.tls import open_identity, server_context
 from support.web import Serve
 

@@ -16,12 +16,12 @@ from facechain.consensus.base.hashing import sha256
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.records import NO_CLUSTER
 from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch
-from facechain.gan.stages import StageRecord, write_stages
+from facechain.gan.provenance_records import StageRecord, write_stages
 from facechain.media.files import nested_archives
-from facechain.node.client.batch import image_facts as examining_module
+from facechain.node.client.batch import decode_and_hash as examining_module
 from facechain.node.client.batch import parallel_hashing as images_module
 from facechain.node.client.batch.batch_reader import BatchFolder, read_batch, read_objects
-from facechain.node.client.batch.errors_and_readers import BatchRejected
+from facechain.node.client.batch.batch_rejection import BatchRejected
 from support.registry import make_png
 
 SEED = bytes(range(32))

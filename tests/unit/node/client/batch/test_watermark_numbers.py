@@ -4,7 +4,7 @@ import pytest
 
 from facechain.media.watermark.registration_code import NUMBERING_FILE, Numbering
 from facechain.node.client.batch.batch_reader import read_batch, read_images
-from facechain.node.client.batch.errors_and_readers import BatchRejected
+from facechain.node.client.batch.batch_rejection import BatchRejected
 from facechain.node.client.batch.open_input import open_source
 from facechain.node.client.batch.watermark_numbers import numbered
 from support.pictures import make_picture

@@ -10,8 +10,8 @@ from PIL import Image
 
 from facechain.node.client.batch import parallel_hashing as images_module
 from facechain.node.client.batch.batch_reader import read_batch
-from facechain.node.client.batch.errors_and_readers import BatchFolderSource, BatchRejected
-from facechain.node.client.batch.image_facts import examine_names
+from facechain.node.client.batch.batch_rejection import BatchFolderSource, BatchRejected
+from facechain.node.client.batch.decode_and_hash import examine_names
 from facechain.node.client.batch.worker_process import HashingWorker, can_start
 from support.registry import make_png
 

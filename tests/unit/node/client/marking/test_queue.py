@@ -11,7 +11,7 @@ from facechain.consensus.records import NO_CLUSTER, Record
 from facechain.media.marks import Model
 from facechain.node.client import CheckFailedError
 from facechain.node.client.marking.queue import RUN_NUMBERS, BacklogLimits, BatchKey, ImageQueue, QueuedImage
-from facechain.node.maintenance.backups.saved_files import restore_files, save_files
+from facechain.node.maintenance.backups.non_store_files import restore_files, save_files
 
 LIMITS = BacklogLimits(images=1_000, file_bytes=1)
 INTERVAL_MS = 60_000

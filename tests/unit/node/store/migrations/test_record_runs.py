@@ -11,11 +11,11 @@ import pytest
 
 from facechain.consensus import pixel_hash_index as rules
 from facechain.consensus.base.kv import Bucket
-from facechain.node.chain.state import ChainState
+from facechain.node.chain.active_chain import ChainState
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.maintenance.errors import MaintenanceRefused
+from facechain.node.maintenance.open_store import ReadOnlyStore
 from facechain.node.maintenance.prune import prune
-from facechain.node.maintenance.read_only_store import ReadOnlyStore
 from facechain.node.maintenance.reindex import reindex
 from facechain.node.maintenance.verify import Level, verify_store
 from facechain.node.store import lmdb_store

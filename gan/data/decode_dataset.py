@@ -1,0 +1,200 @@
+"""Decode a data set's images one by one, skip duplicates, and compute the data set's digest.
+
+Damaged images are collected, so that one error can name them all.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from pathlib import Path, PurePosixPath
+from typing import Final
+
+import numpy as np
+from PIL import Image
+
+from ...media.formats.identification import PHOTOGRAPHS, SUFFIXES
+from ..errors import DatasetError
+from .decode_image import Pixels, decode_image, fit
+from .ingest_statistics import COPY, IngestStatistics
+from .list_files import File
+from .source_duplicates import DuplicateIndex
+
+MAX_IMAGES: Final = 1_000_000
+PROBLEMS_SHOWN: Final = 8
+FORMER_SUFFIXES: Final = frozenset({".png", ".webp", ".jpg", ".jpeg", ".bmp"})
+"""The file suffixes that release 0.1.0 treated as images, for `ImageLoader.former_digest`."""
+
+Progress = Callable[[int], object]
+TrainingSplit = bool | None
+"""True for a training image, False for a test image, None if unknown.
+
+An image that occurs in both splits is kept in both, so that evaluation can report the overlap.
+"""
+
+
+class ImageLoader:
+    """Collects and decodes the images of one data set.
+
+    Args:
+        resolution: output side length in pixels. None keeps the images' size, which must be the same for all.
+        census: counts the files that are used and left out.
+        once_anywhere: if true, the same image under any path or in any format is a duplicate. If false, a
+            duplicate must have the same bytes and the same path, as in an archive next to its unpacked
+            folder.
+        finish: a conversion that is applied to each decoded image.
+        progress: called with the number of images so far.
+    """
+
+    def __init__(
+        self,
+        *,
+        resolution: int | None,
+        census: IngestStatistics,
+        once_anywhere: bool = True,
+        finish: Callable[[Pixels], Pixels] = lambda pixels: pixels,
+        progress: Progress | None = None,
+    ) -> None:
+        self._resolution = resolution
+        self._census = census
+        self._once_anywhere = once_anywhere
+        self._finish = finish
+        self._progress = progress
+        self._frames: list[Pixels] = []
+        self._problems: list[tuple[str, str]] = []
+        """Path and message of each unusable image. Keeping the exception would keep the file's bytes in memory."""
+        self._places: dict[bytes, list[tuple[str, TrainingSplit]]] = defaultdict(list)
+        self._originals = DuplicateIndex()
+        self._numbers: dict[bytes, int] = {}
+        """Maps a file's SHA-256 to the index of the image that it contains."""
+        self._digest = hashlib.sha256()
+        self._former = hashlib.sha256()
+        self.names: list[str] = []
+        self.paths: list[str] = []
+        self.file_hashes: list[bytes] = []
+        self.copies: list[tuple[str, int]] = []
+        """The path of each duplicate and the index of its original. It is filled only with `once_anywhere`."""
+
+    @property
+    def digest(self) -> str:
+        """The hex SHA-256 over the name and content of every image."""
+        return self._digest.hexdigest()
+
+    @property
+    def former_digest(self) -> str:
+        """The data set's digest as release 0.1.0 computed it, with duplicates included."""
+        return self._former.hexdigest()
+
+    @property
+    def has_problems(self) -> bool:
+        """Whether any image read so far was unusable, for example because it could not be decoded."""
+        return bool(self._problems)
+
+    def take(self, file: File, side: TrainingSplit = None) -> bool:
+        """Add `file` if its suffix is that of an image. Return False for any other file.
+
+        Raises:
+            DatasetError: the data set has too many images.
+        """
+        ending = PurePosixPath(file.path).suffix.lower()
+        if ending not in SUFFIXES:
+            return False
+        try:
+            self._take_image(file, ending, side)
+        except DatasetError as error:
+            if len(self._frames) >= MAX_IMAGES:
+                raise
+            self._problems.append((file.path, error.diagnostics()))
+        return True
+
+    def _take_image(self, file: File, ending: str, side: TrainingSplit) -> None:
+        data = file.read()
+        content = hashlib.sha256(data).digest()
+        line = f"{len(file.name)}:{file.name}".encode(errors="surrogateescape") + content
+        if ending in FORMER_SUFFIXES:
+            self._former.update(line)
+        places = self._paths_with(content, side)
+        own = f"/{file.inside}"
+        is_copy = any(self._once_anywhere or own.endswith(other) or other.endswith(own) for other in places)
+        self._places[content].append((own, side))
+        if is_copy:
+            self._skip_duplicate(file, content)
+            return
+        frame = self._finish(decode_image(file.path, data, self._resolution))
+        self._check_fits(file.path, frame)
+        if self._once_anywhere:
+            self._numbers[content] = self._originals.place(file.path, frame)
+            if self._numbers[content] < len(self._frames):
+                self._skip_duplicate(file, content)
+                return
+        self._add(file.name, file.path, frame)
+        self._digest.update(line)
+        self.file_hashes.append(content)
+
+    def _skip_duplicate(self, file: File, content: bytes) -> None:
+        self._census.leave(COPY)
+        if content in self._numbers:
+            self.copies.append((file.path, self._numbers[content]))
+
+    def _paths_with(self, content: bytes, side: TrainingSplit) -> Iterator[str]:
+        return (place for place, other in self._places[content] if None in {side, other} or side == other)
+
+    def take_row(self, table: File, number: int, frame: Pixels, side: TrainingSplit = None) -> bool:
+        """Add the image `frame`, whose pixels were read from row `number` of a CSV table.
+
+        Returns False, and skips the image, if it duplicates one from another table. `side` is True for a
+        training image, False for a test image, and None if that is unknown.
+        """
+        content = hashlib.sha256(frame.tobytes()).digest()
+        if any(place != table.name for place in self._paths_with(content, side)):
+            self._census.leave(COPY)
+            return False
+        self._places[content].append((table.name, side))
+        name = f"{table.name}/{number:06d}"
+        fitted = self._finish(fit(Image.fromarray(frame), self._resolution))
+        self._check_fits(name, fitted)
+        self._add(name, name, fitted)
+        self._digest.update(f"{len(name)}:{name}".encode(errors="surrogateescape") + content)
+        self.file_hashes.append(content)
+        return True
+
+    def _check_fits(self, path: str, frame: Pixels) -> None:
+        if len(self._frames) >= MAX_IMAGES:
+            raise DatasetError(f"the data set has too many images; the limit is {MAX_IMAGES}")
+        if self._frames and frame.shape != self._frames[0].shape:
+            raise DatasetError(
+                f"{path} differs in size from the first image: {frame.shape[:2]} instead of "
+                f"{self._frames[0].shape[:2]}"
+            )
+
+    def _add(self, name: str, path: str, frame: Pixels) -> None:
+        self._frames.append(frame)
+        self.names.append(name)
+        self.paths.append(path)
+        self._census.pictures += 1
+        if self._progress is not None:
+            self._progress(len(self._frames))
+
+    def frames(self, source: Path) -> Pixels:
+        """Return all decoded images as one array. `source` is the data set's path, for error messages.
+
+        Raises:
+            DatasetError: the data set has no images, or some could not be decoded. The message names them.
+        """
+        if len(self._problems) == 1:
+            raise DatasetError(self._problems[0][1])
+        if self._problems:
+            shown = "; ".join(reason for _, reason in self._problems[:PROBLEMS_SHOWN])
+            rest = ", ".join(path for path, _ in self._problems[PROBLEMS_SHOWN:])
+            raise DatasetError(
+                f"{len(self._problems)} images cannot be used: {shown}"
+                + (f"; the others: {rest}" if rest else "")
+            )
+        if not self._frames:
+            left = f", left out: {self._census.reasons()}" if self._census.left_out else ""
+            raise DatasetError(
+                f"no images in the data set {source}{left}",
+                hint=f"the supported formats are {', '.join(item.name for item in PHOTOGRAPHS)}",
+            )
+        return np.stack(self._frames)

@@ -1,0 +1,175 @@
+"""Three membership inference attacks on a generator, each evaluated per image and per person.
+
+The first scores a face by its distance to the nearest generated image, which anyone can do. The second
+calibrates that distance with faces of strangers. The third uses the discriminator's score; it needs a
+checkpoint that is never published, and shows what an insider could learn. Non-members are held-out people.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import numpy as np
+import torch
+from numpy.typing import NDArray
+
+from ..data.datasets import HALF_RANGE, FaceSet, Pixels, split_by_identity
+from ..device import Device
+from ..errors import PrivacyError
+from .attack_metrics import MIN_PEOPLE, Attack, AttackScores, evaluate_attack
+
+BLOCK = 512
+CALIBRATION_SHARE = 1 / 3
+"""The share of held-out people whose faces the calibrated membership attack uses as a baseline of strangers.
+
+The attack is tested on the others, as examples of people who were not trained on.
+"""
+NEAREST = "nearest generated image"
+CALIBRATED = "calibrated nearest image"
+DISCRIMINATOR = "discriminator score"
+
+Floats = NDArray[np.float64]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Nearest:
+    """The result of a nearest-neighbour search: for each image, the distance to its neighbour and that one's index."""
+
+    rms: Floats
+    """Each image's root mean square pixel difference from its nearest neighbour, on a scale of 0 to 255."""
+    index: NDArray[np.int64]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AttackCalibration:
+    """Held-out faces for the calibrated membership attack, which guesses whether a face was in the training set.
+
+    The attack needs to know how close an unrelated image comes to a face by chance. GAN-Leaks trains a second
+    generator for that. Here, photographs of strangers (`references`) are used instead. The other held-out
+    faces serve as examples that were not trained on (`non_members`).
+    """
+
+    references: FaceSet
+    """Faces of strangers, which show how close unrelated images come to a face. The attack is not run on them."""
+    non_members: FaceSet
+
+
+def calibrate(held_out: FaceSet, *, heldout_share: float, images: int) -> AttackCalibration:
+    """Split held-out people in two for the calibrated membership attack, in the same way on every call.
+
+    One group serves as reference faces. About `images` images of the other group serve as non-members.
+    `heldout_share` is the share of all people that training held out.
+
+    Raises:
+        PrivacyError: one of the groups has too few people.
+    """
+    others, references = split_by_identity(held_out, holdout_share=heldout_share * CALIBRATION_SHARE)
+    people = [len(np.unique(people_of(side))) for side in (references, others)]
+    if min(people) < MIN_PEOPLE:
+        raise PrivacyError(
+            f"too few held-out people to calibrate an attack: {people[0]} references and {people[1]} others; "
+            f"at least {MIN_PEOPLE} of each are needed"
+        )
+    return AttackCalibration(references=references, non_members=choose_people(others, images=images))
+
+
+def nearest_images(images: Pixels, others: Pixels) -> Nearest:
+    """Find each image's nearest neighbour among `others` and their mirror images.
+
+    Memory use grows linearly with the size of each set.
+    """
+    centre = others.reshape(len(others), -1).mean(axis=0, dtype=np.float64).astype(np.float32)
+    targets = _flat(np.concatenate([others, others[:, :, ::-1]]), centre)
+    squares = (targets**2).sum(dim=1)
+    best, index = [], []
+    for start in range(0, len(images), BLOCK):
+        points = _flat(images[start : start + BLOCK], centre)
+        distances = (points**2).sum(dim=1, keepdim=True) + squares - 2.0 * points @ targets.T
+        nearest = distances.min(dim=1)
+        best.append(nearest.values.clamp(min=0).double())
+        index.append(nearest.indices % len(others))
+    size = targets.shape[1]
+    return Nearest(rms=(torch.cat(best) / size).sqrt().numpy(), index=torch.cat(index).numpy())
+
+
+def _flat(images: Pixels, centre: NDArray[np.float32]) -> torch.Tensor:
+    return torch.from_numpy(images.reshape(len(images), -1).astype(np.float32) - centre)
+
+
+@torch.inference_mode()
+def discriminator_scores(discriminator: torch.nn.Module, images: Pixels, device: Device) -> Floats:
+    """Return the discriminator's score for each image, averaged with that of its mirror image."""
+    module = discriminator.to(device.torch_device).eval()
+    batches = []
+    for start in range(0, len(images), BLOCK):
+        block = torch.from_numpy(images[start : start + BLOCK]).to(device.torch_device)
+        points = block.permute(0, 3, 1, 2).float() / HALF_RANGE - 1.0
+        batches.append((module(points) + module(points.flip(3))).double().cpu() / 2)
+    scores: Floats = torch.cat(batches).numpy()
+    return scores
+
+
+def choose_people(faces: FaceSet, *, images: int, seed: int = 0) -> FaceSet:
+    """Pick random people, with all their images, until there are at least `images` images or no people are left."""
+    numbers = people_of(faces)
+    counts = np.bincount(numbers)
+    order = np.random.default_rng(seed).permutation(len(counts))
+    taken = order[: int(np.searchsorted(np.cumsum(counts[order]), images)) + 1]
+    return faces.subset(np.isin(numbers, taken))
+
+
+def people_of(faces: FaceSet) -> NDArray[np.int64]:
+    """Return a person number for each image. An image without an identity counts as a separate person."""
+    keys = [who or f"/{name}" for who, name in zip(faces.identities, faces.names, strict=True)]
+    return np.unique(np.array(keys), return_inverse=True)[1].astype(np.int64)
+
+
+def run_attacks(
+    *,
+    members: FaceSet,
+    non_members: FaceSet,
+    generated: Pixels,
+    calibration: AttackCalibration | None,
+    discriminator: torch.nn.Module | None,
+    device: Device,
+) -> tuple[Attack, ...]:
+    """Run the attacks that guess whether a face was in the training set, and score them per image and per person.
+
+    `members` were trained on, and `non_members` were not. The attacks that need `calibration` or
+    `discriminator` are skipped if that argument is None.
+    """
+
+    def by_distance(faces: FaceSet) -> AttackScores:
+        return AttackScores(scores=-nearest_images(faces.images, generated).rms, people=people_of(faces))
+
+    near = by_distance(members)
+    sides = [(NEAREST, near, by_distance(non_members))]
+    if calibration is not None:
+        strangers, others = calibration.references.images, calibration.non_members
+        corrected = _calibrated(near, members.images, strangers)
+        sides.append((CALIBRATED, corrected, _calibrated(by_distance(others), others.images, strangers)))
+    if discriminator is not None:
+        scored = [
+            AttackScores(
+                scores=discriminator_scores(discriminator, faces.images, device), people=people_of(faces)
+            )
+            for faces in (members, non_members)
+        ]
+        sides.append((DISCRIMINATOR, scored[0], scored[1]))
+    return tuple(
+        attack
+        for name, inside, outside in sides
+        for attack in (
+            evaluate_attack(name, inside, outside),
+            evaluate_attack(name, inside.by_person(), outside.by_person(), unit="person"),
+        )
+    )
+
+
+def _calibrated(scored: AttackScores, images: Pixels, strangers: Pixels) -> AttackScores:
+    """Correct a membership attack's scores for ordinary-looking faces, which are close to many images anyway.
+
+    Each image's score is raised by its pixel distance (root mean square) to the nearest image in `strangers`.
+    The method is from GAN-Leaks, arXiv 1909.03935.
+    """
+    return AttackScores(scores=scored.scores + nearest_images(images, strangers).rms, people=scored.people)

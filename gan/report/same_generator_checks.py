@@ -1,0 +1,95 @@
+"""Check that the evaluation, batch and receipt in a report all belong to the run's generator.
+
+A generator is identified by the SHA-256 of its file, which its training record and every evaluation contain.
+A large batch is submitted in several parts. The receipt's field `group`, a hash of the parts' Merkle roots,
+identifies the whole batch.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Mapping, Sequence
+from itertools import accumulate, pairwise
+from pathlib import Path
+from typing import Any, Final
+
+from ...consensus.enums_and_permissions import StageType
+from ...consensus.records import RECORD_BYTES, Records
+from ...consensus.statement import group_id
+from ..errors import ReportError
+from ..metrics.evaluate import REPORT_FILE
+from ..model.checkpoints import GENERATOR_FILE
+from ..provenance_records import STAGE_FILE, StageRecord
+
+MEASURED_VERDICTS: Final = ("accuracy", "precision", "recall", "auc")
+"""The discriminator metrics that must have a confidence interval. Earlier releases wrote them without one."""
+
+
+def generator_hash(run: Path) -> str:
+    """Return the SHA-256 of the run's generator, in hexadecimal."""
+    return hashlib.sha256((run / GENERATOR_FILE).read_bytes()).hexdigest()
+
+
+def identity(record: StageRecord) -> str:
+    """Return a key for comparing stage records, which each describe one step such as training.
+
+    The key leaves out the record's label, because the same step is labelled differently in different folders.
+    """
+    return json.dumps({**record.to_json(), "label": ""}, sort_keys=True)
+
+
+def check_evaluation(
+    folder: Path, document: Mapping[str, Any] | None, stages: Sequence[StageRecord], *, generator: str
+) -> None:
+    """Check that the evaluation in `folder` belongs to the generator whose hash is `generator`.
+
+    `document` is the evaluation's JSON, if any. `stages` are the records of the steps that led to it, such as
+    training.
+
+    Raises:
+        ReportError: the JSON or the records name another generator, or the evaluation is from a release that
+            wrote no confidence intervals.
+    """
+    trained = _trained_generator(stages)
+    if trained is not None and trained != generator:
+        raise ReportError(f"{folder / STAGE_FILE} belongs to another generator than the run's")
+    if document is None:
+        return
+    if document.get("generator_sha256") != generator:
+        raise ReportError(f"{folder / REPORT_FILE} belongs to another generator than the run's")
+    verdicts = document.get("discriminator")
+    if isinstance(verdicts, dict) and not all(
+        isinstance(verdicts.get(name), dict) for name in MEASURED_VERDICTS
+    ):
+        raise ReportError(
+            f"{folder / REPORT_FILE} was written by an earlier release and lacks confidence intervals",
+            hint="run facechain evaluate again",
+        )
+
+
+def check_batch(folder: Path, stages: Sequence[StageRecord], *, generator: str) -> None:
+    """Raise `ReportError` unless the batch was made by the generator with this hash."""
+    trained = _trained_generator(stages)
+    if trained != generator:
+        raise ReportError(f"{folder} was made by another generator than the run's")
+
+
+def check_receipt(receipt: Path, told: Mapping[str, Any], records: Records) -> None:
+    """Check that a submission receipt was issued for the batch with these image records.
+
+    `receipt` is the receipt's path, and `told` is its parsed JSON.
+
+    Raises:
+        ReportError: the receipt is for another batch, or does not identify its batch.
+    """
+    ends = list(accumulate((int(part["images"]) for part in told.get("parts", ())), initial=0))
+    roots = [Records(records.packed[a * RECORD_BYTES : b * RECORD_BYTES]).root() for a, b in pairwise(ends)]
+    named = str(told.get("group"))
+    if ends[-1] != len(records) or group_id(roots).hex() != named:
+        raise ReportError(f"{receipt} is the receipt of another batch (group {named}, {ends[-1]} images)")
+
+
+def _trained_generator(stages: Sequence[StageRecord]) -> str | None:
+    trainings = [record for record in stages if record.stage_type is StageType.TRAINING]
+    return trainings[-1].artifact.hex() if trainings else None

@@ -1,0 +1,92 @@
+"""Adapt a public generator to private faces, with differential privacy.
+
+`training.feature_fine_tuning` reduces the faces to sums of their features, and this module adds Gaussian noise to
+those sums once. One image or person changes them by at most `SENSITIVITY`. Training then sees only the noisy
+sums, so a longer run costs no more privacy, and the guarantee covers all checkpoints.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import torch
+from torch import Tensor
+
+from ....consensus.audit.privacy_claims import DRAWS, NOT_COVERED, PER_RECORD, PRIVATE_CHOICES, PUBLIC_DATA
+from ...data.datasets import FaceSet
+from ...device import Device
+from ...errors import PrivacyError
+from ...model.config import TrainingConfig
+from ..feature_fine_tuning import SENSITIVITY, AdaptingTrainer
+from .accounting import ANALYTIC_ACCOUNTANT, check_delta, single_release_epsilon, single_release_noise
+from .adjust_config import check_recipe
+from .secret_noise import Secret, require_secret
+from .step import records_of
+
+
+class PrivateAdaptingTrainer(AdaptingTrainer):
+    """An `AdaptingTrainer` whose generator sees only noisy sums of the real faces' features.
+
+    Args:
+        config: the run's configuration. If it sets no noise multiplier, the smallest one that meets the
+            privacy budget is used.
+        faces: the training images, and which person each one shows.
+        device: where to compute.
+        secret: the source of the noise; None for a run that is over.
+
+    Raises:
+        PrivacyError: δ is too large, the people are not identified, or the configured noise is too weak for
+            the privacy budget.
+    """
+
+    def __init__(
+        self, config: TrainingConfig, faces: FaceSet, device: Device, *, secret: Secret | None
+    ) -> None:
+        check_recipe(config)
+        privacy = config.privacy
+        self._secret = secret
+        self._records = records_of(faces, privacy.unit)
+        check_delta(privacy.delta, records=len(self._records))
+        least = single_release_noise(epsilon=privacy.epsilon, delta=privacy.delta)
+        noise = privacy.noise_multiplier or least
+        if noise < least:
+            raise PrivacyError(
+                f"privacy.noise_multiplier={noise:g} is too little noise for ε = {privacy.epsilon:g}",
+                hint=f"leave it out, or set at least {least:g}",
+            )
+        super().__init__(
+            replace(config, privacy=replace(privacy, noise_multiplier=noise)), faces.images, device
+        )
+
+    def _weights(self) -> tuple[Tensor, int]:
+        """Return each real image's weight in the sum of features, and the number of protected images or people.
+
+        If privacy is per person, a person's images share a weight of 1, so that everyone counts equally.
+        """
+        weights = torch.zeros(len(self._images), dtype=torch.float64)
+        for images in self._records:
+            weights[torch.from_numpy(images)] = 1 / len(images)
+        return weights, len(self._records)
+
+    def _release(self, sums: Tensor) -> Tensor:
+        noise = require_secret(self._secret).noise(0, len(sums))
+        return sums + noise * self.config.privacy.noise_multiplier * SENSITIVITY
+
+    def privacy_facts(self) -> dict[str, object]:
+        """Return the privacy settings and the privacy loss ε that the run incurs, for its provenance record."""
+        privacy = self.config.privacy
+        return {
+            "privacy": f"feature moments with noise, per {privacy.unit}",
+            "dp_unit": str(privacy.unit),
+            "dp_records": len(self._records),
+            "dp_epsilon": single_release_epsilon(
+                noise_multiplier=privacy.noise_multiplier, delta=privacy.delta
+            ),
+            "dp_delta": privacy.delta,
+            "dp_budget": privacy.epsilon,
+            "dp_noise_multiplier": privacy.noise_multiplier,
+            "dp_sensitivity": SENSITIVITY,
+            "dp_accountant": ANALYTIC_ACCOUNTANT,
+            DRAWS: PER_RECORD,
+            NOT_COVERED: f"{PUBLIC_DATA}, and {PRIVATE_CHOICES}",
+        }

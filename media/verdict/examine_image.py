@@ -1,0 +1,156 @@
+"""Decodes and hashes an image that is to be audited or checked, and reads its watermark and manifests."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from ...consensus.audit.evidence_verification import Subject
+    from ..pixels.pixel_hashing import Pixels
+    from ..pixels.query_transforms import QueryHash
+    from ..watermark.trustmark_reader import TrustMarkReader
+    from .registry_search import Watermark
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AuditedImage:
+    """A decoded image file with the hashes by which it is looked up. `look` is its perceptual hash."""
+
+    path: str
+    """The file's path, or a display name if the image was passed as bytes."""
+    file_hash: bytes
+    pixel_hash: bytes | None
+    """The hash of the decoded pixels; None for an image that cannot be registered."""
+    look: bytes
+    note: str | None
+    """Why the image has no pixel hash; None if it has one."""
+    is_lossy: bool = False
+    """Whether to search for the image by its file's hash too, because its pixel hash may not be reproducible.
+
+    Other decoders, or earlier releases of facechain, may get slightly different pixels from such a file.
+    """
+    pixels: Pixels | None = field(default=None, repr=False, compare=False)
+    data: bytes = field(default=b"", repr=False, compare=False)
+    """The image file's bytes. They are empty in the copy that `without_pixels` returns."""
+    shown: bytes | None = None
+    """The perceptual hash of a PNG or WebP after the rotation that its EXIF asks for; otherwise None."""
+
+    @property
+    def digest(self) -> bytes:
+        """The hash to look up first: the pixel hash if there is one, else the file hash."""
+        return self.pixel_hash or self.file_hash
+
+    @property
+    def subject(self) -> Subject:
+        """The image's pixel hash and file hash, in the form needed to verify a proof that it was registered."""
+        from ...consensus.audit.evidence_verification import Subject
+
+        return Subject(pixel_hash=self.pixel_hash, file_hash=self.file_hash)
+
+    def readings(self) -> tuple[QueryHash, ...]:
+        """Return the perceptual hashes with which to search for this image.
+
+        They are its own hash, and the hashes with common edits such as mirroring or cropping undone. An image
+        without structure, such as a flat colour, has none.
+        """
+        from ..pixels.perceptual_hashing import is_distinctive
+        from ..pixels.query_transforms import QueryHash, QueryTransform, query_hashes
+
+        if self.pixels is not None:
+            return query_hashes(self.pixels, shown=self.shown)
+        return (QueryHash(change=QueryTransform.NONE, look=self.look),) if is_distinctive(self.look) else ()
+
+    def read_watermark(self, trustmarks: TrustMarkReader | None = None) -> Watermark | None:
+        """Return the watermark in the image's pixels, or None if none is found. This is slow, so call it in a thread.
+
+        facechain's own watermark is tried first. If `trustmarks` is given, Adobe's TrustMark watermark is
+        tried next.
+        """
+        from ..watermark.reading import read, read_in_file
+        from .registry_search import Watermark
+
+        if self.pixels is None:
+            return None
+        found = read_in_file(self.data, self.pixels, read)
+        if found is not None:
+            return Watermark(code=found.code)
+        code = None if trustmarks is None else read_in_file(self.data, self.pixels, trustmarks.read)
+        return None if code is None else Watermark(code=code, is_trustmark=True)
+
+    @property
+    def may_have_watermark(self) -> bool:
+        """Whether the image is large enough to carry a readable watermark."""
+        from ..watermark.reading import READABLE_SIDE
+
+        return self.pixels is not None and min(self.pixels.width, self.pixels.height) >= READABLE_SIDE
+
+    @property
+    def manifests(self) -> list[str]:
+        """The labels of the file's C2PA manifests, oldest first."""
+        return _manifests(self.data)
+
+    def has_manifest_of(self, reference: bytes | None, registered_hash: bytes) -> bool:
+        """Return whether this image file carries a registered file's C2PA manifest, as a copy of it would.
+
+        `reference` is the registered file's content. The labels of the manifests are compared. The result is
+        False if `reference` is None or its SHA-256 is not `registered_hash`.
+        """
+        from ..pixels.pixel_hashing import file_hash
+
+        if reference is None or file_hash(reference) != registered_hash:
+            return False
+        return any(label in self.manifests for label in _manifests(reference)[-1:])
+
+    def without_pixels(self) -> AuditedImage:
+        """Return a copy without the pixels and the file's bytes, to save memory."""
+        return replace(self, pixels=None, data=b"")
+
+
+def examine_image(data: bytes, name: str) -> AuditedImage:
+    """Decode and hash an image file. Raise ImageRejected if it is not an image, is damaged or is too large."""
+    from ..pixels.perceptual_hashing import perceptual_hash
+    from ..pixels.pixel_hashing import ImageRejected, decode_as_displayed, decode_image
+
+    note = None
+    try:
+        pixels = decode_image(data)
+    except ImageRejected as error:
+        found = None if error.code in {"image-size", "image-damaged"} else decode_as_displayed(data)
+        if found is None:
+            raise
+        pixels, note = found, error.got
+    return hash_image(data, name, pixels, look=perceptual_hash(pixels), note=note)
+
+
+def hash_image(data: bytes, name: str, pixels: Pixels, *, look: bytes, note: str | None) -> AuditedImage:
+    """Build an `AuditedImage` from a file, its decoded pixels and its perceptual hash `look`.
+
+    `note` says why the image cannot be registered. If it is given, no pixel hash is computed.
+    """
+    from ..pixels.pixel_hashing import file_hash, is_known_by_file, pixel_hash
+    from ..pixels.query_transforms import displayed_perceptual_hash
+
+    return AuditedImage(
+        path=name,
+        file_hash=file_hash(data),
+        pixel_hash=None if note else pixel_hash(pixels),
+        look=look,
+        note=note,
+        is_lossy=note is None and is_known_by_file(data),
+        pixels=pixels,
+        data=data,
+        shown=None if note else displayed_perceptual_hash(data),
+    )
+
+
+def _manifests(data: bytes) -> list[str]:
+    """Return the labels of a file's manifests, the newest last."""
+    from ...consensus.base.errors import DecodeError
+    from ..marks.manifest_parser import find_store, split_store
+
+    store = find_store(data)
+    try:
+        return [] if store is None else list(split_store(store))
+    except DecodeError:
+        return []

@@ -1,0 +1,316 @@
+"""Stores and serves image files by their hash, and enforces the limits on uploads.
+
+The API calls these files "objects". They are not part of the chain, so a missing file says nothing about
+whether the image is registered. Calls do file and network I/O and belong in an executor.
+"""
+
+from __future__ import annotations
+
+import logging
+import shutil
+import threading
+from collections.abc import Collection, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from ....consensus.base.hashing import sha256
+from ....media.formats.identification import format_of
+from ....media.pixels.frames import check_image
+from ....media.pixels.png_batch_decoder import is_plain
+from ...image_store.fetched_cache import FetchedImages
+from ...image_store.operator_hidden import HiddenImages
+from ...image_store.s3_bucket import StorageUnavailable
+from ...image_store.uploaded import UploadedFiles
+from ...keys.image_encryption import MAGIC, is_encrypted_image
+from .limits import (
+    BUCKET_WRITES_AT_ONCE,
+    OBJECT_BYTES_MAX,
+    OBJECT_FREE_DISK_BYTES,
+    OBJECT_QUOTA_BYTES,
+    OBJECT_WARNING_SHARE,
+    RETRY_AFTER_SECONDS,
+)
+from .problems import ApiProblem
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UploadSpace:
+    """The space that uploaded images use, and the space available to them."""
+
+    used_bytes: int
+    quota_bytes: int
+    capacity_bytes: int
+    """Total bytes of uploaded images that this node can hold: the configured quota, or less if the disk is too small."""
+
+    @property
+    def is_limited_by_disk(self) -> bool:
+        """Whether the disk would fill up before the upload quota is reached."""
+        return self.capacity_bytes < self.quota_bytes
+
+    @property
+    def is_nearly_full(self) -> bool:
+        """Whether uploaded images have nearly filled the space for them, so that the operator should be warned.
+
+        Always False if the quota is 0, because the operator then wants no uploads.
+        """
+        return self.quota_bytes > 0 and self.used_bytes >= OBJECT_WARNING_SHARE * self.capacity_bytes
+
+    def __str__(self) -> str:
+        used, capacity = self.used_bytes / 2**20, self.capacity_bytes / 2**20
+        if self.is_limited_by_disk:
+            return (
+                f"the disk has {capacity - used:,.1f} MiB left for uploads, after {OBJECT_FREE_DISK_BYTES >> 20} MiB "
+                "reserved for the chain; the node's operator can free disk space or set image_store"
+            )
+        return f"uploads use {used:,.1f} of {capacity:,.1f} MiB; the node's operator can raise uploaded_images_mib"
+
+
+class ObjectFolder:
+    """The node's image files by SHA-256: both those uploaded by clients and those fetched from peers."""
+
+    def __init__(
+        self,
+        root: Path,
+        *,
+        quota_bytes: int = OBJECT_QUOTA_BYTES,
+        fetched: FetchedImages | None = None,
+        hidden: HiddenImages | None = None,
+        files: UploadedFiles | None = None,
+        max_file_bytes: int = OBJECT_BYTES_MAX,
+    ) -> None:
+        self.files = UploadedFiles(root) if files is None else files
+        self.max_file_bytes = max_file_bytes
+        self._fetched = fetched
+        self._hidden = hidden or HiddenImages()
+        self._quota_bytes = quota_bytes
+        self._lock = threading.Lock()
+        self._writing_bytes = 0
+        self._is_warned = self._is_refusing = False
+        self.promises = 0
+        """A counter that rises whenever a client may have been told that one of its files is already stored here.
+
+        That client will not upload the file again, so the file must not be deleted as unused. `remove`
+        therefore deletes nothing if the counter has changed since the files were chosen.
+        """
+
+    @classmethod
+    def open(
+        cls,
+        root: Path,
+        *,
+        quota_bytes: int = OBJECT_QUOTA_BYTES,
+        fetched: FetchedImages | None = None,
+        hidden: HiddenImages | None = None,
+        files: UploadedFiles | None = None,
+        max_file_bytes: int = OBJECT_BYTES_MAX,
+    ) -> ObjectFolder:
+        """Create the image folder if necessary, delete partly written files, and count the stored images."""
+        folder = cls(
+            root,
+            quota_bytes=quota_bytes,
+            fetched=fetched,
+            hidden=hidden,
+            files=files,
+            max_file_bytes=max_file_bytes,
+        )
+        folder.files.open()
+        folder._warn()
+        return folder
+
+    @property
+    def size_bytes(self) -> int:
+        """Total size of the uploaded and fetched images."""
+        return self.files.size_bytes + (0 if self._fetched is None else self._fetched.size_bytes)
+
+    @property
+    def count(self) -> int:
+        """Number of uploaded and fetched images."""
+        return self.files.count + (0 if self._fetched is None else self._fetched.count)
+
+    @property
+    def fetched_count(self) -> int:
+        """Number of stored images that were fetched from peers."""
+        return 0 if self._fetched is None else self._fetched.count
+
+    def get(self, digest: bytes, *, size: int = -1) -> bytes | None:
+        """Return an image file, or its first `size` bytes.
+
+        Return None if the file is missing or must not be served, for example because the operator has hidden
+        it.
+        """
+        if digest in self._hidden:
+            return None
+        data = self.files.get(digest, size=size)
+        return self._fetched.get(digest, size=size) if data is None and self._fetched is not None else data
+
+    def __contains__(self, digest: bytes) -> bool:
+        return self.holds(digest) and digest not in self._hidden
+
+    def holds(self, digest: bytes) -> bool:
+        """Return whether this node has the image file with this hash, and its operator has not hidden it.
+
+        The result is True even if the file's author has withdrawn it, although the node then does not serve
+        it.
+        """
+        is_here = digest in self.files or (self._fetched is not None and digest in self._fetched)
+        return is_here and not self._hidden.is_hidden_by_operator(digest)
+
+    def uploaded(self, digests: Collection[bytes]) -> set[bytes]:
+        """Return those of the file hashes `digests` whose files clients have uploaded to this node.
+
+        Files that were only fetched from peers do not count, because they are a cache and may be deleted.
+        """
+        with self._lock:
+            self.promises += 1
+        return self.files.among(digests)
+
+    def uploaded_before(self, time_s: float, *, first: int) -> list[bytes]:
+        """Return the hashes of the files that were uploaded before the Unix time `time_s`.
+
+        Only hashes whose first byte is `first` are returned, so that the caller can work through the files in
+        256 steps.
+        """
+        return self.files.written_before(time_s, first=first)
+
+    def remove(self, digests: Collection[bytes], *, promises: int) -> int:
+        """Delete the uploaded files with these hashes, and return how many were deleted.
+
+        The argument `promises` guards against a race with uploading clients. Pass the value that the counter
+        `self.promises` had when the files were chosen. If the counter has changed, a client may have been
+        told that one of the files is stored, so nothing is deleted.
+        """
+        with self._lock:
+            if promises != self.promises:
+                return 0
+            return self.files.remove(digests)
+
+    def can_show(self, digest: bytes) -> bool:
+        """Return whether an image is available and unencrypted, so that a web page can display it."""
+        try:
+            head = self.get(digest, size=len(MAGIC))
+        except StorageUnavailable:  # the page is still useful without the image
+            return False
+        return head is not None and not is_encrypted_image(head)
+
+    def put(self, digest: bytes, data: bytes) -> bool:
+        """Verify and store an uploaded image. Return False if it was already stored.
+
+        Raises:
+            ApiProblem: 413 `oversized`, 422 `object-mismatch`, 507 `object-quota`.
+            ImageRejected: the bytes are not an image that can be registered.
+        """
+        self.check_size(len(data))
+        if sha256(data) != digest:
+            raise ApiProblem(
+                422,
+                "object-mismatch",
+                "the hash of the body is not the hash in the URL",
+                expected=digest.hex(),
+                got=sha256(data).hex(),
+            )
+        return self.keep(digest, data)
+
+    def keep(self, digest: bytes, data: bytes) -> bool:
+        """Store a plain or encrypted image whose hash the caller has verified. Return False if it was already stored."""
+        is_new = self._keep(digest, data)
+        self._warn()
+        return is_new
+
+    def _keep(self, digest: bytes, data: bytes) -> bool:
+        if not is_plain(data) and not is_encrypted_image(data):
+            check_image(data)
+        with self._lock:
+            if digest in self.files:
+                self.promises += 1
+                return False
+            self._check_space(len(data))
+            self._writing_bytes += len(data)
+        try:
+            self.files.write(digest, data)
+        finally:
+            with self._lock:
+                self._writing_bytes -= len(data)
+        if self._fetched is not None:
+            self._fetched.remove((digest,))
+        return True
+
+    def keep_all(self, files: Sequence[tuple[bytes, bytes]]) -> int:
+        """Store several image files, given as `(hash, content)`, and return how many were not stored before.
+
+        If a file cannot be stored, its error is raised. Other files may have been stored by then.
+        """
+        if self.files.remote is None:
+            kept = sum(self._keep(*file) for file in files)
+            self._warn()  # only once, because it queries the disk
+            return kept
+        with ThreadPoolExecutor(BUCKET_WRITES_AT_ONCE, thread_name_prefix="bucket-write") as pool:
+            return sum(pool.map(lambda file: self.keep(*file), dict(files).items()))
+
+    def check_size(self, size: int) -> None:
+        """Raise `ApiProblem` 413 if a file of `size` bytes exceeds this node's limit for one image."""
+        if size > self.max_file_bytes:
+            raise ApiProblem(
+                413,
+                "oversized",
+                f"the image has {size:,} bytes, and this node accepts at most {self.max_file_bytes:,} "
+                "(setting max_image_mib)",
+                expected=self.max_file_bytes,
+                got=size,
+            )
+
+    def space(self) -> UploadSpace:
+        """Return the used and available space for uploads. This reads no file and may run on the event loop."""
+        used, capacity = self.files.size_bytes, self._quota_bytes
+        if self.files.remote is None:
+            with suppress(OSError):
+                free = shutil.disk_usage(self.files.root).free
+                capacity = min(capacity, used + max(free - OBJECT_FREE_DISK_BYTES, 0))
+        return UploadSpace(used_bytes=used, quota_bytes=self._quota_bytes, capacity_bytes=capacity)
+
+    def _check_space(self, size: int) -> None:
+        space = self.space()
+        needed = space.used_bytes + self._writing_bytes + size
+        if needed > space.capacity_bytes:
+            if not self._is_refusing:
+                self._is_refusing = True
+                _log.error("uploads are refused: %s", space)
+            code = "object-folder" if space.is_limited_by_disk else "object-quota"
+            message = f"no space for an image of {size:,} bytes: {space}"
+            raise ApiProblem(507, code, message, expected=space.capacity_bytes, got=needed)
+
+    def _warn(self) -> None:
+        """Log one warning when the space for uploads becomes nearly full."""
+        space = self.space()
+        if space.is_nearly_full and not self._is_warned:
+            _log.warning("space for uploads is running out: %s", space)
+        self._is_warned = space.is_nearly_full
+        self._is_refusing &= space.is_nearly_full
+
+
+def storage_error(error: OSError, size: int) -> ApiProblem:
+    """Return the HTTP error for a failure to write `size` bytes of images to the disk or the bucket."""
+    if isinstance(error, StorageUnavailable):
+        return storage_unavailable(error)
+    return ApiProblem(
+        507,
+        "object-folder",
+        f"cannot store {size:,} bytes of images: {error.strerror or error}",
+        expected=size,
+    )
+
+
+def storage_unavailable(error: StorageUnavailable) -> ApiProblem:
+    """Return the 503 error for a request that needs the S3 bucket while it is unreachable."""
+    return ApiProblem(
+        503, "storage-unavailable", str(error), headers={"Retry-After": str(RETRY_AFTER_SECONDS)}
+    )
+
+
+def media_type(data: bytes) -> str:
+    """Return the media type of a stored file, or `application/octet-stream` if it is not a known image format."""
+    image_format = format_of(data)
+    return "application/octet-stream" if image_format is None else image_format.media_type

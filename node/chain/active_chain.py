@@ -1,0 +1,498 @@
+"""Maintains a node's header tree and active chain, and moves the tip to the best valid branch.
+
+The code is synchronous and has one writer. Only the calling thread changes `ChainState.tree`. The slow step,
+`execute`, validates and writes blocks but uses only the store, so a caller with an event loop can run it in a
+worker thread.
+
+A write transaction covers whole blocks with their undo data, state and indexes, so a crash always leaves a
+valid chain. An invalid block aborts the transaction. It is then marked invalid, and the best remaining branch
+is tried.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from types import MappingProxyType
+
+from ...consensus.base.errors import ConsensusError, RuleViolation, Temporary
+from ...consensus.base.exit_codes import ExitCode
+from ...consensus.block import Block, SealedHeader
+from ...consensus.chain import UNLIMITED_REORG, BlockTree, HeaderNode, ReorgPlan
+from ...consensus.params import Genesis, Params
+from ...consensus.state import StateView
+from ...consensus.state_transition import genesis_block
+from ...consensus.statement import Statement
+from ...consensus.upgrade import SUPPORTED_VERSIONS, Schedule, UpgradeNeeded
+from ...consensus.validation import NOTHING_VERIFIED, VerifiedCache, check_body, check_seal, check_time
+from ..index.block_store import write_connected, write_header_and_body, write_refused
+from ..index.chain_index import ChainReader
+from ..index.erasure_requests import ErasureIndex
+from ..store.errors import StoreError
+from ..store.interface import Store, Writer
+from ..store.meta_keys import BASE_KEY, CHECKPOINT_KEY, GENESIS_KEY, NETWORK_KEY, PRUNED_KEY
+from ..store.record_runs.absence_proof_trees import RunTrees
+from ..store.record_runs.bloom_filters import RunFilters
+from ..store.schema import Table
+from ..sync.limits_and_peer_state import PendingCheckpoint
+from .checkpoint_switch import CheckpointSwitch, best_tip_through
+from .checkpoint_votes import CheckpointVotes
+from .clock_watch import ClockWatch
+from .evicted_headers import ChainworkMark, HeaderEviction, StoredPast
+from .header_load import load_headers
+from .pending_blocks import PendingBlocks
+from .producer_eligibility import check_producer_eligible, find_unauthorized_headers
+from .read_methods import ChainReading
+from .reorg_execution import PlanExecution
+from .run_coroutines_inline import RunWork, run_here, run_synchronously
+from .startup_check import StoredHeights, StoreUnsound, check_genesis, check_tip, read_stored_height
+from .template import Template, build_template
+from .update_accumulator import UpdateAccumulator
+from .update_results import ChainUpdate, ExecutedPlan, InvalidBlock
+
+PENDING_BYTES_MAX = 64 * 2**20
+"""Maximum number of bytes of unconnected block bodies kept in memory. Beyond this they are flushed to the store."""
+
+MOVE_BYTES_MAX = 4 * 2**20
+"""Above this many bytes, blocks in memory are stored before a reorganisation, so that its transaction stays small."""
+
+GROUP_BLOCKS_MAX = 256
+"""Maximum number of blocks that one transaction connects during catch-up."""
+
+GROUP_BYTES_MAX = 16 * 2**20
+"""Maximum total size of the block bodies that one store transaction connects while the node catches up."""
+
+HEADERS_WAITING_MAX = 200_000
+"""Limit on headers that wait for their body. Beyond it, those with less work than the tip are dropped."""
+
+_log = logging.getLogger(__name__)
+
+
+class ChainMismatch(ConsensusError):
+    """The store belongs to another network."""
+
+    exit_code = ExitCode.REFUSED
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ChainPolicy:
+    """The operator's local limits on which chain to follow. They are not consensus rules."""
+
+    max_reorg: int = UNLIMITED_REORG
+    pinned: Mapping[int, bytes] = field(default_factory=lambda: MappingProxyType({}))
+    """For some heights, the hash of the only block that the operator lets this node accept there."""
+    minimum_chainwork: int = 0
+
+
+class ChainState(ChainReading):
+    """The chain of one node: its headers, its store and its tip. Opened with :meth:`open`."""
+
+    def __init__(
+        self,
+        store: Store,
+        genesis: Genesis,
+        policy: ChainPolicy,
+        *,
+        versions: Collection[int] = SUPPORTED_VERSIONS,
+    ) -> None:
+        """Set up empty fields. Use :meth:`open` to load the chain."""
+        self.store = store
+        self.genesis = genesis
+        self.params: Params = genesis.params
+        self.network_id = genesis.network_id
+        self.policy = policy
+        self.versions = versions
+        """Protocol versions that this software knows."""
+        self.schedule = Schedule()
+        """Which protocol version applies from which height on, according to the state at the tip."""
+        self._genesis_block, self._genesis_delta = genesis_block(genesis)
+        self.tree = BlockTree(self._genesis_block.sealed, genesis.params, versions=versions)
+        self.waiting = PendingBlocks()
+        self.trees = RunTrees()
+        """Cache of the Merkle trees built from registered images' hashes. Each block commits to the trees' roots."""
+        self.filters = RunFilters()
+        self.erasures = ErasureIndex()
+        self.headers_limit = HEADERS_WAITING_MAX
+        self.passed_over: StoreError | None = None
+        """A store error that did not interrupt the operation. `ChainRunner` reports and clears it."""
+        self.old_headers = HeaderEviction()
+        self.clock_watch = ClockWatch(genesis.params)
+        self.votes = CheckpointVotes(self.params.quorum, self.network_id)
+        self._switch = CheckpointSwitch(self.tree, policy.max_reorg)
+        self.checkpoint_height = 0
+        """Height of the highest checkpoint that was ever in force here; nothing is reorganised below it."""
+        self.pruned_below = 0
+        """Bodies of blocks below this height were dropped."""
+        self.base_height = 0
+        """Height of the snapshot that the store was imported from, or 0. Blocks up to it cannot be disconnected."""
+
+    @classmethod
+    def open(
+        cls,
+        store: Store,
+        genesis: Genesis,
+        policy: ChainPolicy | None = None,
+        *,
+        versions: Collection[int] = SUPPORTED_VERSIONS,
+    ) -> ChainState:
+        """Load the chain from a store, or initialise an empty store with block 0.
+
+        Raises:
+            ChainMismatch: the store belongs to another network.
+            StoreUnsound: the stored chain is inconsistent.
+            UpgradeNeeded: the store has blocks of a protocol version that is not among `versions`.
+        """
+        chain = cls(store, genesis, policy or ChainPolicy(), versions=versions)
+        with store.read() as reader:
+            stored = reader.get(Table.META, NETWORK_KEY)
+            begun = reader.count(Table.HEADERS) > 0
+        if stored is None and begun:
+            raise StoreUnsound("meta 'network'", expected=chain.network_id.hex(), got="nothing")
+        if stored is None:
+            store.transact(chain._write_genesis)
+        elif stored != chain.network_id:
+            raise ChainMismatch(
+                "wrong-network",
+                f"the data directory belongs to network {stored.hex()}, not {chain.network_id.hex()}; "
+                "use another --data-dir or the genesis file of that network",
+            )
+        chain._load()
+        if len(chain.tree.nodes) > len(chain.tree.active.recent):
+            chain._refuse_unauthorized(chain.tree.active.recent)
+        chain.advance()
+        return chain
+
+    def _write_genesis(self, writer: Writer) -> None:
+        writer.put(Table.META, NETWORK_KEY, self.network_id)
+        writer.put(Table.META, GENESIS_KEY, self.genesis.encode())
+        write_header_and_body(writer, self._genesis_block)
+        write_connected(writer, self._genesis_block, self._genesis_delta, ())
+
+    def _load(self) -> None:
+        """Build the header tree from the store, and run the start-up checks on the tip."""
+        with self.store.read() as reader:
+            check_genesis(reader.get(Table.META, GENESIS_KEY), self.network_id)
+            missing_marks = load_headers(
+                reader, self.tree, StoredPast(self.store), keep=self.old_headers.keep
+            )
+            height = self.tree.tip.height
+            marks = StoredHeights(
+                checkpoint=read_stored_height(reader, CHECKPOINT_KEY, highest=height),
+                pruned_below=read_stored_height(reader, PRUNED_KEY, highest=height),
+                base=read_stored_height(reader, BASE_KEY, highest=height),
+            )
+            check_tip(reader, self.tree.active, marks)
+            self.schedule = StateView(reader).schedule()
+            self.votes.load(ChainReader(reader), StateView(reader))
+        if missing_marks:
+            self.store.transact(lambda writer: writer.put_many(Table.META, missing_marks))
+        self.checkpoint_height = marks.checkpoint
+        self.pruned_below = marks.pruned_below
+        self.base_height = marks.base
+
+    @property
+    def lowest_fork(self) -> int:
+        """The lowest height that the node can reorganise back to. Blocks up to it are final or cannot be undone."""
+        return max(self.checkpoint_height, self.pruned_below - 1, self.base_height)
+
+    # Votes of administrators.
+
+    @property
+    def call(self) -> PendingCheckpoint | None:
+        """The branch switch that the administrators' newest checkpoint requires. None if unneeded or refused."""
+        call = self._switch.look(self.votes.final, self.lowest_fork)
+        return None if call is None or call.is_refused else call
+
+    def take_votes(self, votes: Iterable[Statement]) -> None:
+        """Count verified checkpoint votes. If they call for another branch, the next :meth:`advance` switches to it."""
+        self.votes.add(votes)
+        self.checkpoint_height = max(self.checkpoint_height, self._switch.held(self.votes.final))
+
+    # Protocol versions.
+
+    @property
+    def version(self) -> int:
+        """The protocol version that the next block must have."""
+        return self.schedule.version_at(self.tree.tip.height + 1)
+
+    @property
+    def scheduled(self) -> tuple[int, int] | None:
+        """The version and activation height of a protocol upgrade that comes after the next block, or None."""
+        return self.schedule.pending_at(self.tree.tip.height + 1)
+
+    def upgrade_needed(self) -> UpgradeNeeded | None:
+        """Return an error if this software does not support the next block's protocol version, otherwise None."""
+        try:
+            self.schedule.check_known(self.tree.tip.height + 1, self.versions)
+        except UpgradeNeeded as needed:
+            return needed
+        return None
+
+    # Headers and bodies. These methods are cheap and run on the thread that changes the tree.
+
+    def accept_header(self, sealed: SealedHeader, *, now_ms: int, seal_checked: bool = False) -> HeaderNode:
+        """Check a header and add it to the tree.
+
+        The producer's role is checked now if the parent is connected, otherwise when the parent is connected.
+
+        Raises:
+            Temporary: missing-parent, time-too-new.
+            RuleViolation: any header rule, bad-seal, unauthorized-producer, below-checkpoint.
+        """
+        known = self.tree.get(sealed.hash)
+        if known is not None:
+            if known.invalid:
+                raise RuleViolation(
+                    "bad-prevblk", expected="a valid block", got=f"{sealed.hash.hex()}, refused before"
+                )
+            return known
+        try:
+            check_time(sealed.header, self.params, now_ms=now_ms)
+        except Temporary:
+            with suppress(ConsensusError):  # only an authentic header is evidence of a slow clock
+                self._check_origin(sealed, seal_checked=seal_checked)
+                self.clock_watch.on_future_header(sealed.header, now_ms=now_ms)
+            raise
+        pinned = self.policy.pinned.get(sealed.height, sealed.hash)
+        if pinned != sealed.hash:
+            raise RuleViolation(
+                "below-checkpoint",
+                expected=f"block {pinned.hex()} at height {sealed.height}",
+                got=sealed.hash.hex(),
+            )
+        self._check_origin(sealed, seal_checked=seal_checked)
+        node = self.tree.restore(sealed)
+        self.waiting.add_header(sealed)
+        if len(self.waiting.headers) > self.headers_limit:
+            self._forget_headers(node)
+        return node
+
+    def _check_origin(self, sealed: SealedHeader, *, seal_checked: bool) -> None:
+        """Check a header's proof of work, then its signature and signer's role. Junk thus costs only one hash."""
+        self.tree.check_header(sealed)
+        if not seal_checked:
+            check_seal(sealed, self.network_id)
+        parent = self.tree.get(sealed.header.previous)
+        if parent is not None:
+            check_producer_eligible(self.tree, self.store, parent, sealed.header.producer)
+
+    def _forget_headers(self, newest: HeaderNode) -> None:
+        """Free memory by dropping bodiless headers on branches with less work than the tip."""
+        keep = {newest.hash} | {node.hash for node in self.tree.without_body(self.tree.best_header)}
+        gone = self.tree.forget_waiting(keep, below=self.tree.tip.chainwork)
+        for block_hash in gone:
+            self.waiting.drop(block_hash)
+        # Raise the limit if the remaining headers fill it, so that not every new header triggers a scan.
+        self.headers_limit = max(HEADERS_WAITING_MAX, 2 * len(self.waiting.headers))
+
+    def check_new_body(self, block: Block) -> None:
+        """Check that a body matches its header. A failure does not make the header invalid.
+
+        Raises:
+            RuleViolation: bad-merkle-root, or the body exceeds a limit.
+        """
+        parent = self.tree.nodes[block.header.previous]
+        check_body(block.header, block.body, self.params, parent_time_ms=parent.time_ms)
+
+    def accept_body(self, block: Block) -> HeaderNode:
+        """Keep a checked body until its block is connected. The header must be in the tree."""
+        node = self.tree.nodes[block.hash]
+        if not node.has_body:
+            self.waiting.add_block(block)
+            self.tree.mark_body(node)
+        return node
+
+    def accept_block(
+        self, block: Block, *, now_ms: int, verified: VerifiedCache = NOTHING_VERIFIED
+    ) -> ChainUpdate:
+        """Check and add a whole block, and move to the best tip.
+
+        Raises:
+            Temporary, RuleViolation: as :meth:`accept_header` and :meth:`check_new_body`. A block that
+                breaks a rule only when it is connected is reported in :attr:`ChainUpdate.refused`.
+        """
+        node = self.accept_header(block.sealed, now_ms=now_ms)
+        if not node.has_body:
+            self.check_new_body(block)
+            self.accept_body(block)
+        return self.advance(verified=verified)
+
+    # Changing the tip.
+
+    def advance(self, *, verified: VerifiedCache = NOTHING_VERIFIED) -> ChainUpdate:
+        """Move the tip to the best valid branch. Unlike :meth:`advance_with`, this blocks the calling thread."""
+        return run_synchronously(self.advance_with(run_here, verified=verified))
+
+    async def advance_with(
+        self,
+        run: RunWork,
+        *,
+        verified: VerifiedCache = NOTHING_VERIFIED,
+        on_settled: Callable[[ExecutedPlan], None] = lambda _done: None,
+    ) -> ChainUpdate:
+        """Move to the best tip, marking blocks that turn out invalid on the way.
+
+        `run` executes the steps that use only the store. `on_settled` is called after each committed
+        transaction, even if a later one fails.
+        """
+        moves = UpdateAccumulator(self.stored)
+        while (plan := self.next_plan()) is not None:
+            if plan.disconnect and self.waiting.body_bytes > MOVE_BYTES_MAX:
+                await self._flush(run)
+            try:
+                done = await run(partial(self.execute, plan, verified=verified))
+            except InvalidBlock as found:
+                moves.refused.append((found.node.hash, found.error))
+                await self._refuse(run, found)
+                continue
+            self.settle(done)
+            moves.add(done.disconnected, done.connected)
+            on_settled(done)
+        if self.wants_flush or self.old_headers.are_due(self.tree):
+            marks = self.old_headers.marks(self.tree)
+            await self._flush(run, marks)
+            for block_hash in self.old_headers.forget(self.tree):
+                self.waiting.drop(block_hash)
+        return moves.update()
+
+    async def _flush(self, run: RunWork, marks: Sequence[ChainworkMark] = ()) -> None:
+        await run(lambda: self.store.transact(partial(self.flush_pending, marks=marks)))
+        self.forget_flushed()
+
+    async def _refuse(self, run: RunWork, found: InvalidBlock) -> None:
+        sealed = self.mark_refused(found)
+        try:
+            await run(partial(self.keep_refusal, found.node.hash, sealed))
+        except StoreError as error:
+            _log.warning("block %s is refused until the node restarts: %s", found.node.hash.hex(), error)
+            self.passed_over = error
+
+    def next_plan(self) -> ReorgPlan | None:
+        """Return which blocks to disconnect and connect next, or None if the tip is already the best one.
+
+        The goal is the administrators' checkpoint, or else the branch with the most work. A plan that only
+        adds blocks is limited in size. A reorganisation is planned whole, so that readers never see a tip
+        with less work, unless it is too large for one transaction (see `reorg_execution`).
+        """
+        limits = {"checkpoint_height": self.lowest_fork, "max_reorg": self.policy.max_reorg}
+        called = None if self.call is None else best_tip_through(self.call.node)
+        target = called or self.tree.best_candidate(**limits)
+        if target is None:
+            return None
+        plan = self.tree.plan(target)
+        if plan.disconnect:
+            return plan
+        return ReorgPlan(fork=plan.fork, disconnect=(), connect=self._first_group(plan.connect))
+
+    def refused_candidates(self) -> tuple[HeaderNode, ...]:
+        """Return the tips of branches that this node would switch to, if they did not fork too far back.
+
+        Such a branch has more work than the active chain, or a checkpoint that enough administrators signed.
+        """
+        lowest = self.lowest_fork
+        found = self.tree.refused_candidates(checkpoint_height=lowest, max_reorg=self.policy.max_reorg)
+        return found + self._switch.refused(self.votes.final, lowest)
+
+    def _first_group(self, nodes: Sequence[HeaderNode]) -> tuple[HeaderNode, ...]:
+        """Return as many leading blocks of `nodes` as one store transaction may connect, but at least one."""
+        count, size = 0, 0
+        for node in nodes[:GROUP_BLOCKS_MAX]:
+            block = self.waiting.blocks.get(node.hash)
+            size += 0 if block is None else block.body.byte_count()
+            if count and size > GROUP_BYTES_MAX:
+                break
+            count += 1
+        return tuple(nodes[:count])
+
+    def execute(self, plan: ReorgPlan, *, verified: VerifiedCache = NOTHING_VERIFIED) -> ExecutedPlan:
+        """Disconnect and connect the blocks that `plan` lists, validating them, in one durable transaction.
+
+        The header tree is not changed.
+
+        Raises:
+            InvalidBlock: a block broke a rule; nothing was written.
+            StoreError: the store failed or is damaged; nothing was written.
+        """
+        execution = PlanExecution(
+            params=self.params,
+            network_id=self.network_id,
+            versions=self.versions,
+            checkpoint_height=self.checkpoint_height,
+            final=self.votes.final,
+            waiting=self.waiting.blocks,
+            stored=self.stored,
+            verified=verified,
+            trees=self.trees,
+        )
+        return self.store.transact(lambda writer: execution.write(writer, plan))
+
+    def settle(self, done: ExecutedPlan) -> None:
+        """Update the tip, upgrade schedule and checkpoint votes in memory, after :meth:`execute` has committed."""
+        self.tree.set_tip(done.target)
+        self.checkpoint_height = done.checkpoint_height
+        self.schedule = done.schedule
+        self.votes.on_connected(done.votes, done.administrators, done.quorum)
+        self.take_votes(())
+        for block in done.connected:
+            self.waiting.drop(block.hash)
+        self._refuse_unauthorized([self.tree.nodes[block.hash] for block in done.connected])
+
+    def _refuse_unauthorized(self, connected: Sequence[HeaderNode]) -> None:
+        for node, error in find_unauthorized_headers(self.tree, self.store, connected):
+            self.mark_refused(InvalidBlock(node, error))
+
+    def refuse(self, found: InvalidBlock) -> None:
+        """Permanently mark a block and its descendants as invalid, in memory and in the store."""
+        self.keep_refusal(found.node.hash, self.mark_refused(found))
+
+    def mark_refused(self, found: InvalidBlock) -> SealedHeader | None:
+        """Mark a block and its descendants as invalid in memory.
+
+        Returns the block's signed header if the block was not in the store yet, otherwise None. Pass the
+        result to :meth:`keep_refusal`, or the block is validated again after a restart.
+        """
+        block = self.waiting.blocks.get(found.node.hash)
+        for node in self.tree.mark_invalid(found.node):
+            self.waiting.drop(node.hash)
+        return None if block is None else block.sealed
+
+    def keep_refusal(self, block_hash: bytes, sealed: SealedHeader | None) -> None:
+        """Record in the store that a block is invalid. `sealed` is the result of :meth:`mark_refused`."""
+        self.store.transact(lambda writer: write_refused(writer, block_hash, sealed))
+
+    @property
+    def wants_flush(self) -> bool:
+        """Whether pending block bodies use so much memory that they should be written to the store."""
+        return self.waiting.body_bytes > PENDING_BYTES_MAX
+
+    def flush_pending(self, writer: Writer, marks: Sequence[ChainworkMark] = ()) -> None:
+        """Store the blocks that wait in memory, and the rows `marks`, which each record a block's cumulative work."""
+        self.waiting.write(writer, self.tree.nodes)
+        writer.put_many(Table.META, marks)
+
+    def forget_flushed(self) -> None:
+        """Drop from memory the blocks that :meth:`flush_pending` wrote."""
+        self.waiting.drop_blocks()
+
+    def make_template(
+        self,
+        statements: Sequence[Statement],
+        *,
+        producer: bytes,
+        now_ms: int,
+        verified: VerifiedCache = NOTHING_VERIFIED,
+    ) -> Template:
+        """Build the next block on the store's tip, complete except for its nonce and signature.
+
+        Invalid statements are left out and listed in `Template.dropped`. The others keep their order.
+
+        Raises:
+            RuleViolation: unauthorized-producer.
+        """
+        with self.store.read() as reader:
+            parent = self.tree.nodes[ChainReader(reader).tip_hash()]
+            base = self.template_base(parent, reader)
+            return build_template(base, statements, producer=producer, now_ms=now_ms, verified=verified)

@@ -1,0 +1,131 @@
+"""Reads, decodes and hashes the images of a batch. Small images are decoded in bulk, with the same results."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Sequence
+from contextlib import nullcontext
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from ....media.files.file_sources import Source
+from ....media.pixels.frames import is_large
+from ....media.pixels.perceptual_hashing import perceptual_hash
+from ....media.pixels.pixel_hashing import ImageRejected, Pixels, decode_image, file_hash, pixel_hash
+from ....media.pixels.png_batch_decoder import has_only_pixels
+from ....media.pixels.png_batch_hashing import hash_png_batch
+from .batch_rejection import BatchRejected
+from .watermark_reading import WatermarkFacts, examine_watermark, read_model, read_stand_ins
+
+if TYPE_CHECKING:
+    from ....media.marks.generator_model import Model
+
+GROUP_BYTES: Final = 2**20
+"""Image files are collected up to this total size, and then decoded together."""
+
+_LARGE_IMAGE: Final = threading.Lock()
+"""A lock that lets only one thread at a time decode a large image, because one may take 800 MB of memory."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ImageFacts:
+    """The hashes, size and marks of one image, as needed to register it. `look` is its perceptual hash."""
+
+    name: str
+    pixel_hash: bytes
+    file_hash: bytes
+    look: bytes
+    width: int
+    height: int
+    size_bytes: int
+    media_type: str
+    watermark: WatermarkFacts | None = None
+    """The image's watermark; None unless a C2PA manifest in the file declares one."""
+    model: Model | None = None
+    """The generator model that the image's C2PA manifest names."""
+    stand_ins: str | None = None
+    """The digest of the stand-in portraits that the image's C2PA manifest names."""
+    disclosures: tuple[str, ...] = ()
+    """Descriptions of the kinds of private data found in the image's metadata."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _File:
+    """An image file's bytes, or the error from reading it."""
+
+    name: str
+    what: str
+    """The file's path as shown in messages."""
+    data: bytes
+    refusal: BatchRejected | None = None
+
+
+def examine_names(source: Source, names: Sequence[str]) -> list[ImageFacts | BatchRejected]:
+    """Read and hash the named images. Return, in order, each one's `ImageFacts` or the error that rejects it."""
+    found: list[ImageFacts | BatchRejected] = []
+    files: list[_File] = []
+    size = 0
+    for name in names:
+        file = _read(source, name)
+        files.append(file)
+        size += len(file.data)
+        if size >= GROUP_BYTES:
+            found += _examine_group(files)
+            files, size = [], 0
+    return found + _examine_group(files)
+
+
+def _read(source: Source, name: str) -> _File:
+    """Read a file. A read error is stored in the result, not raised."""
+    what = source.describe(name)
+    try:
+        return _File(name=name, what=what, data=source.read(name))
+    except BatchRejected as error:
+        error.what = what  # receipts list skipped files by this name
+        return _File(name=name, what=what, data=b"", refusal=error)
+
+
+def _examine_group(files: Sequence[_File]) -> list[ImageFacts | BatchRejected]:
+    """Hash a group of files: simple PNGs in bulk and the others one by one. Results keep the input order."""
+    found: dict[int, ImageFacts | BatchRejected] = {}
+    for position, pixels, look in hash_png_batch([file.data for file in files]):
+        found[position] = _facts(files[position], pixels, look)
+    return [found[position] if position in found else _examine(file) for position, file in enumerate(files)]
+
+
+def _examine(file: _File) -> ImageFacts | BatchRejected:
+    """Decode and hash one image file. Return its `ImageFacts`, or the error that rejects it."""
+    if file.refusal is not None:
+        return file.refusal
+    try:
+        with _LARGE_IMAGE if is_large(file.data) else nullcontext():
+            pixels = decode_image(file.data)
+            return _facts(file, pixels, perceptual_hash(pixels))
+    except ImageRejected as error:
+        return BatchRejected(file.what).because(error)
+
+
+def _facts(file: _File, pixels: Pixels, look: bytes) -> ImageFacts:
+    digest = pixel_hash(pixels)
+    return ImageFacts(
+        name=file.name,
+        pixel_hash=digest,
+        file_hash=file_hash(file.data),
+        look=look,
+        width=pixels.width,
+        height=pixels.height,
+        size_bytes=len(file.data),
+        media_type=pixels.media_type,
+        watermark=examine_watermark(file.data, pixels, digest),
+        model=read_model(file.data),
+        stand_ins=read_stand_ins(file.data),
+        disclosures=_disclosures(file.data),
+    )
+
+
+def _disclosures(data: bytes) -> tuple[str, ...]:
+    if has_only_pixels(data):  # skips the metadata parsers for batches of small faces
+        return ()
+    from ....media.marks.facts.sensitive_metadata import find_disclosures
+
+    return find_disclosures(data)

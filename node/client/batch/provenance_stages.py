@@ -1,0 +1,167 @@
+"""Reads a batch's provenance from its folder (docs/batch-folder.md), and turns it into statement payloads.
+
+Provenance consists of stages: steps in making the images, such as training the model. On disk, stages refer
+to each other by short labels. The labels are replaced by statement ids as the stages are signed.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Any, Final
+
+from ....consensus.base.errors import DecodeError
+from ....consensus.enums_and_permissions import StageType
+from ....consensus.payloads import MAX_STAGE_DETAILS, Stage
+from ....consensus.publication import UNPUBLISHED_DETAIL
+from .batch_rejection import BatchRejected
+
+if TYPE_CHECKING:
+    from ....media.marks.generator_model import Model
+
+MODEL_LABEL: Final = "model"
+"""The name by which a batch refers to its unsigned statement about the model that generated its images."""
+STAGES_MAX: Final = 64
+"""Maximum number of provenance stages (such as training or filtering) in one batch."""
+
+UNNAMED_MODEL: Final = "unnamed"
+
+_ID: Final = re.compile(r"[0-9a-f]{64}")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StageDraft:
+    """A provenance stage (such as training) that is not yet signed.
+
+    `inputs` names the stages that it builds on, by their labels or by their statement ids in hex.
+    """
+
+    label: str
+    stage_type: StageType
+    artifact: bytes
+    inputs: tuple[str, ...]
+    name: str
+    details: tuple[tuple[str, str], ...]
+
+    def payload(self, ids: Mapping[str, bytes]) -> Stage:
+        """Return this provenance stage as a statement payload.
+
+        `ids` maps the labels of its input stages to their statement ids. A missing label raises KeyError.
+        """
+        return Stage(
+            stage_type=self.stage_type,
+            artifact=self.artifact,
+            inputs=tuple(resolve(reference, ids) for reference in self.inputs),
+            name=self.name,
+            details=self.details,
+        )
+
+
+def model_stage(model: Model) -> StageDraft:
+    """Return an unsigned provenance statement saying that `model` generated a batch's images."""
+    stage = model.stage()
+    return StageDraft(
+        label=MODEL_LABEL,
+        stage_type=stage.stage_type,
+        artifact=stage.artifact,
+        inputs=(),
+        name=stage.name,
+        details=stage.details,
+    )
+
+
+def is_statement_id(reference: str) -> bool:
+    """Return whether a stage reference is a statement id (64 hex digits) rather than a label."""
+    return _ID.fullmatch(reference) is not None
+
+
+def resolve(reference: str, ids: Mapping[str, bytes]) -> bytes:
+    """Return the id of the statement that registers a provenance stage, such as a model's training.
+
+    `reference` is either that id in hex, or the stage's label in the batch folder. A label is looked up in
+    `ids`, and raises KeyError if it is missing.
+    """
+    return bytes.fromhex(reference) if is_statement_id(reference) else ids[reference]
+
+
+def mark_unpublished(stages: tuple[StageDraft, ...], model: str | None) -> tuple[tuple[StageDraft, ...], str]:
+    """Record in a batch's provenance that nodes must not store or serve its image files.
+
+    The flag is added to the stage (provenance statement) that describes the generator model. `model` is that
+    stage's label; if it is None, a stage for an unnamed model is created. Return all stages and the label.
+
+    Raises:
+        BatchRejected: the model's stage is already on the chain, or has no space for another detail.
+    """
+    if model is None:
+        model = "unpublished-files"
+        unnamed = StageDraft(
+            label=model,
+            stage_type=StageType.TRAINING,
+            artifact=bytes(32),
+            inputs=(),
+            name=UNNAMED_MODEL,
+            details=(),
+        )
+        stages = (*stages, unnamed)
+    own = next((stage for stage in stages if stage.label == model), None)
+    details = dict((*(() if own is None else own.details), UNPUBLISHED_DETAIL))
+    if own is None or len(details) > MAX_STAGE_DETAILS:
+        raise BatchRejected(
+            f"The stage of model {model} cannot be extended to say that the files are unpublished",
+            advice="submit the batch with --private",
+        )
+    flagged = replace(own, details=tuple(sorted(details.items())))
+    return tuple(flagged if stage is own else stage for stage in stages), model
+
+
+def read_stage_list(value: object, what: str) -> tuple[StageDraft, ...]:
+    """Parse and validate a JSON list of stage records. `what` names the file in a BatchRejected error."""
+    if not isinstance(value, list) or len(value) > STAGES_MAX:
+        raise BatchRejected(f"{what}: stages must be a list of at most {STAGES_MAX}, not {repr(value)[:80]}")
+    found: dict[str, StageDraft] = {}
+    for number, item in enumerate(value):
+        where = f"{what}: stage {number}"
+        draft = _read(item, where)
+        if not draft.label or draft.label in found or is_statement_id(draft.label):
+            raise BatchRejected(
+                f"{where} needs a label of its own that is not 64 hex digits, not {draft.label[:80]!r}"
+            )
+        unknown = [name for name in draft.inputs if name not in found and not is_statement_id(name)]
+        if unknown:
+            raise BatchRejected(f"{where} has the input {unknown[0][:80]!r}, which is not an earlier stage")
+        found[draft.label] = draft
+    return tuple(found.values())
+
+
+def _read(item: Any, where: str) -> StageDraft:
+    """Parse the JSON of one provenance stage, such as a model's training. Raise BatchRejected if it is invalid.
+
+    The stage is encoded and decoded once, to check that it is within the limits that nodes enforce.
+    """
+    try:
+        draft = StageDraft(
+            label=_text(item["label"]),
+            stage_type=StageType[_text(item["stage_type"]).upper()],
+            artifact=bytes.fromhex(_text(item["artifact"])),
+            inputs=tuple(_text(name) for name in item["inputs"]),
+            name=_text(item["name"]),
+            details=tuple((_text(key), _text(text)) for key, text in item["details"]),
+        )
+        Stage.decode(draft.payload(dict.fromkeys(draft.inputs, bytes(32))).encode())
+    except DecodeError as error:
+        raise BatchRejected(
+            f"{where}: {error.what}", expected=str(error.expected), got=str(error.got)
+        ) from error
+    except (KeyError, TypeError, ValueError) as error:
+        raise BatchRejected(
+            f"{where} is not a valid stage record: {repr(error)[:120]}", advice="see docs/batch-folder.md"
+        ) from error
+    return draft
+
+
+def _text(value: object) -> str:
+    if not isinstance(value, str):
+        raise TypeError(f"expected text, got {type(value).__name__}")
+    return value

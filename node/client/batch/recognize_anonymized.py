@@ -1,0 +1,138 @@
+"""Recognises photographs whose faces `facechain anonymize` replaced, so that they are registered privately.
+
+The anonymised copy has nearly the same perceptual hash as the original photograph. Publishing that hash would
+link the two, so such images are never registered publicly. They are recognised by the record that the command
+leaves in its output folder, or else by their C2PA manifests.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from ....consensus.audit.declared_image_kind import REPLACED_FACES_DETAIL, stand_in_details
+from ....media.anonymization.record import (
+    MODEL_NAME,
+    RECORD_BYTES_MAX,
+    RECORD_FILE,
+    SHEET_FILE,
+    AnonymizationRecord,
+)
+from ....media.files.file_sources import Source, read_path
+from ....media.marks.anonymized_guard import record_above
+from ....media.marks.generator_model import Model
+from .batch_rejection import BatchRejected
+from .image_folder import PlainImages
+from .image_list import ListedImages
+from .provenance_stages import StageDraft, model_stage
+
+METHODS_MAX: Final = 15
+"""Maximum number of anonymiser set-ups (model weights and replacement faces) that one batch's images may come from.
+
+The batch's provenance statement has room to list only this many.
+"""
+
+
+def select_results(path: Path, source: Source, found: PlainImages) -> tuple[PlainImages, StageDraft] | None:
+    """If a folder holds output of `facechain anonymize`, select the images in which a face was replaced.
+
+    Return those images, and an unsigned provenance statement that describes the anonymisation. Every other
+    image is omitted, because it may be an original photograph or have the pixels of one. Return None if the
+    folder holds no such output.
+
+    Raises:
+        BatchRejected: the output has no replaced face, or is mixed with other images.
+    """
+    record = _record_of(path, source, found)
+    if record is None:
+        return _by_manifests(path, found)
+    results = {entry.file_hash: entry.method for entry in record.images.values() if entry.has_faces}
+    images = tuple(image for image in found.images if image.file_hash in results)
+    if not images:
+        raise BatchRejected(
+            f"{path} has no image in which facechain anonymize replaced a face",
+            advice="images without a face, and those that were changed afterwards, are not registered",
+        )
+    others = {*found.left_out, *(image.name for image in found.images if image.file_hash not in results)}
+    left_out = sorted(name for name in others if name.rpartition("/")[2] not in {RECORD_FILE, SHEET_FILE})
+    details = record.details(frozenset(image.file_hash for image in images))
+    methods = [results[image.file_hash] for image in images]
+    stage = _stage(path, Counter((method.weights, method.stand_ins) for method in methods), details)
+    sets = [record.stand_in_sets.get(digest) for digest in {method.stand_ins for method in methods} if digest]
+    portraits = frozenset(file for files in sets if files for file in files) if all(sets) else frozenset()
+    return replace(found, images=images, left_out=tuple(left_out), stand_in_files=portraits), stage
+
+
+def _record_of(path: Path, source: Source, found: PlainImages) -> AnonymizationRecord | None:
+    """Load the record file of `facechain anonymize` from the batch or a parent folder; None if there is none."""
+    inside = [name for name in source.names if name.rpartition("/")[2] == RECORD_FILE]
+    if not inside:
+        return _record_above(path, source)
+    name, folder = inside[0], inside[0].removesuffix(RECORD_FILE)
+    if len(inside) > 1 or not all(image.name.startswith(folder) for image in found.images):
+        raise BatchRejected(
+            f"{source.describe(name)} shows that {path} has anonymised photographs among other images",
+            advice="submit each folder of results by itself",
+        )
+    return AnonymizationRecord.decode(
+        source.read(name, max_bytes=RECORD_BYTES_MAX), source.describe(name), BatchRejected
+    )
+
+
+def _record_above(path: Path, source: Source) -> AnonymizationRecord | None:
+    """Load the record of its results that `facechain anonymize` left in a parent folder; None if there is none.
+
+    Raise BatchRejected if the images were given as a list and do not all belong to the same record.
+    """
+    given = map(source.image, source.names) if isinstance(source, ListedImages) else [path]
+    files = {record_above(item) if isinstance(item, Path) else None for item in given}
+    if len(files) > 1:
+        raise BatchRejected(
+            "the list has anonymised photographs among other images",
+            advice="submit each folder of results by itself",
+        )
+    file = next(iter(files), None)
+    if file is None:
+        return None
+    return AnonymizationRecord.decode(
+        read_path(str(file), RECORD_BYTES_MAX, BatchRejected), str(file), BatchRejected
+    )
+
+
+def _by_manifests(path: Path, found: PlainImages) -> tuple[PlainImages, StageDraft] | None:
+    models = [image.model for image in found.images if image.model and image.model.name == MODEL_NAME]
+    if not models:
+        return None
+    if len(models) < len(found.images):
+        raise BatchRejected(
+            f"{path} has photographs with replaced faces among other images",
+            advice="submit those by themselves",
+        )
+    stand_ins = [image.stand_ins for image in found.images]
+    counts = Counter(zip((model.weights for model in models), stand_ins, strict=True))
+    return found, _stage(path, counts, (REPLACED_FACES_DETAIL, *stand_in_details(stand_ins).items()))
+
+
+def _stage(
+    path: Path, counts: Counter[tuple[bytes | None, str | None]], details: tuple[tuple[str, str], ...]
+) -> StageDraft:
+    """Build the unsigned provenance statement that says which anonymiser models replaced the faces in a batch.
+
+    `counts` has the number of images for each combination of model weights and set of replacement faces
+    ("stand-ins"). The statement's main field holds only one weights hash. If there are several, that field
+    names none, and the statement's details list them all.
+    """
+    if len(counts) > METHODS_MAX:
+        raise BatchRejected(
+            f"{path} has results of more than {METHODS_MAX} models or sets of stand-ins",
+            advice="submit its subfolders or files in smaller groups",
+        )
+    if len(counts) > 1:
+        for number, ((weights, stand_ins), count) in enumerate(counts.items(), 1):
+            text = f"weights {weights.hex() if weights else 'unknown'}; images: {count}"
+            details += ((f"model_{number}", f"{text}; stand-ins {stand_ins}" if stand_ins else text),)
+    first, *others = {weights for weights, _ in counts}
+    model = Model(name=MODEL_NAME, weights=None if others else first)
+    return replace(model_stage(model), details=tuple(sorted(details)))

@@ -1,0 +1,245 @@
+"""Checks one batch against the EU's Code of Practice on Transparency of AI-Generated Content.
+
+The Code calls its requirements "measures". The result for each has a state, the evidence, and the command
+that shows it. docs/compliance.md says what each measure leaves to the provider of the AI system.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict, dataclass
+from enum import StrEnum
+from typing import TYPE_CHECKING, Any, Final
+
+from ....media.watermark.embedding import LEAST_SIDE
+
+if TYPE_CHECKING:
+    from ....consensus.audit.provenance import Provenance
+    from .image_checks import ImageMarks
+
+DETECT: Final = "facechain detect IMAGE"
+
+
+class MeasureState(StrEnum):
+    """The extent to which a batch meets one requirement ("measure") of the EU's code on AI-generated content."""
+
+    DONE = "done"
+    IN_PART = "in part"
+    NOT_DONE = "not done"
+    UNKNOWN = "not looked at"
+    YOURS = "yours"
+    """The provider must meet this measure itself; facechain cannot do or check it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Measure:
+    """A row of the compliance report: the result for one requirement of the EU's code on AI-generated content."""
+
+    number: str
+    name: str
+    state: MeasureState
+    by: str
+    """A sentence that gives the evidence for the state, or says what is missing."""
+    command: str = ""
+    """The command with which a user can check this measure."""
+    is_optional: bool = False
+    trial: str = ""
+    """A warning that this measure is met only in a test set-up, for example with a self-made certificate.
+
+    It also says what to do. Empty if the measure would be met in production too.
+    """
+
+    def as_json(self) -> dict[str, Any]:
+        """Return the measure as a JSON object."""
+        return asdict(self)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ComplianceFacts:
+    """The facts about a batch from which its compliance report is computed."""
+
+    story: Provenance
+    """The verified provenance of the batch's first image."""
+    against: str
+    """What the audit found wrong with the batch's registration; empty if the registration is valid."""
+    images: Sequence[ImageMarks]
+    api: str
+    is_published: bool = True
+    """Whether nodes may serve the batch's files."""
+
+
+def judge_measures(batch: ComplianceFacts) -> Iterator[Measure]:
+    """Yield a result for each requirement that the EU's code on AI-generated content sets for providers, in order."""
+    yield from _marking(batch)
+    yield from _detection(batch)
+    yield from _quality(batch)
+    yield from _organisation(batch)
+
+
+def _share(number: int, batch: ComplianceFacts, what: str) -> tuple[MeasureState, str]:
+    """Rate a requirement as met, partly met or not met, given that `number` of the sampled images meet it.
+
+    Return the rating and a sentence for the report. `what` completes that sentence: "N of M images examined
+    ...".
+    """
+    total = len(batch.images)
+    if not total:
+        return MeasureState.UNKNOWN, "The node does not serve these images. Name their folder with --images."
+    state = (
+        MeasureState.DONE if number == total else MeasureState.IN_PART if number else MeasureState.NOT_DONE
+    )
+    return state, f"{number} of {total} images examined {what}."
+
+
+def _certificate_trial(batch: ComplianceFacts, state: MeasureState) -> str:
+    if state in {MeasureState.DONE, MeasureState.IN_PART} and any(
+        item.has_self_made_signer for item in batch.images
+    ):
+        return "The signer's certificate is self-made, so other readers do not trust it. Get one from an authority on the C2PA trust list."
+    return ""
+
+
+def _address_trial(batch: ComplianceFacts) -> str:
+    from .trial_setup_check import is_local_address
+
+    if is_local_address(batch.api):
+        return f"The public cannot reach {batch.api}. Run this command with --api and the address of your public node."
+    return ""
+
+
+def _marking(batch: ComplianceFacts) -> Iterator[Measure]:
+    story, images = batch.story, batch.images
+    marked = [item for item in images if item.is_marked]
+    is_stamped = all(item.manifest and item.manifest["time"] for item in marked)
+    time = "" if not marked else ", with a time stamp" if is_stamped else ", dated by the registration"
+    state, by = _share(len(marked), batch, f"have a valid C2PA manifest{time}")
+    yield Measure(
+        number="1.1.1",
+        name="signed, time-stamped metadata",
+        state=state,
+        by=by,
+        command="facechain read IMAGE",
+        trial=_certificate_trial(batch, state),
+    )
+    state, by = _share(
+        sum(item.has_watermark for item in images), batch, "have the watermark of their registration"
+    )
+    side = min(story.header.width, story.header.height)
+    if state is MeasureState.NOT_DONE and 0 < side < LEAST_SIDE:
+        by = f"A watermark needs {LEAST_SIDE} pixels a side; images of {side} pixels are too small."
+    yield Measure(number="1.1.2", name="imperceptible watermark", state=state, by=by, command=DETECT)
+    audit = f"facechain audit {story.record.pixel_hash.hex()}"
+    yield Measure(
+        number="1.1.3",
+        name="fingerprint or log",
+        state=MeasureState.NOT_DONE if batch.against else MeasureState.DONE,
+        by=batch.against
+        or f"Registered in block {story.height} by {story.author_name or story.author.hex()}.",
+        command=audit,
+        is_optional=True,
+    )
+    yield _earlier_marks(batch)
+    stages = ", ".join(dict.fromkeys(fact.stage.stage_type.label for fact in story.stages))
+    yield Measure(
+        number="1.3",
+        name="richer provenance",
+        state=MeasureState.DONE if stages else MeasureState.NOT_DONE,
+        by=f"Signed stages: {stages}." if stages else "The batch names no model, data set or filter.",
+        command=audit,
+        is_optional=True,
+    )
+    yield Measure(number="1.4", name="visible label", state=MeasureState.YOURS, by="", is_optional=True)
+
+
+def _earlier_marks(batch: ComplianceFacts) -> Measure:
+    images = batch.images
+    lost = sum(item.has_lost_marks for item in images)
+    state, by = _share(len(images) - lost, batch, "have no earlier manifest missing or changed")
+    if images:
+        by += f" Images with an earlier manifest: {sum(item.has_earlier_marks for item in images)}. "
+        compared = sum(item.has_original for item in images)
+        by += (
+            f"Compared with their originals: {compared}."
+            if compared
+            else "To find manifests that were removed before marking, give --originals."
+        )
+    return Measure(
+        number="1.2", name="earlier marks are kept", state=state, by=by, command="facechain read IMAGE --json"
+    )
+
+
+def _detection(batch: ComplianceFacts) -> Iterator[Measure]:
+    yield Measure(
+        number="2.1",
+        name="a detector, free of charge",
+        state=MeasureState.DONE,
+        by=f"The node's page {batch.api}/detect needs no account.",
+        command=DETECT,
+        trial=_address_trial(batch),
+    )
+    yield Measure(
+        number="2.2",
+        name="forensic detection",
+        state=MeasureState.NOT_DONE,
+        by="Images that are neither marked nor registered are not detected.",
+        is_optional=True,
+    )
+    by = "Each result names the signals that were found, and their confidence."
+    yield Measure(
+        number="2.3", name="results that people understand", state=MeasureState.DONE, by=by, command=DETECT
+    )
+    yield Measure(number="2.4", name="literacy", state=MeasureState.YOURS, by="", is_optional=True)
+
+
+def _quality(batch: ComplianceFacts) -> Iterator[Measure]:
+    trusted = sum(bool(item.manifest and item.manifest["state"] == "trusted") for item in batch.images)
+    state, by = _share(trusted, batch, "have a signer on the trust list (--trust)")
+    yield Measure(
+        number="3.1",
+        name="effective",
+        state=state,
+        by=by,
+        command="facechain read IMAGE --trust ROOTS",
+        trial=_certificate_trial(batch, state),
+    )
+    by = "In facechain's own measurements, changed files were noticed and no unmarked image was claimed."
+    yield Measure(number="3.2", name="reliable", state=MeasureState.DONE, by=by, command="make check-marks")
+    target = "manifest" if batch.is_published else "registration"
+    recovered = sum(item.is_recovered for item in batch.images)
+    state, by = _share(recovered, batch, f"lead back to their {target} from a JPEG copy without metadata")
+    yield Measure(number="3.3", name="robust", state=state, by=by, command="facechain detect COPY")
+    yield Measure(
+        number="3.4",
+        name="interoperable",
+        state=MeasureState.DONE,
+        by=f"C2PA, IPTC's source type, ISO 24138, and the Soft Binding Resolution API at {batch.api}/v1.",
+        command=f"curl {batch.api}/openapi.json",
+        trial=_address_trial(batch),
+    )
+
+
+def _organisation(batch: ComplianceFacts) -> Iterator[Measure]:
+    story = batch.story
+    has_stages = bool(story.stages)
+    yield Measure(
+        number="4.1",
+        name="a documented process",
+        state=MeasureState.DONE if has_stages else MeasureState.YOURS,
+        by="The batch has signed stages." if has_stages else "The batch names no stages.",
+        command=f"facechain audit {story.record.pixel_hash.hex()}",
+    )
+    yield Measure(
+        number="4.2",
+        name="tests and monitoring",
+        state=MeasureState.YOURS,
+        by="Run this command for each batch, and check its exit code.",
+        command=f"facechain compliance {story.batch.hex()}",
+    )
+    yield Measure(number="4.3", name="training of staff", state=MeasureState.YOURS, by="")
+    yield Measure(
+        number="4.4",
+        name="cooperation with authorities",
+        state=MeasureState.NOT_DONE if batch.against else MeasureState.DONE,
+        by=batch.against or "An authority can check a proof file without your help.",
+        command=f"facechain audit {story.record.pixel_hash.hex()} --proof FILE",
+    )

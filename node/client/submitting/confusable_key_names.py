@@ -1,0 +1,63 @@
+"""Checks that a name proposed for a key cannot be confused with the name of another key.
+
+`consensus.audit.key_names` defines how a name is written into a role proposal.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from ..base.errors import CheckFailedError, UsageError
+
+if TYPE_CHECKING:
+    from ..base.low_level_client import NodeApi
+    from ..base.responses import Proposals, Roles
+
+
+async def named_note(client: NodeApi, name: str, note: str, *, role: str, subject: bytes) -> str:
+    """Add a key's display name to the free-text `note` of a proposal to grant that key a role, and return the text.
+
+    Raises:
+        UsageError: the name is invalid or resembles another key's, or the key already has the role.
+    """
+    from ....consensus.audit.key_names import NAMED_ROLES, with_name
+    from ....consensus.base.errors import DecodeError
+    from ....consensus.enums_and_permissions import Role
+
+    if Role[role.upper()] not in NAMED_ROLES:
+        raise UsageError(f"--name applies only to the roles producer and submitter, not to {role}")
+    try:
+        found = with_name(name, note)
+    except DecodeError as error:
+        raise UsageError(f"--name must be {error.expected}, not {error.got}") from error
+    roles, proposals = await client.roles(None), await client.proposals()
+    if any((entry.role, entry.key, entry.held) == (role, subject, True) for entry in roles.entries):
+        raise UsageError(f"--name applies only to a new role, and this key already has the role {role}")
+    if (other := _confusable_name(name, subject, roles, proposals)) is not None:
+        raise UsageError(f"the name {name!r} could be confused with {other!r}", advice="choose another name")
+    return found
+
+
+async def check_proposed_name(client: NodeApi, proposal: bytes) -> None:
+    """Raise CheckFailedError when a proposal gives a key a name that looks like another key's."""
+    roles, proposals = await client.roles(None), await client.proposals()
+    asked = next((item for item in proposals.entries if item.id == proposal), None)
+    if asked is None or asked.name is None:
+        return
+    if (other := _confusable_name(asked.name, asked.subject, roles, None)) is not None:
+        raise CheckFailedError(
+            f"the proposed name {asked.name!r} could be confused with {other!r}",
+            advice="approve a proposal with another name",
+        )
+
+
+def _confusable_name(name: str, subject: bytes, roles: Roles, proposals: Proposals | None) -> str | None:
+    """Return the display name of a key other than `subject` that looks like `name`; None if there is none.
+
+    The names of the keys in `roles` are compared and, if `proposals` is given, the proposed names too.
+    """
+    from ....consensus.audit.key_names import confusable_name
+
+    known = [(entry.key, entry.name) for entry in roles.entries]
+    known += [] if proposals is None else [(item.subject, item.name) for item in proposals.entries]
+    return confusable_name(name, (other for key, other in known if other is not None and key != subject))

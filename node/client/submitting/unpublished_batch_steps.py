@@ -1,0 +1,93 @@
+"""Extra steps for batches whose files are not published: uploading thumbnails, and warning of earlier publication."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from ....consensus.publication import FileState, Publication
+from ....media.files.image_finder import join_names
+from ..base.asyncio_bridge import in_thread
+from ..base.errors import ClientError, NotFoundError, RefusedError
+
+if TYPE_CHECKING:
+    from ....consensus.base.signing import LedgerKey
+    from ....consensus.records import Records
+    from ..base.low_level_client import NodeApi
+    from ..batch.batch_reader import BatchFolder
+    from .outbox import Draft
+
+REFERENCES_AT_ONCE: Final = 64
+
+ALREADY_PUBLIC: Final = {
+    Publication.PUBLISHED: (
+        "already public, which this submission does not undo: {names}. `facechain erase` deletes the files on all nodes; "
+        "their perceptual hashes stay on the chain"
+    ),
+    Publication.UNPUBLISHED: "the perceptual hashes are already public, which this submission does not undo: {names}",
+}
+
+
+async def find_public(client: NodeApi, folder: BatchFolder, chosen: Publication) -> list[str]:
+    """Return warnings about images that cannot be kept as private as `chosen`, because they are already public.
+
+    An earlier registration may have published an image's file or its perceptual hash, and a new one cannot
+    undo that.
+    """
+    try:
+        found = await client.find(list(folder.records.pixel_hashes()))
+    except (NotFoundError, RefusedError):  # release 7d22a30 has no bulk lookup
+        return []
+    shown = {
+        FileState.PUBLISHED: Publication.PUBLISHED,
+        FileState.UNPUBLISHED: Publication.UNPUBLISHED,
+    }
+    names: dict[Publication, list[str]] = {}
+    for name, item in zip(folder.names, found, strict=False):
+        earlier = None if item.file_state is None else shown.get(item.file_state)
+        if earlier is not None and earlier.openness > chosen.openness:
+            names.setdefault(earlier, []).append(_describe(folder, name))
+    return [ALREADY_PUBLIC[earlier].format(names=join_names(some)) for earlier, some in names.items()]
+
+
+def _describe(folder: BatchFolder, name: str) -> str:
+    if folder.source is not None:
+        return folder.source.describe(name)
+    return str(folder.path if len(folder.names) == 1 else folder.path / name)
+
+
+async def publication_of(client: NodeApi, batch: dict[str, Any]) -> Publication:
+    """Return whether a batch is published, unpublished or private, given its header as the node's JSON."""
+    stage = None
+    if batch.get("public") and isinstance(model := batch.get("model"), str):
+        stage = (await client.statement(bytes.fromhex(model))).content.get("payload")
+    details = stage.get("details", {}) if isinstance(stage, dict) else {}
+    return Publication.of(public=bool(batch.get("public")), model_details=details.items())
+
+
+async def send_references(
+    client: NodeApi, draft: Draft, records: Records, folder: BatchFolder | None, key: LedgerKey
+) -> dict[str, Any]:
+    """Upload a thumbnail of each image, with which the node confirms visual matches. Return a summary of the upload."""
+    from ..batch.batch_reader import read_batch
+
+    held, why = 0, "the files are not published"
+    try:
+        if folder is None:
+            folder = await in_thread(read_batch, Path(draft.path), skip_damaged=True)
+        made = _references(folder, frozenset(records.file_hashes()))
+        while some := await in_thread(dict, islice(made, REFERENCES_AT_ONCE)):
+            held += await client.put_references(key, some)
+    except ClientError as error:
+        why += f"; not all references were sent: {error.diagnostics()}"
+    return {"sent": 0, "skipped": why, "references": held}
+
+
+def _references(folder: BatchFolder, wanted: frozenset[bytes]) -> Iterator[tuple[bytes, bytes]]:
+    from ....media.matching.reference_thumbnail import make_reference
+    from ....media.pixels.pixel_hashing import decode_image
+    from ..batch.batch_reader import read_objects
+
+    return ((digest, make_reference(decode_image(data))) for digest, data in read_objects(folder, wanted))

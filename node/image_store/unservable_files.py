@@ -1,0 +1,61 @@
+"""Determines which files a node must not serve: those hidden by its operator or restricted by the chain."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from pathlib import Path
+
+from ...consensus.publication import FileState
+from ..chain.active_chain import ChainState
+from ..keys.image_encryption import MAGIC, is_encrypted_image
+from ..proofs.file_serving_status import FileStates
+from .operator_hidden import HiddenImages
+from .storage_locations import ImageFolders
+
+
+class WithheldFiles(HiddenImages):
+    """The set of image files that this node must not serve.
+
+    A file is in it if the operator has hidden it, or if the chain says that it is erased, withdrawn or never
+    to be served. So is a private file of which this node has an unencrypted copy. Calls read the store, so
+    make them in an executor.
+    """
+
+    def __init__(
+        self, chain: ChainState, folder: Path | None = None, *, held: ImageFolders | None = None
+    ) -> None:
+        """`folder` contains a marker file for each image that the operator has hidden.
+
+        `held` gives access to this node's image files, which are read to check that private ones are
+        encrypted.
+        """
+        super().__init__(folder)
+        self._chain = chain
+        self._held = held
+        self._states = FileStates()
+
+    def __contains__(self, digest: bytes) -> bool:
+        return super().__contains__(digest) or bool(self._by_chain((digest,)))
+
+    def among(self, digests: Collection[bytes]) -> set[bytes]:
+        """Return those of the file hashes `digests` whose files this node must not serve."""
+        return super().among(digests) | self._by_chain(digests)
+
+    def _by_chain(self, digests: Collection[bytes]) -> set[bytes]:
+        with self._chain.snapshot() as chain:
+            states = [(digest, self._states.state(chain, digest)) for digest in digests]
+        return {
+            digest
+            for digest, state in states
+            if state is not None
+            and (state.is_withheld or (state is FileState.PRIVATE and self._is_plain(digest)))
+        }
+
+    def _is_plain(self, digest: bytes) -> bool:
+        """Return whether this node stores the file with this hash unencrypted.
+
+        That can happen to a private file if it was uploaded for another key's public batch before this node
+        learned of the older, private registration.
+        """
+        head = None if self._held is None else self._held.get(digest, size=len(MAGIC))
+        return head is not None and not is_encrypted_image(head)
