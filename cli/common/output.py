@@ -5,7 +5,7 @@ Names from files and certificates are untrusted, so control characters are escap
 
 import json
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -48,9 +48,10 @@ def say(line: str) -> None:
     click.echo(for_stderr(line), file=sys.stderr, err=True)
 
 
-def note_at_end(line: str) -> None:
-    """Print a side note on stderr when the running command ends, so that its result comes first."""
-    click.get_current_context().call_on_close(lambda: say(f"note: {line}"))
+def notes_at_end() -> Callable[[str], object]:
+    """Return a function that prints a note on stderr when the command ends, after its result. Any thread may call it."""
+    context = click.get_current_context()
+    return lambda line: context.call_on_close(lambda: say(f"note: {line}"))
 
 
 def say_left_out(left_out: "LeftOut") -> None:

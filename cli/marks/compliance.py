@@ -18,7 +18,7 @@ from ..common.options import (
     path_option,
     trust_network_option,
 )
-from ..common.output import emit, note_at_end
+from ..common.output import emit, notes_at_end
 from ..common.trust_lists import trust_lists_option
 from ..common.trusted_network import node_client
 from ..common.watermark_options import trustmark_models_option
@@ -96,7 +96,7 @@ def compliance(
             sample=look_at,
             roots=trust_lists.signers,
             tsa_roots=trust_lists.time_stamps,
-            trustmarks=TrustMarkReader(trustmark_models, note_at_end),
+            trustmarks=TrustMarkReader(trustmark_models, notes_at_end()),
         )
     emit(report.to_json(), as_json=as_json, lines=compliance_lines(report))
     return ExitCode.FAILED if report.missing else ExitCode.OK

@@ -10,7 +10,7 @@ import click
 
 from ...media.watermark.trustmark_reader import TrustMarkReader
 from ..common.options import data_dir_option, examples, json_option
-from ..common.output import emit_report, note_at_end
+from ..common.output import emit_report, notes_at_end
 from ..common.trust_lists import trust_lists_option
 from ..common.watermark_options import trustmark_models_option
 from ..errors import ExitCode, NotFoundError
@@ -52,7 +52,7 @@ def read(
     from ...media.files.file_sources import read_path
     from ...media.files.image_finder import is_folder_or_archive
 
-    answer = partial(_answer, trust=trust_lists, trustmarks=TrustMarkReader(trustmark_models, note_at_end))
+    answer = partial(_answer, trust=trust_lists, trustmarks=TrustMarkReader(trustmark_models, notes_at_end()))
     if is_folder_or_archive(image):
         return read_many(image, answer, as_json=as_json)
     result = answer(read_path(str(image)))

@@ -9,7 +9,7 @@ import click
 
 from ...media.watermark.trustmark_reader import TrustMarkReader
 from ..common.options import api_option, data_dir_option, examples, json_option, trust_network_option
-from ..common.output import emit_report, note_at_end, say, say_left_out, show
+from ..common.output import emit_report, notes_at_end, say, say_left_out, show
 from ..common.trust_lists import trust_lists_option
 from ..common.trusted_network import node_client
 from ..common.watermark_options import trustmark_models_option
@@ -70,7 +70,7 @@ def detect(
             pictures,
             roots=trust_lists.signers,
             tsa_roots=trust_lists.time_stamps,
-            trustmarks=TrustMarkReader(trustmark_models, note_at_end),
+            trustmarks=TrustMarkReader(trustmark_models, notes_at_end()),
             on_left_out=say_left_out,
         ):
             results.append(item)

@@ -16,7 +16,8 @@ from ..errors import ExplainedError
 from ..files.image_finder import FoundImage, LeftOut, open_images
 from ..marks.manifest_parser import find_store
 from ..pixels.limits import ImageRejected
-from .photograph import AnonymizedImage, anonymize_image, shipped_painter
+from .painter import shipped_painter
+from .photograph import AnonymizedImage, anonymize_image
 from .record import SHEET_FILE, AnonymizationMethod, ResultEntry
 from .recorded_folder import RecordedFolder
 from .recorded_folder import check_empty as check_empty  # noqa: PLC0414 - released under this path

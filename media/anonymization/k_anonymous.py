@@ -22,7 +22,7 @@ from ..files.atomic_write import Durability, write_file
 from .alignment import Array
 from .anonymize_folder import check_empty
 from .face_crop import SIDE, scaled
-from .photograph import shipped_painter
+from .painter import shipped_painter
 
 if TYPE_CHECKING:
     from ..marks.marker import Marker

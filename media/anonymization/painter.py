@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import zipfile
+from functools import cache
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -98,6 +99,12 @@ class FacePainter:
         rng = np.random.default_rng(rng)
         crops = np.array([self.model.backdrop(row, rng) for row in values], dtype=np.uint8)
         return self.paint(crops.reshape(-1, SIDE, SIDE, 3), values, rng=rng)
+
+
+@cache
+def shipped_painter() -> FacePainter:
+    """Return the shared painter with the built-in model."""
+    return FacePainter()
 
 
 def _check_crops(crops: Crops) -> None:

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from functools import cache
 from typing import TYPE_CHECKING
 
 import numpy as np
 
 from ..pixels.full_depth_frame import OPAQUE, flatten
 from .detection import Detector, Face, FaceSearch
-from .painter import FacePainter
+from .painter import FacePainter, shipped_painter
 from .replacement import CoveredFace, replace_faces
 from .strip_metadata import BareImage, read_bare
 
@@ -30,12 +29,6 @@ class AnonymizedImage:
     """The faces that were replaced or covered. An empty tuple does not prove that the image has no face."""
     notes: tuple[str, ...]
     """Messages for the user about properties that were lost, such as a colour profile."""
-
-
-@cache
-def shipped_painter() -> FacePainter:
-    """Return the shared painter with the built-in model."""
-    return FacePainter()
 
 
 def anonymize_image(

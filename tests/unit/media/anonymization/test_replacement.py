@@ -6,8 +6,7 @@ import pytest
 from facechain.media.anonymization.alignment import LANDMARKS, Placement
 from facechain.media.anonymization.detection import Face
 from facechain.media.anonymization.face_crop import CROP
-from facechain.media.anonymization.painter import FacePainter
-from facechain.media.anonymization.photograph import shipped_painter
+from facechain.media.anonymization.painter import FacePainter, shipped_painter
 from facechain.media.anonymization.replacement import FILL, replace_faces
 from support.photographs import scene
 from support.stand_ins import Frontal, made_stand_ins
