@@ -19,9 +19,9 @@ from .training import Training
 from .training_data import Examples
 
 FITTED_FACES: Final = 8192
-CODE_SPREAD: Final = 0.8
+CODE_SPREAD: Final = 0.7
 """Spread of the random codes, compared with those of real faces. It is below 1 because the rarest give the oddest faces."""
-SHARPNESS: Final = 0.8
+SHARPNESS: Final = 0.3
 """The sharpness that is requested of every face."""
 
 

@@ -40,6 +40,8 @@ FORMAT_FILE: Final = "model.json"
 FORMAT: Final = "facechain-anonymizer-2"
 CODE: Final = 64
 """Random numbers that choose the new face."""
+_LIMITS: Final = np.array([2.8, 1.2, 1.2, 1.7, 1.7, 1.7, 1, 1, 1, 3], dtype=np.float32)
+"""The largest scaled steering values that the network is given. It met few faces beyond them, and paints those harshly."""
 
 
 class ModelV2:
@@ -70,7 +72,7 @@ class ModelV2:
         side = -1 if values[YAW] + rng.uniform(-0.5, 0.5) < 0 else 1  # the network's faces all look right
         relative = (background[FACE] + SKIN_OFFSET) / skin - 1
         planes = self._painter(
-            values=scaled(mirrored(values) if side < 0 else values)[None],
+            values=scaled(mirrored(values) if side < 0 else values).clip(-_LIMITS, _LIMITS)[None],
             code=rng.standard_normal((1, CODE), dtype=np.float32),
             background=np.minimum(relative, BRIGHTEST)[:, ::side].transpose(2, 0, 1)[None],
         )
