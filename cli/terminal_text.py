@@ -43,7 +43,7 @@ def wrapped(line: str) -> list[str]:
 
 
 def for_stderr(line: str) -> str:
-    """Return a message wrapped if stderr is a terminal, and as one line for logs and scripts."""
+    """Escape a message for stderr. Wrap long lines on a terminal, but keep one line for logs and scripts."""
     is_terminal = sys.stderr is not None and sys.stderr.isatty()
     return "\n".join(wrapped(line)) if is_terminal else escaped(line)
 

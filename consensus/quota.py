@@ -21,10 +21,13 @@ if TYPE_CHECKING:
     from .statement import Statement
 
 BULK_KINDS: Final = frozenset({Kind.IMAGE_BATCH, Kind.STAGE})
-"""Kinds of statement that are rejected as soon as the author's daily quota is used up."""
+"""Kinds of statement that are rejected as soon as the author's daily byte quota is used up.
+
+Statements of other kinds may exceed the quota by `SPARE_BYTES`.
+"""
 
 SPARE_BYTES: Final = 2**20
-"""Bytes by which statements other than batches and provenance stages may exceed an author's daily quota.
+"""Bytes by which an author may exceed the daily quota, with statements of any kind except `BULK_KINDS`.
 
 This lets an author withdraw an image or rotate its key even after using up the quota.
 """
@@ -45,7 +48,7 @@ class AuthorDay:
     size_bytes: int
 
     def encode(self) -> bytes:
-        """Encode the author's quota usage for the chain state: the day's first block height and the bytes used."""
+        """Encode this usage for the ledger state: the height at which the day began, then the bytes used since."""
         return _LAYOUT.pack(self.first_height, self.size_bytes)
 
     @classmethod

@@ -29,7 +29,7 @@ def read_target(text: str) -> WithdrawalTarget:
 
 
 def receipt_json(status: StatementStatus) -> dict[str, Any]:
-    """Return a statement's receipt as the object that --json prints."""
+    """Return a submitted statement's id, status, block height and confirmations, as `--json` prints them."""
     return {
         "id": status.id.hex(),
         "receipt": status.receipt.value,
@@ -63,9 +63,10 @@ def submit_statement_and_report(
     as_json: bool,
     author: LedgerKey | None = None,
 ) -> None:
-    """Sign a statement, submit it and print its receipt, in which `what` labels the statement's id.
+    """Sign a statement, submit it to a node, and print its id and status.
 
-    `key` is the signing key's name or path. If that key is already decrypted, pass it as `author`.
+    `what` is the label that is printed before the id. `key` is the signing key's name or path. If that key is
+    already decrypted, pass it as `author`.
     """
     from ...node.client.base.api_tokens import ask_node
 

@@ -88,7 +88,10 @@ def audit_many(
 
 
 def _parse_subject(subject: str) -> Iterator[Path | str]:
-    """Yield `subject` as a path or a hash. For `-`, yield one for each line of standard input."""
+    """Yield the image that one command-line argument names, as a `Path` or as a hash in hex.
+
+    If the argument is `-`, yield one image for each line of standard input.
+    """
     lines = [subject]
     if subject == STANDARD_INPUT:
         lines = [line for line in _read_list() if line.strip()]

@@ -1,7 +1,7 @@
 """Checks of individual parts of a proof: a header, a statement's inclusion in a block, or a state entry.
 
-:mod:`.evidence_verification`, :mod:`.verify_absence` and :mod:`.role_and_header_files` combine them to verify a registration, an
-absence and a role.
+Three modules combine these checks. :mod:`.evidence_verification` verifies that an image is registered,
+:mod:`.verify_absence` that it is not, and :mod:`.role_and_header_files` that a key has a role.
 """
 
 from __future__ import annotations
@@ -81,9 +81,9 @@ def check_producer(
 ) -> None:
     """Raise ProofError unless the key that signed the block header `sealed` was allowed to mine that block.
 
-    `role` is a Merkle proof of the heights at which the key had the producer role. It is checked against
-    `sub_roots`, the Merkle roots that make up a state root of the same chain. `what` names the check in the
-    error. Raises DecodeError if the list of heights is malformed.
+    `role` is a Merkle proof of the heights at which the key was allowed to mine. The proof is checked against
+    `sub_roots`: the roots of the Merkle trees that together hold this chain's ledger state. `what` names the
+    check in the error. Raises DecodeError if the list of heights is malformed.
     """
     producer, height = sealed.header.producer, sealed.height
     if not check_role_entry(sub_roots, SEALING_ROLE, producer, role).holds_at(height):
@@ -93,10 +93,10 @@ def check_producer(
 def check_linked(
     genesis: Genesis, links: Sequence[CheckpointLink], anchor: SealedHeader, seen: SeenLink | None
 ) -> None:
-    """Verify the administrators' checkpoints, ``links``, which show that the block ``anchor`` is final.
+    """Verify a chain of checkpoints, which shows that administrators declared the block ``anchor`` final.
 
-    They must end at that block. They must also agree with ``seen``, a checkpoint that the auditor verified
-    earlier. If ``links`` is empty, nothing is checked.
+    ``links`` is that chain, and its last checkpoint must be ``anchor``. The chain must also agree with
+    ``seen``, a checkpoint that the auditor verified earlier. If ``links`` is empty, nothing is checked.
 
     Raises:
         ProofError, RuleViolation, DecodeError: a checkpoint is invalid or contradicts ``seen``.
@@ -114,10 +114,10 @@ def check_linked(
 
 
 def count_confirmations(headers: LightClient, genesis: Genesis, anchor: SealedHeader) -> int:
-    """Return the number of confirmations of block ``anchor`` on the best chain of the light client ``headers``.
+    """Return the number of confirmations of the block ``anchor``, according to a light client.
 
-    Raises ProofError if the block is not on that chain, or the client follows another network than
-    ``genesis``.
+    ``headers`` is the light client, which keeps only block headers. Raises ProofError if the block is not on
+    its best chain, or if it follows a network other than the one that ``genesis`` defines.
     """
     if headers.genesis.network_id != genesis.network_id:
         raise ProofError(

@@ -1,4 +1,8 @@
-"""Draws training batches: which faces come up how often, and the tensors that the networks get."""
+"""Builds the training batches for the face anonymizer.
+
+This module decides how often each training face is sampled, and converts the sampled faces to tensors.
+`training_steps` describes the networks that are trained on them: the probe, the painter and the enlarger.
+"""
 
 from __future__ import annotations
 
@@ -32,35 +36,49 @@ from .training_data import Examples
 Chances = NDArray[np.float64]
 
 UNLABELLED_SHARE: Final = 0.12
-"""How often the probe sees a face without attributes, compared with a labelled one."""
+"""Sampling weight of a face that has no labels such as age or smile; a labelled face has the weight 1.
+
+It applies when training the probe, the network that estimates such attributes.
+"""
 FRONTAL_YAW: Final = 0.7
-"""Faces that are turned less than this are mirrored at random. All others are made to look right."""
+"""Head turn (yaw) below which a face counts as frontal. A full profile has a yaw of about 10.
+
+Frontal faces are mirrored at random. All others are mirrored if necessary, so that they look to the right.
+"""
 _INSIDE: Final = PADDED_MASK[FACE]
 _FADE: Final = torch.from_numpy(FADE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FaceBatch:
-    """Faces for the painter. Images have the shape (N, 3, 48, 40) and colours relative to the skin."""
+    """A batch of real faces for training the painter, the network that draws replacement faces.
+
+    Images have the shape (N, 3, 48, 40). Each pixel is stored relative to its face's skin colour, as `pixel /
+    skin - 1`, after `SKIN_OFFSET` is added to both.
+    """
 
     indices: NDArray[np.intp]
     is_mirrored: NDArray[np.bool_]
     values: Floats
     conditions: Tensor
     skin: Tensor
-    """The colour (N, 3, 1, 1) by which the pixels were divided."""
+    """Each face's skin colour plus `SKIN_OFFSET`, shaped (N, 3, 1, 1). The face's pixels were divided by it."""
     real: Tensor
     background: Tensor
-    """The surroundings continued into the mask."""
+    """The images with each face erased, and the hole filled in from the pixels around it."""
     counted: Tensor
-    """1 for the pixels (N, 1, 48, 40) that are inside both the mask and the source image, else 0."""
+    """Marks the pixels that training compares with the real face, as 1 or 0 in the shape (N, 1, 48, 40).
+
+    A pixel counts if it is in the region that gets replaced, and not beyond the edge of the source
+    photograph.
+    """
 
     def blended(self, colours: Tensor, opacity: Tensor) -> Tensor:
-        """Return painted faces on their backgrounds, with the real pixels wherever they do not count."""
+        """Blend painted faces onto `background`, and return the result. Where `counted` is 0, keep the real pixels."""
         return self.real.lerp(self.background.lerp(colours, opacity * _FADE), self.counted)
 
     def detailed(self, examples: Examples) -> Tensor:
-        """Return the real faces at the enlarger's size."""
+        """Return this batch's real faces in high resolution, as targets for the network that enlarges faces."""
         faces = np.stack([examples.detailed(int(index)) for index in self.indices])
         faces[self.is_mirrored] = faces[self.is_mirrored, :, ::-1]
         return _relative(faces, self.skin)
@@ -72,13 +90,19 @@ def as_tensor(array: Floats) -> Tensor:
 
 
 def probe_chances(examples: Examples) -> Chances:
-    """Favour children and old people, who are rare, and faces with labels."""
+    """Return the probability of sampling each face when training the probe, which estimates face attributes.
+
+    Children and old people are favoured because they are rare. Faces with labels are favoured too.
+    """
     is_unlabelled = np.isnan(examples.values[:, ATTRIBUTES]).all(axis=1)
     return _normalised(_age_weights(examples.values) * np.where(is_unlabelled, UNLABELLED_SHARE, 1))
 
 
 def painter_chances(examples: Examples, *, sharpness_min: float = -0.8) -> Chances:
-    """Favour the kind of face that should be painted: sharp, well lit, uncovered and inside its image."""
+    """Return the probability of sampling each face when training the painter, which draws new faces.
+
+    Faces worth imitating are favoured: sharp, well lit, uncovered, and not cut off by the photograph's edge.
+    """
     values = examples.values
     is_turned = np.abs(values[:, YAW]) > 5
     rise = (
@@ -94,7 +118,11 @@ def painter_chances(examples: Examples, *, sharpness_min: float = -0.8) -> Chanc
 def draw_for_probe(
     examples: Examples, chances: Chances, count: int, rng: np.random.Generator, *, blind: int
 ) -> tuple[Tensor, Floats]:
-    """Return varied faces and their steering values. The first `blind` faces are erased."""
+    """Sample `count` randomly distorted faces, and return them with their true pose and attributes.
+
+    These train the probe, the network that estimates such values. The first `blind` faces are erased, so that
+    the probe also learns to guess from the surroundings alone.
+    """
     indices, flips = rng.choice(len(chances), count, p=chances), rng.random(count) < 0.5
     crops, values = _flipped(examples.crops[indices], flips), examples.values[indices]
     values[flips] = mirrored(values[flips])
@@ -107,7 +135,10 @@ def draw_for_probe(
 
 
 def draw_faces(examples: Examples, chances: Chances, count: int, rng: np.random.Generator) -> FaceBatch:
-    """Return faces that look straight ahead or to the right."""
+    """Sample a batch of `count` faces, with the probabilities `chances`.
+
+    Faces that look to the left are mirrored, because the networks draw only faces that look ahead or right.
+    """
     indices = rng.choice(len(chances), count, p=chances)
     values = examples.values[indices]
     flips = values[:, YAW] < rng.uniform(-FRONTAL_YAW, FRONTAL_YAW, count)

@@ -1,6 +1,13 @@
-"""The three stages of the anonymizer's training, one step at a time: probe, painter and enlarger.
+"""Implements one training step for each of the three networks of the face anonymizer.
 
-All randomness of a step comes from the generator that it is given.
+The networks are trained in three stages, in this order:
+
+- The probe estimates ten "steering values" of a face, such as its pose, skin colour and age.
+- The painter draws a small face from those values and a "code", the latent vector of a variational
+  autoencoder.
+- The enlarger turns that face into a larger, sharp one. It is trained against a critic (a GAN discriminator).
+
+All randomness of a step comes from the random number generator that it is given.
 """
 
 from __future__ import annotations
@@ -32,19 +39,25 @@ from .networks import Critic, Encoder, Enlarger, Painter, Probe
 from .training_data import Examples
 
 Parts = dict[str, nn.Module | torch.optim.Optimizer]
-"""What a checkpoint keeps of a stage, by name."""
+"""The networks and optimizers of one training stage, by the names under which a checkpoint saves them."""
 
 PROBE_BATCH: Final = 64
 PROBE_BLIND: Final = 6
-"""Faces of a batch that are erased, so that the probe learns to guess the values in blind mode."""
+"""Number of faces per batch that are erased, so that the probe learns to guess from their surroundings alone."""
 BATCH: Final = 24
 ENLARGER_BATCH: Final = 6
 REBUILT: Final = 4
-"""Faces of the enlarger's batch that are painted from their own code. The others get a random one, as in use."""
+"""Number of faces in each of the enlarger's batches that are reconstructions of real faces.
+
+The other faces are painted from random latent vectors, as they are when a photograph is anonymised.
+"""
 ENLARGER_RATES: Final = (2.5e-4, 8e-4, 6e-4)
-"""Learning rates of painter, enlarger and critic in the last stage."""
+"""Learning rates in the last training stage, for the painter, the enlarger and the critic (discriminator)."""
 CODE_NATS: Final = 55.0
-"""Information that a code should carry. More gives odd faces from random codes, and less gives blurred, similar faces."""
+"""Target for how much information a face's latent vector carries: its KL divergence from the prior, in nats.
+
+With more, random vectors give odd faces. With less, faces are blurred and similar to each other.
+"""
 PAINTER_WEIGHTS: Final = {"pixels": 4.0, "edges": 6.0, "features": 1.0, "code": 0.0004, "rim": 0.4}
 ENLARGER_WEIGHTS: Final = {
     "pixels": 4.0,
@@ -59,13 +72,23 @@ _ESTIMATE_WEIGHTS: Final = torch.ones(len(VALUES)).index_fill_(0, torch.tensor([
 _FADE, _DETAILED_FADE = map(torch.from_numpy, (FADE, DETAILED_FADE))
 _Y, _X = torch.meshgrid(torch.arange(48.0), torch.arange(40.0), indexing="ij")
 _FOCUS: Final = 0.35 + 1.65 * torch.exp(-((((_X - 20.5) / 14) ** 2 + ((_Y - 24) / 16) ** 2) ** 2))
-"""Weight of each pixel in the painter's losses: high from the brows to the mouth, and low for hair and background."""
+"""Weight of each pixel in the losses that compare a painted face with the real one.
+
+It is high from the brows to the mouth, and low for hair and background.
+"""
 _RIM: Final = (1.35 - _FOCUS).clamp(min=0) * (_FADE > 0)
-"""Cost of each pixel's opacity. Without it, the painter invents hair and background that do not match the photograph."""
+"""Per-pixel penalty for covering the photograph with paint. It is highest at the edge of the face.
+
+Without it, the painter invents hair and background that do not match the photograph.
+"""
 
 
 class _Optimizers:
-    """Muon for the hidden kernels of some networks, and Adam for their other parameters."""
+    """Two optimizers that together train the given networks.
+
+    The Muon optimizer (see `muon_optimizer`) updates the convolution kernels of the hidden layers. Adam
+    updates all other parameters.
+    """
 
     def __init__(self, *networks: nn.Module, muon: float, adam: float, decay: float = 0.02) -> None:
         self.parameters = [
@@ -90,7 +113,11 @@ class _Optimizers:
 
 
 def _step(optimizer: torch.optim.Optimizer, rate: float, progress: float) -> None:
-    """The learning rate rises over the first fiftieth of a stage, and falls to a twentieth over its last 60%."""
+    """Take one optimizer step with a scheduled learning rate that peaks at `rate`.
+
+    `progress` is the completed fraction of the training stage. The learning rate rises over the first 2% of
+    the stage, and falls to a twentieth of `rate` over the last 60%.
+    """
     optimizer.param_groups[0]["lr"] = rate * min(0.05 + 50 * progress, 1, 0.05 + (1 - progress) / 0.63)
     optimizer.step()
     optimizer.zero_grad()
@@ -109,7 +136,10 @@ def _normal(count: int, rng: np.random.Generator) -> Tensor:
 
 
 def _estimate_errors(estimates: Tensor, values: Floats) -> Tensor:
-    """Return the loss (N, 10) of each of the probe's estimates, which is 0 where the value is unknown."""
+    """Return the loss (N, 10) between the estimated face attributes and the true `values`.
+
+    The loss is 0 where the true value is unknown (NaN).
+    """
     known, filled = torch.from_numpy(~np.isnan(values)), np.nan_to_num(values)
     errors = functional.smooth_l1_loss(
         estimates, torch.from_numpy(scaled(filled)), reduction="none", beta=0.5
@@ -126,19 +156,27 @@ def _feature_distance(fake: list[Tensor], real: list[Tensor]) -> Tensor:
 
 
 def _grid_pattern(faces: Tensor) -> Tensor:
-    """Measure the checkerboard that enlarging leaves: the roughness of the mean of neighbouring tiles of 6 x 6 pixels."""
+    """Return a loss that measures the checkerboard artefacts of enlarging.
+
+    Neighbouring tiles of 6 x 6 pixels are averaged, which blurs real detail but keeps a repeating pattern.
+    The loss is the roughness of the averaged tiles.
+    """
     tiles = functional.pixel_shuffle(functional.avg_pool2d(functional.pixel_unshuffle(faces, 6), 4), 6)
     tiles = tiles.reshape(*tiles.shape[:2], -1, 6, tiles.shape[3] // 6, 6)
     return tiles.diff(n=2, dim=3).abs().mean() + tiles.diff(n=2, dim=5).abs().mean()
 
 
 def _as_seen(faces: Tensor, skin: Tensor) -> Tensor:
-    """Convert relative colours to the probe's input, at one exposure for all faces so that dark ones count as much."""
+    """Convert faces whose colours are relative to their `skin` colour to ordinary images in about [-1, 1].
+
+    That is the probe's input format. All faces get the same brightness, so dark ones weigh as much in the
+    loss.
+    """
     return ((faces + 1) * (150 * skin / skin.mean(dim=1, keepdim=True)) - SKIN_OFFSET) / 127.5 - 1
 
 
 class ProbeTrainer:
-    """Teaches the probe to estimate the steering values."""
+    """Trains the probe, the network that estimates a face's pose, skin colour, age and similar attributes."""
 
     def __init__(self) -> None:
         self.probe = Probe()
@@ -155,7 +193,11 @@ class ProbeTrainer:
 
 
 class PainterTrainer:
-    """Teaches the painter to rebuild real faces from their codes, as judged by pixels, edges and a finished probe."""
+    """Trains the painter, the network that draws faces, as the decoder of a variational autoencoder.
+
+    A reconstruction is compared with the real face by its pixels, its edges and its features in `probe`, the
+    already trained network that estimates face attributes.
+    """
 
     def __init__(self, probe: Probe) -> None:
         self._probe = probe
@@ -168,7 +210,7 @@ class PainterTrainer:
         }
 
     def encode(self, batch: FaceBatch) -> tuple[Tensor, Tensor]:
-        """Return the mean and the log variance of the faces' codes."""
+        """Encode the batch's real faces, and return the mean and log variance of each face's latent vector."""
         return cast("tuple[Tensor, Tensor]", self._encoder(batch.real * _FADE, batch.conditions))
 
     def step(
@@ -196,7 +238,10 @@ class PainterTrainer:
 
 
 class EnlargerTrainer:
-    """Teaches the enlarger to make sharp faces that fool a critic, and goes on training a copy of the painter with it."""
+    """Trains the enlarger, the network that makes painted faces larger and sharper, against a GAN discriminator.
+
+    A copy of the painter, which draws the small faces, is trained further along with it.
+    """
 
     def __init__(self, painting: PainterTrainer, probe: Probe) -> None:
         self._painting, self._probe = painting, probe
@@ -214,7 +259,11 @@ class EnlargerTrainer:
         }
 
     def networks(self, *, has_started: bool) -> tuple[Painter, Enlarger]:
-        """Return the painter and the enlarger to export, with the average of their recent weights."""
+        """Return the two networks to export, each with a moving average of its recent weights.
+
+        `has_started` says whether this last training stage has begun. If not, the previous stage's painter is
+        returned.
+        """
         painter, enlarger = cast("tuple[Painter, Enlarger]", self._average.module)
         return painter if has_started else self._painting.painter, enlarger
 

@@ -52,14 +52,16 @@ class ImageStore:
         self._has_buckets = not BUCKETS.isdisjoint(names)
 
     def path(self, name: bytes) -> str:
-        """Return the path of the object with this SHA-256."""
+        """Return the path at which the image file with the SHA-256 `name` is stored."""
         if len(name) != HASH_BYTES:
             raise ImageStoreError(f"an object name must have {HASH_BYTES} bytes, not {len(name)}")
         text = name.hex()
         return f"{self._root}/{text[:2]}/{text}"
 
     def check(self) -> None:
-        """Check that the store's bucket exists. A missing one is not created, because its name may be mistyped.
+        """If the images are kept in a cloud bucket such as S3, check that the bucket exists.
+
+        A missing bucket is not created, because its name may be mistyped.
 
         Raises:
             StoreError: the bucket does not exist or cannot be reached.
@@ -114,7 +116,7 @@ class ImageStore:
             raise
 
     def _put_file(self, final: str, data: bytes) -> None:
-        """Write to a temporary name and rename, so that a crash leaves no partial object."""
+        """Write `data` to a temporary file and rename it to `final`, so that a crash leaves no partial file."""
         self._files.makedirs(final.rsplit("/", 1)[0], exist_ok=True)
         temporary = _temporary_name(final)
         try:
@@ -126,10 +128,10 @@ class ImageStore:
             raise
 
     def get(self, name: bytes) -> bytes:
-        """Read an object and verify it.
+        """Return the image file with the SHA-256 `name`, after checking that its bytes match that hash.
 
         Raises:
-            StoreError: it is not there (`message` says *not available*) or its bytes were altered.
+            StoreError: the file is missing (the message says "not available"), or its bytes were altered.
         """
         path = self.path(name)
         try:
@@ -145,7 +147,7 @@ class ImageStore:
 
 
 def _write_local(final: str, data: bytes) -> None:
-    """Write an object atomically to the local disk. This takes half the time of going through fsspec."""
+    """Write `data` atomically to the local path `final`. This takes half as long as writing through fsspec."""
     try:
         write_file(final, data, durability=Durability.NONE)
     except FileNotFoundError:  # the first object of its folder

@@ -1,7 +1,9 @@
-"""Compute a batch on the workers of a Ray cluster (extra `ray`), with the same bytes as in a single process.
+"""Generate a batch of images on a Ray cluster, with the same result as in a single process.
 
-Ray Data spreads the micro-batches over actors, each with a generator and a filter of its own, and gives the work of an actor
-that died to another one. Real faces never enter Ray's object store: each actor builds its filter from the data set itself.
+This needs the pip extra `ray`. Ray Data hands small groups of images (micro-batches) to its workers, and
+reassigns the work of a worker that died. Each worker has its own generator, and its own filter that rejects
+lookalikes of training faces. The worker builds that filter from the data set itself, so real faces never
+enter Ray's object store.
 """
 
 from __future__ import annotations
@@ -51,7 +53,7 @@ class RayWork:
 
 
 class RayEngine:
-    """An `Engine` that runs on Ray workers. Use it inside the `connected` context."""
+    """Renders, filters and encodes images on Ray workers. Use it inside `with connected(...)`."""
 
     def __init__(self, work: RayWork, *, workers: int) -> None:
         self._work = work
@@ -106,7 +108,7 @@ class RayEngine:
 
 
 class _RenderingWorker:
-    """A Ray actor that loads the generator once, then renders and filters many micro-batches."""
+    """A Ray worker that loads the generator once, then renders and filters many small groups of images."""
 
     def __init__(self, work: RayWork) -> None:
         torch.set_num_threads(1)
@@ -125,7 +127,8 @@ class _RenderingWorker:
     def __call__(self, rows: Rows) -> Rows:
         """Render the small groups of faces (micro-batches) whose numbers are in `rows["block"]`.
 
-        Return those numbers, the images, and whether the release filter accepts each image.
+        Return those numbers, the images, and whether each image passed the filter that rejects lookalikes of
+        training faces.
         """
         images = np.stack([self._renderer.render_micro_batch(int(block)) for block in rows["block"]])
         accepted = np.stack([apply_release_filter(self._filter, part) for part in images])
@@ -143,7 +146,9 @@ def _encode_part(work: RayWork, part: dict[str, Any]) -> EncodedImages:
 
 @contextmanager
 def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
-    """Connect to the Ray cluster at `address`, or run a local one with `workers` processes until the block ends.
+    """Provide a Ray cluster for the duration of a `with` statement.
+
+    Connect to the cluster at `address`. Without an address, start a local one with `workers` processes.
 
     Raises:
         MissingPackageError: Ray is not installed.

@@ -1,7 +1,7 @@
-"""Save and load an expression classifier as one safetensors file that includes its configuration.
+"""Save and load a facial expression classifier as one safetensors file that includes its configuration.
 
-Weights are stored with reduced precision (`quantization`). Scores are measured after reading the file back, so
-they apply to the stored weights.
+Weights are stored with reduced precision (see the module `quantization`). A classifier's accuracy is measured
+after reading the file back, so it applies to the stored weights.
 """
 
 from __future__ import annotations
@@ -43,9 +43,11 @@ class LoadedClassifier:
     def require_data(self, digest: str, *, of: str) -> None:
         """Check that this classifier was trained on the data set with the hash `digest`, or raise `ConfigError`.
 
-        Classifiers that are combined or trained further must share one data set: a classifier's file records
-        only one, from which `evaluate` recognises the validation images. `of` names the other run or
-        classifier in the error message.
+        Classifiers that are combined or trained further must share one data set. The reason is that a
+        classifier's file can record only one, and evaluation needs that record to recognise the validation
+        images.
+
+        `of` names the run or classifier that `digest` belongs to, for the error message.
         """
         if self.training_digest != digest:
             raise ConfigError(f"{self.path} was trained on other data than {of}")

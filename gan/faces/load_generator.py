@@ -35,7 +35,7 @@ def open_generator(checkpoint: Path | None) -> tuple[LoadedGenerator, tuple[Stag
 
 
 def earlier_generator(digest: bytes) -> LoadedGenerator | None:
-    """Return the generator with this SHA-256, if an earlier release embedded it."""
+    """Load an earlier release's built-in generator by its SHA-256. Return None if none has that hash."""
     path = EARLIER / f"{digest.hex()}.safetensors"
     return load_generator(path) if path.is_file() else None
 

@@ -1,6 +1,7 @@
 """Draw grids of faces as PNG: training samples, and contact sheets with a caption under each face.
 
-The captioned sheet follows figure 10 of the PPSA-GAN paper (Ul Ghani et al. 2024).
+The captioned sheet follows figure 10 of the PPSA-GAN paper that this project implements (Ul Ghani et al.
+2024).
 """
 
 from __future__ import annotations
@@ -39,7 +40,9 @@ class RegisteredFace:
 def contact_sheet(
     faces: Sequence[RegisteredFace], *, columns: int = DEFAULT_COLUMNS, title: str = ""
 ) -> bytes:
-    """Return a PNG of faces in rows, each with its block height and short hash below.
+    """Return a PNG with a grid of registered faces.
+
+    Each caption has the height of the block that registered the face, and the first digits of its pixel hash.
 
     Raises:
         ConfigError: no faces, or no columns.

@@ -101,8 +101,9 @@ def evaluate_discriminator(
 ) -> DiscriminatorMetrics:
     """Compute the confusion matrix and ROC curve from the discriminator's scores of real and generated faces.
 
-    By default, a score above 0 counts as real. With a `relativistic` loss, half of the images set the
-    threshold and the matrix counts the other half. The ROC curve and its area always use all images.
+    By default, a score above 0 counts as real. A discriminator trained with a `relativistic` loss has no such
+    fixed threshold. Half of the images are then used to choose one, and the confusion matrix is computed on
+    the other half. The ROC curve and its area always use all images.
     """
     from sklearn.metrics import roc_auc_score, roc_curve
 

@@ -1,7 +1,7 @@
 """The pretrained networks whose features the metrics use. Results of different networks are not comparable.
 
-The canonical Inception weights are taken from a path or from torch's cache and never downloaded. Only with them is a
-distance called FID.
+A Fréchet distance is called FID only if it was measured with the standard Inception-v3 weights. Those weights
+are read from a given path or from torch's cache, and are never downloaded.
 """
 
 from __future__ import annotations
@@ -48,9 +48,9 @@ DLIB_FILE = face_embedding.FILE
 DLIB_SIDE = face_embedding.SIDE
 DLIB_RESIZER = "pillow-bicubic-150"
 DLIB_BATCH = 8
-"""Number of images per forward pass in dlib's network, ResNet-18 and DINOv2.
+"""Number of images per forward pass for three networks: dlib's face recognition, ResNet-18 and DINOv2.
 
-The name mentions only dlib, and is kept for compatibility.
+The constant's name mentions only dlib, and is kept for compatibility.
 """
 
 Floats = NDArray[np.float64]
@@ -107,7 +107,7 @@ def open_network(
 
 
 class EfficientNetLite0:
-    """EfficientNet-Lite0 trained on ImageNet, with 1280 features. Its weights are installed from PyPI."""
+    """Computes 1280 features per image with EfficientNet-Lite0, whose ImageNet weights are installed from PyPI."""
 
     name = "efficientnet_lite0"
     canonical = False
@@ -118,7 +118,7 @@ class EfficientNetLite0:
         self.weights_sha256 = self._extractor.weights_sha256
 
     def features(self, images: Pixels, on_images: OnImages = lambda _: None) -> Features:
-        """Return the pooled features (N, 1280)."""
+        """Return a vector of 1280 features for each image."""
         return Features(pooled=extract_features(self._extractor, images, on_images=on_images))
 
 
@@ -173,7 +173,7 @@ class DlibFace:
 
 
 class ResNet18:
-    """ResNet-18 trained on ImageNet, with 512 features.
+    """Computes 512 features per image with ResNet-18, pretrained on ImageNet.
 
     No training preset uses this network, so it is an independent judge of a generator.
 
@@ -197,12 +197,12 @@ class ResNet18:
         self._module.eval().to(memory_format=torch.channels_last)
 
     def features(self, images: Pixels, on_images: OnImages = lambda _: None) -> Features:
-        """Return the pooled features (N, 512)."""
+        """Return a vector of 512 features for each image."""
         return _enlarged_features(self._module, images, INPUT_SIDE, on_images)
 
 
 class Dinov2Small:
-    """The self-supervised vision transformer DINOv2-small, with 384 features.
+    """Computes 384 features per image with DINOv2-small, a self-supervised vision transformer.
 
     Training never uses this network, so it is an independent judge of a generator.
 

@@ -27,10 +27,10 @@ Small samples inflate the distance by more than the differences that one wants t
 KID_SUBSETS = 100
 KID_SUBSET_MAX = 1_000
 KID_LEAST_APART = 2
-"""The kernel Inception distance (KID) is averaged over random subsets of two sets of images.
+"""Limits the size of the random subsets over which the kernel Inception distance (KID) is averaged.
 
-A subset has at most the size of the smaller set divided by this number. Otherwise all subsets would be the
-same.
+KID compares two sets of images. A subset is at most the size of the smaller set divided by this number.
+Without that limit, every subset could be the whole set.
 """
 INCEPTION_SPLITS = 10
 NEIGHBOURS = 5
@@ -51,7 +51,7 @@ class Sample:
 
     @property
     def label(self) -> str:
-        """The set's name and size, such as `generated (5000)`."""
+        """The name and size of this set of images, such as `generated (5000)`."""
         return f"{self.name} ({len(self.features.pooled)})"
 
 

@@ -19,7 +19,10 @@ SEED_TEXT_TAG = "facechain/seed-text/v1"
 
 
 def latent_batch(seed: bytes, indices: Sequence[int], dimension: int) -> NDArray[np.float32]:
-    """Return the float32 latent vectors (len(indices), dimension), bit for bit as the protocol defines them.
+    """Derive from `seed` the generator's input vector for each image number in `indices`.
+
+    The result is float32 with the shape (len(indices), dimension). It matches the reference implementation,
+    `consensus.latent_vectors`, bit for bit.
 
     Raises:
         ValueError: the seed is not 32 bytes, or an index or the dimension is out of range.

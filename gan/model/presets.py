@@ -1,4 +1,8 @@
-"""The named training configurations, and the list of ways in which `ppsa-paper` has to deviate from the paper."""
+"""The presets: named configurations for training a generator.
+
+The preset `ppsa-paper` follows the PPSA-GAN paper that this project implements. This module also lists where
+that preset has to deviate from the paper.
+"""
 
 from __future__ import annotations
 
@@ -63,12 +67,14 @@ PPSA_PLUS = TrainingConfig(
     bf16=True,
     seed=0,
 )
-"""A preset for training on a CPU. Its penalty weight and discriminator width were chosen by experiment.
+"""A preset for training on a CPU. Its gradient penalty and discriminator width were chosen by experiment.
 
-The gradient penalty's weight falls from 0.1 to 0.01 during training. When it fell from 0.5 to 0.1 instead,
-real and fake scores hardly differed. The Fréchet distance `fd_efficientnet_lite0` was then 150 instead of 124
-after 49,920 training images. (It was measured on 1,000 faces; real faces score 13.) The wide discriminator
-makes training a fifth slower than one of 64, 128 and 256 channels.
+The gradient penalty's weight falls from 0.1 to 0.01 during training. With a weight that fell from 0.5 to 0.1,
+the discriminator scored real and fake faces almost alike, and the faces were worse. After 49,920 training
+images, their Fréchet distance (`fd_efficientnet_lite0`, on 1,000 faces) was 150 instead of 124. Real faces
+score 13.
+
+This preset's wide discriminator makes training a fifth slower than one with 64, 128 and 256 channels.
 """
 
 PPSA_PERCEPTUAL = replace(
@@ -110,8 +116,8 @@ PPSA_MATCHING = replace(
 """A preset that fine-tunes a generator by moment matching, once adversarial training no longer improves it.
 
 The generator learns to reproduce the mean and covariance of real faces' features in pretrained networks. The
-features come from several layers. In an experiment with only the last layer and 128-pixel input, faces
-improved only as measured by the network used for training.
+features come from several layers. An experiment used only the last layer, with 128-pixel input. Its faces
+scored better in the network that they were trained against, but in no other.
 """
 
 PPSA_ADAPT = replace(
@@ -127,8 +133,9 @@ PPSA_ADAPT = replace(
 )
 """A preset that adapts a public generator to other faces, optionally with differential privacy.
 
-It matches only network features. Experiments that also matched pixel statistics, at two and eight times this
-learning rate, destroyed the faces.
+The generator learns to reproduce statistics of the faces' features in pretrained networks, but not statistics
+of their pixels. Experiments that included pixel statistics, at two and eight times this learning rate,
+destroyed the faces.
 """
 
 R3_ATTN_32 = TrainingConfig(
@@ -221,7 +228,10 @@ PAPER_DEVIATIONS = (
 
 
 def deviations(preset: str) -> tuple[str, ...]:
-    """Return the ways in which `preset` deviates from the paper. Only `ppsa-paper` has such a list."""
+    """Return the ways in which `preset` deviates from the PPSA-GAN paper that this project implements.
+
+    The result is empty for every preset except `ppsa-paper`, the one that aims to follow the paper.
+    """
     return PAPER_DEVIATIONS if preset == PPSA_PAPER.preset else ()
 
 

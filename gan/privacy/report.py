@@ -76,7 +76,7 @@ class ReportOptions:
 
     generated: int = DEFAULT_GENERATED
     probes: int = DEFAULT_PROBES
-    """Number of training images, and of held-out images, on which the attacks are run."""
+    """Number of training images, and also of held-out images, that membership inference attacks try to tell apart."""
     false_match_rate: float = DEFAULT_FALSE_MATCH_RATE
     verifier: bool = True
     """Whether to run face recognition on generated faces. This needs an embedding of every training face."""
@@ -84,7 +84,10 @@ class ReportOptions:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PrivacyReport:
-    """The results of a privacy report. Only the image at `sheet` shows real faces; the rest is aggregates."""
+    """The results of a privacy report.
+
+    They are all aggregate statistics, except for the image that `sheet` points to, which shows real faces.
+    """
 
     guarantee: Mapping[str, str]
     attacks: tuple[Attack, ...]
@@ -111,9 +114,10 @@ class PrivacyReport:
 
     @property
     def bounds(self) -> Mapping[float, float]:
-        """The best that any membership attack can do under the run's differential privacy guarantee, if it has one.
+        """Upper bounds on how well any attack can tell whether a face was in the training data.
 
-        Maps each false positive rate to the highest possible true positive rate.
+        They follow from the run's differential privacy guarantee, if it has one. Each false positive rate is
+        mapped to the highest possible true positive rate.
         """
         return _bounds(self.guarantee)
 
@@ -133,10 +137,12 @@ class PrivacyReport:
 
 
 def data_of_run(folder: Path) -> dict[str, str]:
-    """Return a run's description of its data set, with at least `digest`, `heldout_share` and `resolution`.
+    """Describe the data set of the training run in `folder`.
+
+    The result has at least the keys `digest`, `heldout_share` and `resolution`.
 
     Raises:
-        PrivacyError: the folder has neither a `dataset.json` nor a dataset stage record.
+        PrivacyError: the folder has neither a `dataset.json` nor a provenance record for its data set.
     """
     path = folder / DATASET_FILE
     known = read_document(path)
@@ -154,11 +160,12 @@ def data_of_run(folder: Path) -> dict[str, str]:
 def report_on(
     folder: Path, faces: FaceSet, *, device: Device, options: ReportOptions, on_step: Step = lambda _: None
 ) -> PrivacyReport:
-    """Run membership attacks and other privacy measurements on the generator in the run folder `folder`.
+    """Measure what the generator in the run folder `folder` reveals about its training faces.
+
+    The measurements include membership inference attacks, which try to tell whether a face was trained on.
 
     Raises:
-        PrivacyError: `faces` is not the data set that it was trained on, or has too few people for the
-            attacks.
+        PrivacyError: `faces` is not the generator's data set, or has too few people for the attacks.
     """
     about = data_of_run(folder)
     _check_split(folder, about, faces)

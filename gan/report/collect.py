@@ -44,16 +44,16 @@ class Sources:
     receipt: Path | None = None
     """A file with the output of `submit --json` or `produce --json` for `batch`."""
     ablation: Path | None = None
-    """The folder that `facechain ablation --out` wrote."""
+    """The folder with the results of an ablation study, as written by `facechain ablation --out`."""
     real: Pixels | None = None
-    """Held-out faces (N, H, W, 3), if the operator asked to show real faces in the report."""
+    """Real faces (N, H, W, 3) that were left out of training. None unless the user asked to show real faces."""
     mined: MinedBlocks | None = None
     watts: float = 100.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReportImage:
-    """A captioned PNG image that is embedded in the report."""
+    """A PNG image and its caption, for embedding in the report's page."""
 
     caption: str
     data: str
@@ -90,12 +90,12 @@ class ReportData:
     anchored: Mapping[str, Mapping[str, Any]]
     """Where each submitted provenance record is on the chain: its statement id, confirmation level and block height.
 
-    The keys come from `same_generator_checks.identity`.
+    Each record is keyed by the string that `same_generator_checks.identity` returns for it.
     """
     parts: tuple[SubmittedPart, ...]
-    """The statements that registered the batch's images, as listed in the submission receipt."""
+    """The statements that registered the batch's images. A large batch is submitted as several statements."""
     trail: tuple[tuple[str, str], ...]
-    """The provenance of the batch's first image, as table rows."""
+    """A table that shows where the batch's first image came from, as rows of two cells."""
     pictures: Mapping[str, ReportImage]
     missing: tuple[str, ...]
 
@@ -104,7 +104,10 @@ class ReportData:
         return next((record for record in reversed(self.stages) if record.stage_type is kind), None)
 
     def place(self, record: StageRecord) -> Mapping[str, Any] | None:
-        """Return a provenance record's statement id and block height from the submission receipt, or None if absent."""
+        """Return where a provenance record is on the chain: its statement id and block height.
+
+        Return None if the receipt from submitting the batch does not list the record.
+        """
         return self.anchored.get(identity(record))
 
     @property
@@ -239,7 +242,10 @@ def _receipt(
 
 
 def _extract_receipt(document: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Extract the receipt from the JSON output of `submit` or `produce`. Raise ValueError if there are several."""
+    """Return the receipt, which says how a batch was registered, from the JSON that `submit` or `produce` printed.
+
+    Raise ValueError if the JSON lists the receipts of several batches.
+    """
     if "receipts" in document:
         (receipt,) = document["receipts"]
         return dict(receipt)

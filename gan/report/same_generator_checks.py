@@ -1,4 +1,6 @@
-"""Check that the evaluation, batch and receipt in a report all belong to the run's generator.
+"""Check that all inputs of a report belong to the generator of the same training run.
+
+Those inputs are an evaluation, a batch of images, and the receipt from registering that batch on the chain.
 
 A generator is identified by the SHA-256 of its file, which its training record and every evaluation contain.
 A large batch is submitted in several parts. The receipt's field `group`, a hash of the parts' Merkle roots,
@@ -23,7 +25,10 @@ from ..model.checkpoints import GENERATOR_FILE
 from ..provenance_records import STAGE_FILE, StageRecord
 
 MEASURED_VERDICTS: Final = ("accuracy", "precision", "recall", "auc")
-"""The discriminator metrics that must have a confidence interval. Earlier releases wrote them without one."""
+"""The discriminator metrics for which an evaluation must give a confidence interval.
+
+Evaluations written by earlier releases lack the intervals.
+"""
 
 
 def generator_hash(run: Path) -> str:
@@ -76,7 +81,7 @@ def check_batch(folder: Path, stages: Sequence[StageRecord], *, generator: str) 
 
 
 def check_receipt(receipt: Path, told: Mapping[str, Any], records: Records) -> None:
-    """Check that a submission receipt was issued for the batch with these image records.
+    """Check that a receipt, the output of submitting a batch, belongs to the batch with the image hashes `records`.
 
     `receipt` is the receipt's path, and `told` is its parsed JSON.
 

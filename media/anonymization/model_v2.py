@@ -1,7 +1,8 @@
-"""Runs model folders of format 2, which `facechain train-anonymizer` writes.
+"""Runs a face anonymizer model in the current file format (2), which `facechain train-anonymizer` writes.
 
-The face is drawn from the steering values and random numbers alone. Only the last layers, which fit it into its
-surroundings, see pixels of the photograph. `model/MODEL_CARD.md` describes the networks.
+A new face is drawn only from random numbers and ten attributes of the real face, such as pose and skin
+colour. Only the last layers, which fit the face into its surroundings, see pixels of the photograph.
+`model/MODEL_CARD.md` describes the networks.
 """
 
 from __future__ import annotations
@@ -39,13 +40,16 @@ from .skin_tone import measure_tone
 FORMAT_FILE: Final = "model.json"
 FORMAT: Final = "facechain-anonymizer-2"
 CODE: Final = 64
-"""Random numbers that choose the new face."""
+"""Length of the random latent vector from which a new face is drawn."""
 _LIMITS: Final = np.array([2.8, 1.2, 1.2, 1.7, 1.7, 1.7, 1, 1, 1, 3], dtype=np.float32)
-"""The largest scaled steering values that the network is given. It met few faces beyond them, and paints those harshly."""
+"""Each of the ten scaled face attributes is clipped to this magnitude before the network gets it.
+
+The training data had few faces beyond these limits, so the network draws such faces harshly.
+"""
 
 
 class ModelV2:
-    """A `PaintingModel` of format 2."""
+    """A face anonymizer model in the current file format (2). It implements `painter.PaintingModel`."""
 
     FILES: Final = (PROBE_FILE, PAINTER_FILE, FORMAT_FILE)
     mask = PADDED_MASK

@@ -1,7 +1,9 @@
-"""Paints synthetic faces into aligned crops, with OpenCV and without torch.
+"""Paints synthetic faces into crops (aligned squares cut from photographs), with OpenCV and without torch.
 
-The real face reaches the painting network only through the rounded steering values of `describe`, and in blind mode not
-at all. `model_v2` runs the current model format, and `model_v1` the one of commit 4f1e3ac.
+The painting network never sees the real face. It gets only ten rounded "steering values", such as pose and
+skin colour, which `describe` estimates. In blind mode, even those are guessed from the face's surroundings.
+
+`model_v2` runs models in the current file format, and `model_v1` those in the format of commit 4f1e3ac.
 """
 
 from __future__ import annotations
@@ -27,34 +29,43 @@ SHIPPED_MODEL: Final = Path(__file__).with_name("model")
 
 
 class PaintingModel(Protocol):
-    """The networks of a model folder. Each method works on one face."""
+    """The interface of a loaded anonymizer model, whatever its file format. Each method works on one face."""
 
     @property
     def mask(self) -> NDArray[np.bool_]:
-        """The pixels of a padded crop that the model replaces."""
+        """True for the pixels that the model replaces, in a face crop with its padding (see `face_crop.padded`)."""
         ...
 
     @property
     def paints_profiles(self) -> bool: ...
 
     def describe(self, crop: Crops, *, blind: bool) -> Floats:
-        """Return the rounded steering values of a crop; if `blind`, without reading the pixels of the mask."""
+        """Estimate a face's ten attributes, such as pose and skin colour, and return them rounded.
+
+        With `blind`, they are guessed from the face's surroundings, without reading the face itself.
+        """
         ...
 
     def paint(self, surroundings: Crops, values: Floats, rng: np.random.Generator) -> Crops:
-        """Return a padded crop with a random face, enlarged to the size at which the model paints."""
+        """Paint a random face with the attributes `values` into `surroundings`, a padded crop without its face.
+
+        The result is enlarged to the resolution at which the model paints.
+        """
         ...
 
     def backdrop(self, values: Floats, rng: np.random.Generator) -> Crops:
-        """Return a synthetic crop with hair and background for a face with these steering values."""
+        """Return a synthetic image of hair and background, to surround a face with the attributes `values`."""
         ...
 
 
 class FacePainter:
-    """Replaces faces in aligned crops of 64 x 64 pixels, with the model in a folder or else the built-in one.
+    """Replaces the faces in aligned crops of 64 x 64 pixels with synthetic ones.
 
-    Several threads may share it. Every method that takes `rng` uses fresh system entropy without one. Never seed it from
-    an image: anyone with a candidate for the original could then repeat the result.
+    It uses the model in `folder`, or the built-in model if that is None. Several threads may share one
+    instance.
+
+    A method that is given no `rng` uses fresh randomness from the system. Never seed `rng` from an image:
+    anyone with a candidate for the original could then repeat the result.
 
     Raises:
         ConfigError: a file of the model is missing or damaged.
@@ -65,7 +76,7 @@ class FacePainter:
         kind = ModelV2 if (folder / FORMAT_FILE).exists() else ModelV1
         files = [read_model_file(folder / name) for name in kind.FILES]
         self.digest = hashlib.sha256(b"".join(files)).hexdigest()
-        """SHA-256 of the model's three files, joined in the order of the model card."""
+        """SHA-256 of the model's three files, concatenated in the order that `model/MODEL_CARD.md` gives."""
         try:
             self.model: PaintingModel = kind(*files)
             """The loaded networks. They are internal, and may change without notice."""
@@ -74,17 +85,27 @@ class FacePainter:
             raise ConfigError(message, hint=MODEL_HINT) from error
 
     def replace(self, crops: Crops, *, blind: bool = False, rng: np.random.Generator | None = None) -> Crops:
-        """Return the crops with a synthetic face inside the mask and their own pixels outside it."""
+        """Return the crops with each face replaced by a synthetic one. Pixels outside the face are unchanged.
+
+        With `blind`, the new face's attributes are guessed from the surroundings instead of from the real
+        face.
+        """
         return self.paint(crops, self.describe(crops, blind=blind), rng=rng)
 
     def describe(self, crops: Crops, *, blind: bool = False) -> Floats:
-        """Return the rounded steering values (N, 10); `blind` guesses them from the pixels outside the mask."""
+        """Estimate each face's ten attributes, such as pose and skin colour, and return them rounded (N, 10).
+
+        With `blind`, they are guessed from the face's surroundings, without reading the face itself.
+        """
         _check_crops(crops)
         values = [self.model.describe(crop, blind=blind) for crop in crops]
         return np.array(values, dtype=np.float32).reshape(-1, len(VALUES))
 
     def paint(self, crops: Crops, values: Floats, *, rng: np.random.Generator | None = None) -> Crops:
-        """Return the crops with random faces that have the given steering values. Pixels inside the mask are not read."""
+        """Return the crops with each face replaced by a random one that has the attributes in `values`.
+
+        `values` has the form that `describe` returns. The pixels that get replaced are never read.
+        """
         _check_crops(crops)
         _check_values(values, len(crops))
         painted, inside, rng = crops.copy(), self.model.mask[CROP], np.random.default_rng(rng)
@@ -94,7 +115,10 @@ class FacePainter:
         return painted
 
     def synthesize(self, values: Floats, *, rng: np.random.Generator | None = None) -> Crops:
-        """Return wholly synthetic crops with the given steering values, which may be means over several people."""
+        """Return crops in which both face and background are synthetic, one for each row of `values`.
+
+        A row has a face's attributes, as `describe` returns them. It may be the mean over several people.
+        """
         _check_values(values, len(values))
         rng = np.random.default_rng(rng)
         crops = np.array([self.model.backdrop(row, rng) for row in values], dtype=np.uint8)
@@ -103,7 +127,7 @@ class FacePainter:
 
 @cache
 def shipped_painter() -> FacePainter:
-    """Return the shared painter with the built-in model."""
+    """Return a `FacePainter` with the built-in model. It is loaded once, and all callers get the same object."""
     return FacePainter()
 
 

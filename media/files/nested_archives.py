@@ -43,9 +43,9 @@ def open_container(
 ) -> Iterator[Source]:
     """Open a folder or zip archive for reading, with any zip archives inside it shown as subfolders.
 
-    Raise `error` if it cannot be read, or exceeds the limits that guard against zip bombs. With
-    `keep_broken`, a damaged inner archive does not fail the call: it is listed as a file, and reading that
-    file raises the error.
+    An exception of the class `error` is raised if `path` cannot be read, or exceeds the limits that guard
+    against zip bombs. With `keep_broken`, a damaged inner archive is listed as a file instead, and only
+    reading that file raises the exception.
 
     `skip` is a subfolder to leave out. `follow_links` allows symbolic links to files.
     """
@@ -104,7 +104,7 @@ class _ArchiveOpener:
         self._lock = threading.Lock()
 
     def open_root(self) -> ZipSource:
-        """Open the root path as a zip archive."""
+        """Open the outermost zip archive, the one at the path that this object was created with."""
         try:
             return self._open_outer(self._root, self._stack.enter_context(self._root.open("rb")))
         except OSError as cause:
@@ -113,7 +113,10 @@ class _ArchiveOpener:
             raise self._refusal(str(self._root), cause) from cause
 
     def expand(self, source: FolderSource | ZipSource, depth: int = 0) -> Source:
-        """Return a source in which nested archives appear as folders, or `source` itself if it has none."""
+        """Return a view of the folder or archive `source` in which the zip files inside it appear as subfolders.
+
+        If it contains no zip files, return `source` itself.
+        """
         opened = {name: self._expand_member(source, name, depth) for name in self._archives_in(source, depth)}
         if not opened:
             return source
@@ -263,7 +266,7 @@ class _FileRegion:
 
 
 class NestedSource:
-    """A `Source` that lists the members of its zip archives as if each archive were a folder."""
+    """A view of a folder or archive in which each zip file inside it appears as a subfolder."""
 
     def __init__(self, outer: Source, found: Mapping[str, Source | FileRejected]) -> None:
         self._broken = {name: each for name, each in found.items() if isinstance(each, FileRejected)}

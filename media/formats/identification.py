@@ -96,7 +96,7 @@ def format_of(data: bytes) -> Format | None:
 
 
 def describe_bytes(data: bytes) -> str:
-    """Describe a file that is not an image for an error message, for example as "a PDF file"."""
+    """Say what a non-image file seems to be, such as "a PDF file". The phrase is meant for error messages."""
     known = {b"PK\x03\x04": "a zip archive", b"%PDF": "a PDF file", b"\x1f\x8b": "a gzip archive"}
     for prefix, name in known.items():
         if data.startswith(prefix):

@@ -60,14 +60,17 @@ class Origin:
     generator: bytes | None = None
     """The SHA-256 of the model's file."""
     model: Model | None = None
-    """The model's name and version. If `model.weights` is set, that hash is written instead of `generator`."""
+    """The model's name and version, and optionally the hash of its weights.
+
+    If that hash is set, the manifest uses it instead of the hash in the field `generator`.
+    """
     has_replaced_faces: bool = False
     """True for a photograph that was anonymised by replacing its faces with generated ones.
 
     Its manifest omits perceptual hashes, because the original photograph would match them.
     """
     stand_ins: str | None = None
-    """The digest, in hex, of the set of generated portraits from which an anonymised photograph has new faces."""
+    """For a photograph whose faces were replaced with generated portraits: the hex digest of that set of portraits."""
 
 
 def describe_registration(
@@ -75,10 +78,11 @@ def describe_registration(
 ) -> dict[str, str]:
     """Return the entry that facechain adds to a C2PA manifest, so that the image can be looked up on the ledger.
 
-    `data` is the file before facechain adds anything to it, and `pixels` are the pixels that will be
-    registered. `hidden` holds extra fields: the code in the image's watermark, and the seed from which that
-    code was derived. All values in the result are hex, except for the model's name and version and the note
-    that faces were replaced.
+    `data` is the file before facechain adds anything to it. `pixels` are the pixels that will be registered.
+    `hidden` has further fields for the entry: the code in the image's watermark, and the seed of that code.
+
+    The values in the result are in hex. The exceptions are the model's name and version, and the note that
+    faces were replaced.
     """
     model = origin.model
     values = {

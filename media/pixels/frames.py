@@ -72,9 +72,10 @@ def decoding() -> Iterator[None]:
 
 
 def read_frames(data: bytes) -> Iterator[Frame]:
-    """Yield the frames of an image file, with the EXIF rotation applied unless the file is a PNG, WebP or GIF.
+    """Yield the frames of an image file, in the orientation in which their pixels are hashed.
 
-    Use each frame before requesting the next, which may overwrite it.
+    PNG, WebP and GIF frames stay as stored. Those of other formats are rotated as their EXIF asks. Use each
+    frame before requesting the next, which may overwrite it.
 
     Raises:
         ImageRejected: the file is not an image, is damaged, or exceeds a size limit. Limits are checked

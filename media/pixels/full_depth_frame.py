@@ -1,7 +1,7 @@
-"""Gives access to one frame of an image at full precision, including the alpha and 16 bits that Pillow may drop.
+"""Reads one frame of an image without losing its alpha channel or 16-bit precision, which Pillow may drop.
 
-Samples are uint8 or uint16 arrays of shape (height, width, 3 or 4), with alpha that is not premultiplied. A
-large frame is read in strips, so that no second copy of it is needed.
+"Samples" are the pixel values: uint8 or uint16 arrays of shape (height, width, 3 or 4), with alpha that is
+not premultiplied. A large frame is read in strips, so that no second copy of it is needed.
 """
 
 from __future__ import annotations

@@ -52,11 +52,14 @@ class Edit(Protocol):
         """Edit the next frame, and return an array of the same shape and type."""
 
     def survival(self, samples: Samples) -> Survival:
-        """Report how well the edit survived, given the first frame after encoding and decoding."""
+        """Report how well this edit survived lossy encoding. `samples` is the first frame, encoded and decoded."""
 
 
 def edited_frames(data: bytes, edit: Edit, turn: Transpose | None) -> Iterator[Samples]:
-    """Yield a file's edited frames in their stored orientation. `turn` is the rotation that makes them upright."""
+    """Apply `edit` to each frame of an image file, and yield the results.
+
+    `turn` is the rotation that makes a frame upright. Each frame is edited upright, and then rotated back.
+    """
     is_stored = format_of(data) in AS_STORED
     for frame in read_frames(data):
         yield as_stored(edit.apply((turned(frame, turn) if is_stored else frame).samples()), turn)

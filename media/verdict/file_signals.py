@@ -1,4 +1,7 @@
-"""Evaluates the two detection signals in the file itself: its C2PA manifest and its unsigned metadata."""
+"""Checks whether an image file's own metadata says that the image is AI-generated.
+
+There are two checks: one of the signed C2PA manifest, and one of the unsigned metadata.
+"""
 
 from __future__ import annotations
 

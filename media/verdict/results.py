@@ -19,7 +19,10 @@ if TYPE_CHECKING:
 
 
 class Signal(StrEnum):
-    """The five checks that detection combines. The values appear in the JSON output; `LOOK` is the visual match."""
+    """The five checks that together decide whether an image is AI-generated.
+
+    The values appear in the JSON output. `LOOK` is the search for a registered image that looks the same.
+    """
 
     MANIFEST = "signed manifest"
     FIELD = "metadata field"
@@ -45,9 +48,16 @@ class Finding(StrEnum):
     MARKED = "marked"
     """A registration, a watermark or the file's metadata states that this exact image is AI-generated."""
     ALTERED = "altered"
-    """The image is a copy of an AI-generated one or resembles one, or it no longer matches its signed C2PA manifest."""
+    """The image appears to be an altered version of another one.
+
+    Either it is a copy or lookalike of an AI-generated image, or it no longer matches its signed C2PA
+    manifest.
+    """
     UNVOUCHED = "unvouched"
-    """The image is registered, but the caller has nothing, such as a genesis file, to prove that the chain is genuine."""
+    """The image is registered, but on a chain that could not be shown to be genuine.
+
+    To show that, the caller needs something that it already trusts, such as the network's genesis file.
+    """
     OTHERWISE = "says-otherwise"
     """The file's metadata states an origin other than AI generation, such as a camera."""
     CANNOT_TELL = "cannot-tell"
@@ -91,9 +101,10 @@ _EXIT_CODES: Final = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SignalResult:
-    """The result of one detection check, such as the watermark check; `layer` says which.
+    """The result of one check of whether an image is AI-generated, such as the watermark check.
 
-    Its texts may quote the file or the chain, so escape them before display.
+    The field `layer` names the check. The texts may quote the file or the chain, so escape them before
+    display.
     """
 
     layer: Signal
@@ -105,12 +116,12 @@ class SignalResult:
     headline: str = ""
     """The sentence that sums up the verdict for the user, if this check turns out to be the deciding one."""
     note: str = ""
-    """A sentence for the verdict's notes, used if the result of another check decides the verdict."""
+    """A sentence about this check's result, shown as a note if a different check decides the overall verdict."""
     warning: str = ""
     """A warning, such as "This image was changed after ... signed it", to put before the verdict's summary sentence.
 
-    It is used only if the verdict is that the file states another origin, or that the checks were
-    inconclusive.
+    It is shown with only two verdicts: that the file's metadata claims a non-AI origin, such as a camera, and
+    that the checks were inconclusive.
     """
     confirmed: bool | None = None
     """Whether the checked image was confirmed to be a copy of a registered or signed original.
@@ -137,11 +148,11 @@ class VerdictRegistration:
     height: int
     is_public: bool
     result: Result
-    """The audit result of the registered image."""
+    """The outcome of verifying this registration, for example that it is valid or was withdrawn."""
 
     @classmethod
     def of(cls, provenance: Provenance, result: Result) -> Self:
-        """Create an instance from a registration's verified `provenance` and its audit `result`."""
+        """Summarise an image's registration from its verified `provenance` and the `result` of verifying it."""
         return cls(
             pixel_hash=provenance.record.pixel_hash,
             file_hash=provenance.record.file_hash,
@@ -191,11 +202,11 @@ class Detection:
     notes: tuple[str, ...] = ()
     """Further findings, one sentence each."""
     not_checked: tuple[str, ...] = ()
-    """The checks that could not be made, one sentence each."""
+    """One sentence for each check that could not be carried out."""
     registration: VerdictRegistration | None = None
     file: FileFacts | None = None
     lookup: Lookup | None = None
-    """The result of the registry search; None if no registry was searched."""
+    """The result of searching the registered images for this one; None if no search was made."""
 
     @property
     def match(self) -> Candidate | None:

@@ -1,4 +1,4 @@
-"""Monitors the node's S3 image bucket in the background, and resumes the work that an outage interrupted."""
+"""Monitors the S3 bucket that holds the node's images, and retries writes and deletions after an outage."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Deletes uploaded images whose batch never reached the chain or has left it, so that they do not fill the quota.
+"""Deletes uploaded images whose batch never reached the chain or has left it, to free the space for uploads.
 
 An upload may be the only copy, so deletion is cautious. Its age is measured by the tip's timestamp instead of
 the clock, and a node that is catching up deletes nothing. A file must be unregistered in two consecutive
@@ -30,7 +30,7 @@ PART_SECONDS: Final = DAY_SECONDS / PARTS
 
 
 async def sweep_uploads(context: ApiContext, objects: ObjectFolder) -> None:
-    """Check every upload once a day and delete the unregistered ones, until cancelled."""
+    """Run until cancelled, checking each uploaded image once a day and deleting those that no batch registers."""
     suspects: dict[int, set[bytes]] = {}
     for first in cycle(range(PARTS)):
         await asyncio.sleep(PART_SECONDS)

@@ -49,7 +49,7 @@ class CheckpointVotes:
         self._votes: dict[bytes, dict[BlockPlace, Statement]] = {}
         """Each administrator's votes, by the block voted for."""
         self._by_leaf: dict[bytes, Statement] = {}
-        """The same checkpoint votes by leaf hash (the hash by which peers request a statement), for fast look-ups."""
+        """All known checkpoint votes, keyed by their Merkle leaf hash, which is how peers request a statement."""
         self.final: BlockPlace | None = None
         """The highest block for which a quorum of the current administrators is known to have voted."""
 
@@ -148,7 +148,7 @@ class CheckpointVotes:
         self.final = max((*with_quorum, *(() if self.final is None else (self.final,))), default=None)
 
     def get(self, leaf: bytes) -> Statement | None:
-        """Return the vote with this leaf hash, or None."""
+        """Return the checkpoint vote whose statement has this Merkle leaf hash, or None if it is unknown."""
         return self._by_leaf.get(leaf)
 
     def told(self) -> tuple[bytes, ...]:

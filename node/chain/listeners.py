@@ -42,7 +42,7 @@ class ListenerSlot(Generic[P]):
     """
 
     def __init__(self, listeners: str) -> None:
-        """`listeners` is the name of the owner's attribute that holds the event's :class:`Listeners`."""
+        """`listeners` names the attribute, on the object that has this descriptor, that holds the `Listeners`."""
         self._listeners = listeners
 
     def __get__(self, owner: Any, kind: type[Any] | None = None) -> Callable[P, None]:
@@ -56,7 +56,7 @@ class ListenerSlot(Generic[P]):
 
 
 def guarded(tell: Callable[[], None], what: str) -> None:
-    """Call a listener, and log any exception instead of raising it."""
+    """Call the callback `tell`. If it raises an exception, log that `what` failed, and carry on."""
     try:
         tell()
     except Exception:  # noqa: BLE001 - a failing listener must not fail the change

@@ -51,7 +51,7 @@ class PlanExecution:
     stored: ReadBlock
     verified: VerifiedCache
     trees: RunTrees
-    """Cache of the Merkle trees over the index of registered images. A block's state root commits to these trees."""
+    """Cache of the Merkle trees over the hashes of all registered images, which a block's state root includes."""
 
     def write(self, writer: Writer, plan: ReorgPlan) -> ExecutedPlan:
         """Disconnect and connect the blocks that `plan` lists, and return what was done.

@@ -34,7 +34,10 @@ class ReorgAlarm:
     """An alert that many blocks were replaced at once, or that the node refused to switch to a better branch."""
 
     reason: str
-    """`deep-reorganisation`, or `refused-fork` for a better branch that this node does not follow."""
+    """The kind of alarm: `deep-reorganisation` or `refused-fork`.
+
+    A refused fork is a branch that this node does not follow, although it has more work or a quorum of votes.
+    """
     at_ms: int
     """Unix time of the alarm, in milliseconds."""
     depth: int
@@ -42,9 +45,9 @@ class ReorgAlarm:
     fork_height: int
     """Height of the last block that both chains have."""
     left: bytes
-    """Hash of this node's tip before the reorganisation, or at the time of the refusal."""
+    """Hash of this node's tip before it switched to the other branch, or when it refused to switch."""
     right: bytes
-    """Hash of the new tip, or of the refused fork's tip."""
+    """Hash of the tip of the other branch, which this node either switched to or refused to switch to."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,7 +62,7 @@ class ReorgCounts:
     deep: int = 0
     """Number of reorganisations that were deep enough to raise an alarm."""
     refused_forks: int = 0
-    """Number of better branches that this node refused to switch to, because they forked off too far back."""
+    """Number of branches that would have won, but that this node refused because they forked off too far back."""
 
 
 class ReorgWatch:
@@ -79,7 +82,7 @@ class ReorgWatch:
         self._now_ms = now_ms
         self._on_alarm = tell
         self._forks: set[bytes] = set()
-        """The better branches that this node refused and has already reported, each by its first block's hash."""
+        """The refused branches for which an alarm was already raised, each by the hash of its first block."""
         self.counts = ReorgCounts()
         self.alarm: ReorgAlarm | None = None
         """The most recent alarm."""

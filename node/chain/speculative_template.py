@@ -44,11 +44,11 @@ class SpeculativeTemplates:
         self._chain = chain
         self._mempool = mempool
         self._tip = self._last = chain.tree.tip
-        """The store's tip, and the last unwritten block above it."""
+        """`_tip` is the newest block in the store. `_last` is the newest mined block, which may not be stored yet."""
         self._changes: list[Overlay] = []
-        """The state changes of each unwritten block."""
+        """The changes to the ledger state by each block that was mined but is not yet in the store."""
         self._waiting: Sequence[Statement] = ()
-        """Mempool statements that were selected for the next unwritten blocks, in order."""
+        """Mempool statements that were selected for the next blocks to be mined, in order."""
 
     def template(self, before: Template, sealed: SealedHeader, *, now_ms: int) -> Template | None:
         """Return the next block to mine, on top of one that was just mined but is not yet in the store.

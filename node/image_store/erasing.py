@@ -23,7 +23,7 @@ from .storage_locations import ImageFolders
 AGAIN_SECONDS: Final = 60.0
 """Delay before an erasure is repeated, to catch files that were still in transit or to retry a failure."""
 FILES_PER_READ: Final = 4_096
-"""Maximum number of files whose erasure is looked up in one read of the store, since reads must be short."""
+"""Maximum number of files checked for erasure requests in one read transaction, which must be short."""
 
 _log = logging.getLogger(__name__)
 

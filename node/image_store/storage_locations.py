@@ -18,7 +18,7 @@ from .s3_files import BucketFiles
 from .uploaded import UploadedFiles
 
 FETCHED: Final = "fetched"
-"""Name of the subfolder for fetched images, inside the folder of uploads."""
+"""Name of the subfolder for images downloaded from peers. It is inside the folder of uploaded images."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,14 +66,14 @@ class ImageFolders:
         return [number for number, digest in enumerate(digests) if digest in shown]
 
     def digests(self) -> set[bytes]:
-        """Return the hashes of all images that this node has, either as a file or as a small copy for comparison."""
+        """Return the file hashes of all images that this node has, including those with only a thumbnail."""
         references = () if self.references is None else self.references.digests()
         return {*self.uploaded.digests(), *self.fetched.digests(), *references}
 
     def erase(self, digests: Collection[bytes]) -> int:
-        """Delete these images, their small comparison copies, and any data derived from them.
+        """Delete the image files with these hashes, their thumbnails, and any other data derived from them.
 
-        Returns the number of files and copies deleted.
+        Returns the number of files deleted, including the stored thumbnails that served to recognise edits.
         """
         deleted = self.uploaded.remove(digests) + self.fetched.remove(digests)
         deleted += 0 if self.references is None else self.references.remove(digests)

@@ -1,8 +1,10 @@
-"""Indexes the active chain by height, statement id, batch, image hash and reference, and reads those indexes.
+"""Writes and reads the indexes of the active chain. `ChainReader` is the entry point for queries.
+
+The indexes find blocks by height, statements by id, batches by content and images by hash. They also find the
+statements that refer to a given one.
 
 A block's index rows depend only on the block, so disconnecting it derives the same rows again and deletes
-them. Pixel and file hashes are kept separately, as sorted runs (`store.record_runs`). `ChainReader` is the
-entry point for queries.
+them. Pixel and file hashes are kept separately, in sorted lists (see `store.record_runs`).
 """
 
 from __future__ import annotations
@@ -29,7 +31,7 @@ from .pruned_body import IndexRow, PrunedBody
 
 HEADER_FLAG_INVALID = 1
 HEADER_FLAG_BODY = 2
-"""Flags in the last byte of a stored header: 1 if the block is invalid, 2 if its body is stored."""
+"""The bit, in the last byte of a stored header, which says that the block's body is stored."""
 
 TIP_KEY = b"tip"
 BODY_DECODE_BYTES_MAX = 1 << 27
@@ -78,7 +80,7 @@ class RecordPlace:
 
     @property
     def place(self) -> Place:
-        """The position of the batch statement that contains the record."""
+        """The position on the chain of the statement that registers this image's batch."""
         return Place(self.height, self.statement)
 
 
@@ -149,7 +151,10 @@ def references(item: CheckedStatement) -> tuple[bytes, ...]:
 
 
 def batch_references(batch: BatchHeader) -> tuple[bytes, ...]:
-    """Return the ids of the statements that a batch cites as its origin: its model, clustering and filter."""
+    """Return the ids of the statements that say how a batch was made.
+
+    They describe the model that generated the images, and how the images were clustered and filtered.
+    """
     named = (item for item in (batch.model, batch.clustering, batch.filter) if item != ABSENT)
     return tuple(dict.fromkeys(named))
 
@@ -206,13 +211,13 @@ class ChainReader:
         """Cache of decoded bodies, or of the remaining statements of pruned ones, by block hash."""
 
     def tip_hash(self) -> bytes:
-        """Return the hash of the snapshot's tip."""
+        """Return the hash of the chain's tip, as of the store snapshot that this object reads."""
         if self._tip_hash is None:
             self._tip_hash = self.reader.get(Table.META, TIP_KEY) or b""
         return self._tip_hash
 
     def block_hash(self, height: int) -> bytes | None:
-        """Return the active block hash at a height."""
+        """Return the hash of the active chain's block at `height`, or None if there is no such block."""
         return self.reader.get(Table.ACTIVE, height_key(height))
 
     def sealed_header(self, block_hash: bytes) -> SealedHeader | None:
@@ -252,7 +257,9 @@ class ChainReader:
         return None if data is None else Place.decode(data)
 
     def statements_at(self, height: int) -> tuple[Statement | None, ...]:
-        """Return the statements of the active block at `height`, with None for each pruned batch.
+        """Return the statements of the active block at `height`.
+
+        If the block was pruned to save disk space, each image batch in it is returned as None.
 
         Raises:
             StoreDamaged, RowDamaged: the block is missing or damaged.
@@ -290,11 +297,11 @@ class ChainReader:
                     yield Place(height, index), batch, None
 
     def statement_at(self, place: Place) -> Statement | None:
-        """Return the statement at a position in the chain, or None if it is a batch whose records were pruned."""
+        """Return the statement at a position in the chain, or None if it is an image batch in a pruned block."""
         return pick_statement(self.statements_at(place.height), place)
 
     def header_at(self, place: Place) -> tuple[bytes, StatementHeader]:
-        """Return the id and the signed header of the statement at a place, also where its payload was pruned."""
+        """Return the id and header of the statement at a position in the chain, even if its block was pruned."""
         found = (
             self.statement_at(place) or self._pruned(self.block_hash(place.height) or b"").stubs[place.index]
         )
@@ -325,11 +332,11 @@ class ChainReader:
         return (Place.decode(key[2 * _HASH_BYTES :]) for key, _ in self.reader.scan(Table.BATCHES))
 
     def claims_of_pixels(self, pixel_hash: bytes, *, limit: int) -> tuple[RecordPlace, ...]:
-        """Return the positions of up to `limit` records with this pixel hash, oldest first."""
+        """Return where images with this pixel hash are registered: up to `limit` positions, oldest first."""
         return self._record_places(Table.PIXEL_RUNS, pixel_hash, limit)
 
     def claims_of_file(self, file_hash: bytes, *, limit: int) -> tuple[RecordPlace, ...]:
-        """Return the positions of up to `limit` records with this file hash, oldest first."""
+        """Return where images with this file hash are registered: up to `limit` positions, oldest first."""
         return self._record_places(Table.FILE_RUNS, file_hash, limit)
 
     def _record_places(self, table: Table, digest: bytes, limit: int) -> tuple[RecordPlace, ...]:

@@ -77,7 +77,8 @@ def find_near(
 def scan(hashes: NDArray[np.uint64], wanted: Sequence[HashQuery], limit: int) -> list[tuple[int, int, int]]:
     """Find the `limit` rows of `hashes` that are nearest to the `wanted` hashes by Hamming distance.
 
-    `hashes` has the shape (n, 4). Each match is returned as (distance, row, index into `wanted`).
+    Each row is one 256-bit perceptual hash, as four 64-bit words. Each match is returned as (distance, row
+    number, index into `wanted`).
     """
     import numpy as np  # noqa: PLC0415 - loaded at the first search
 

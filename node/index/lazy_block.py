@@ -1,7 +1,7 @@
-"""Bounds the memory of a deep reorganisation by leaving most block bodies in the store.
+"""Limits the memory that a deep reorganisation uses, by leaving most block bodies on disk.
 
-Code that needs every block loads those bodies one at a time. Code that only announces new data, such as
-events and inventory, skips them.
+Code that needs every block loads those bodies one at a time. Code that only announces new data to subscribers
+or peers skips them.
 """
 
 from __future__ import annotations
@@ -59,5 +59,5 @@ BodyBudget = HeldBodies  # released name
 
 
 def blocks_in_memory(blocks: Iterable[Block]) -> Iterator[Block]:
-    """Yield the blocks whose bodies are in memory."""
+    """Yield the blocks whose bodies are in memory, and skip those that would have to be read from the store."""
     return (block for block in blocks if not isinstance(block, StoredBlock))

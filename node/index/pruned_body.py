@@ -20,7 +20,10 @@ from ...consensus.enums_and_permissions import Kind
 from ...consensus.statement import Statement, StatementHeader
 
 PRUNED_ROWS_KEY: Final = b"pruned-rows"
-"""Store key of the checksum that covers the index rows of all pruned image records (see `RowSum`)."""
+"""The key under which the store keeps a checksum (`RowSum`) of the index entries for pruned images.
+
+Those entries cannot be rebuilt from the blocks, so the checksum is used to detect damage to them.
+"""
 
 _SUM_BYTES: Final = 32
 _COUNT_BYTES: Final = 8
@@ -28,7 +31,7 @@ _FIELDS: Final = 4
 
 
 IndexRow = tuple[str, bytes, bytes]
-"""Table, key and value of an index row."""
+"""One entry of the store's look-up indexes, as (table name, key, value)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,23 +41,23 @@ class StatementStub:
     header_bytes: bytes
     signature: bytes
     size_bytes: int
-    """Length of the whole encoded statement."""
+    """The size that the encoded statement had before pruning."""
     payload: bytes | None
     """The statement's content, or None for a batch of images, whose content pruning deletes."""
 
     @classmethod
     def of(cls, statement: Statement) -> StatementStub:
-        """Return the pruned form of a statement."""
+        """Return what pruning keeps of a statement: everything, except for the payload of an image batch."""
         kept = None if statement.kind is Kind.IMAGE_BATCH else statement.payload
         return cls(statement.header_bytes, statement.signature, statement.size_bytes, kept)
 
     def statement(self) -> Statement | None:
-        """Return the whole statement, None when its payload was dropped; raises DecodeError."""
+        """Return the whole statement, or None if pruning deleted its payload. Raises DecodeError if it is damaged."""
         return None if self.payload is None else Statement(self.header_bytes, self.signature, self.payload)
 
     @property
     def header(self) -> StatementHeader:
-        """The decoded header; raises DecodeError."""
+        """The statement's decoded header. Raises DecodeError if the stored bytes are damaged."""
         return StatementHeader.decode(self.header_bytes)
 
     @property
@@ -76,7 +79,7 @@ class PrunedBody:
 
     @classmethod
     def of(cls, body: Body) -> PrunedBody:
-        """Return the pruned form of a body."""
+        """Return what pruning keeps of a block body: its statements, without the payloads of image batches."""
         return cls(tuple(StatementStub.of(item) for item in body.statements))
 
     def root(self) -> bytes:
@@ -111,7 +114,10 @@ def _stub(item: object) -> StatementStub:
 
 @dataclass(frozen=True, slots=True)
 class RowSum:
-    """An order-independent checksum over index rows. It detects accidental damage, but not forgery."""
+    """A checksum over entries of the store's indexes, which does not depend on their order.
+
+    It detects accidental damage, but not forgery.
+    """
 
     total: int = 0
     count: int = 0
@@ -131,7 +137,7 @@ class RowSum:
 
     @classmethod
     def decode(cls, data: bytes | None) -> RowSum:
-        """Decode a stored checksum. None gives the checksum of no rows. Raises DecodeError."""
+        """Decode a stored checksum, or raise DecodeError. If `data` is None, return the checksum of an empty set."""
         if data is None:
             return cls()
         if len(data) != _SUM_BYTES + _COUNT_BYTES:

@@ -93,9 +93,10 @@ def examine_start(config: NodeConfig, *, now_ms: int) -> Iterator[DoctorFinding]
 
 
 def examine_checkpoint(height: int, checkpoint_height: int | None) -> DoctorFinding:
-    """Check that administrators have signed a recent checkpoint.
+    """Check that administrators have recently signed a checkpoint, which makes the chain final up to a block.
 
-    Proof files for images newer than the last checkpoint can be verified only by someone who has the headers.
+    This matters for images registered after the last checkpoint. Their proof files can be verified only by
+    someone who also has the chain's block headers.
     """
     cure = "each administrator should run: facechain checkpoint witness --key NAME"
     if checkpoint_height is None:

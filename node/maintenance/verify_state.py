@@ -57,7 +57,10 @@ class DictNodes:
 
 
 def check_state(job: VerifyContext) -> None:
-    """Rewind a copy of the state to the store's oldest height, checking the undo data and every state root."""
+    """Undo block after block on a copy of the ledger state, checking the undo data and every state root.
+
+    This goes from the tip down to the lowest height that the stored undo data can reach.
+    """
     base, tip = job.report.base_height, job.report.height
     with scratch_state() as state:
         for bucket in Bucket:

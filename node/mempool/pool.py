@@ -114,8 +114,8 @@ class Mempool:
     ) -> MempoolFull | None:
         """Return the error for a client that must wait before submitting, or None if it may submit now.
 
-        `author` is None if not known yet. `coming` is the number of statements that clients have already
-        submitted but that are not in the pool yet.
+        `author` is the key that signed the client's statement, or None if that is not known yet. `coming`
+        counts the statements that clients have already submitted but that are not in the pool yet.
         """
         crowded = len(self._entries) >= limits.all
         if not crowded and self.allowance.room(author, limits, coming=coming) > 0:
@@ -132,7 +132,7 @@ class Mempool:
         )
 
     def room(self, now: float) -> SubmissionLimits:
-        """Return the current submission limits for clients. `now` is in monotonic seconds."""
+        """Return how many statements may wait before clients are told to retry. `now` is in monotonic seconds."""
         return self.allowance.limits(len(self._entries), now)
 
     def add(self, item: Statement | CheckedStatement, tip: TipState) -> Admitted:
@@ -154,7 +154,7 @@ class Mempool:
     def _admit(
         self, item: Statement | CheckedStatement, tip: TipState, room: Callable[[int], tuple[PoolEntry, ...]]
     ) -> Admitted:
-        """Validate and add a statement. `room` is called with its size, and returns the entries to evict for it."""
+        """Validate and add a statement. `room(size)` must return the entries to evict to make space for it."""
         statement = item.statement if isinstance(item, CheckedStatement) else item
         self._check_sequence(statement, tip)
         transition = self._pending.begin(tip)
@@ -246,7 +246,7 @@ class Mempool:
         return MempoolFull(what=what, limit=limit, retry_after_seconds=self.retry_after_seconds)
 
     def _reserved_room(self, size: int) -> tuple[PoolEntry, ...]:
-        """Raise MempoolFull unless the pool plus its reserve can take back a statement from disk or a reorganisation."""
+        """Check that a returning statement fits in the pool plus its reserved space. Never evict; raise MempoolFull."""
         limits = self.limits
         if self.size_bytes + size > limits.bytes + limits.returned_bytes:
             raise self._full("bytes", limits.bytes + limits.returned_bytes)
@@ -257,9 +257,9 @@ class Mempool:
     # Acknowledgement
 
     def acknowledged_with(self, leaves: Iterable[bytes]) -> tuple[Statement, ...]:
-        """Return the statements with the hashes `leaves`, each preceded by its author's earlier pooled ones.
+        """Return the statements to write to disk in order to save those with the hashes `leaves`.
 
-        All must be written to disk together, or the later ones would be invalid after a restart.
+        That includes their authors' earlier pooled statements, which they need to be valid after a restart.
         """
         highest: dict[bytes, int] = {}
         for leaf in leaves:
@@ -274,7 +274,7 @@ class Mempool:
         )
 
     def acknowledge(self, leaves: Iterable[bytes]) -> None:
-        """Protect these statements from eviction until they are confirmed or become invalid."""
+        """Mark statements as saved to disk, which protects them from eviction until they are mined or invalid."""
         for leaf in leaves:
             entry = self._entries.get(leaf)
             if entry is not None:
@@ -282,7 +282,7 @@ class Mempool:
                 queue.protected = max(queue.protected, entry.statement.sequence + 1)
 
     def restore(self, statements: Iterable[Statement], tip: TipState) -> tuple[Drop, ...]:
-        """Put statements from disk back into the pool, and return why any failed. Pass them in sequence order."""
+        """Re-add statements saved on disk, given in sequence order. Return a `Drop` for each that is rejected."""
         self._check_tip(tip)
         return self._readmit(statements, tip)
 
@@ -344,7 +344,7 @@ class Mempool:
         return returned, lost
 
     def _remove_confirmed(self, queue: AuthorQueue, confirmed: set[bytes], tip: TipState) -> Iterator[Drop]:
-        """Remove an author's statements whose sequence numbers are used up. Yield a `Drop` for each not in a block."""
+        """Remove an author's statements whose sequence numbers the chain has used. Yield `Drop`s for unmined ones."""
         base = tip.state.next_sequence(queue.entries[0].statement.author)
         while queue.entries and queue.entries[0].statement.sequence < base:
             entry = queue.pop_first()
@@ -353,7 +353,7 @@ class Mempool:
                 yield self._drop(entry.statement, tip, "sequence-taken", "a block used this sequence number")
 
     def _rebuild(self, returned: list[Statement], tip: TipState) -> tuple[Drop, ...]:
-        """Validate the whole pool again after a reorganisation, adding `returned` first. Return what was dropped."""
+        """Re-add the statements of disconnected blocks (`returned`), then revalidate the rest. Return the drops."""
         waiting = [entry.checked for entry in sorted(self._entries.values(), key=lambda item: item.arrival)]
         acknowledged = {author: queue.protected for author, queue in self._authors.items()}
         self._entries.clear()
@@ -369,7 +369,7 @@ class Mempool:
         return drops
 
     def _readmit(self, items: Iterable[Statement | CheckedStatement], tip: TipState) -> tuple[Drop, ...]:
-        """Put statements back into the pool, retrying any that came before a dependency. Return what was dropped."""
+        """Re-add statements, and return those dropped. One that refers to a later item is retried after it."""
         drops: list[Drop] = []
         waiting = list(items)
         while True:
@@ -413,9 +413,9 @@ class Mempool:
         return ()
 
     def _on_unusable(self, queue: AuthorQueue, tip: TipState, error: RuleViolation) -> tuple[Drop, ...]:
-        """Drop all of an author's statements because the first is invalid, unless it only lacks a dependency.
+        """Drop all of an author's statements because the first is invalid, unless it only cites an unmined one.
 
-        In that case they stay while the dependency is in the pool, or else for a limited number of blocks.
+        In that case they stay while the cited statement is pooled, or else for a limited number of blocks.
         """
         entry = queue.entries[0]
         if error.code in FIXABLE and any(item in self._by_id for item in references(entry.checked)):
@@ -429,7 +429,7 @@ class Mempool:
     def _drop_from(
         self, queue: AuthorQueue, index: int, tip: TipState, code: str, message: str
     ) -> tuple[Drop, ...]:
-        """Drop an author's statement at `index` and all later ones, since sequence numbers must have no gaps."""
+        """Drop the statements in an author's queue from `index` on, since sequence numbers must have no gaps."""
         cause = queue.entries[index].statement
         drops = []
         while len(queue) > index:

@@ -13,7 +13,7 @@ from ...consensus.base.kv import Bucket
 from .errors import StoreMisuse
 
 SCHEMA_VERSION: Final = 2
-"""Version of the store's layout. Increase it whenever the meaning of a bucket, key or value changes.
+"""Version of the store's layout. Increase it whenever the meaning of a table, key or value changes.
 
 An older store is migrated when it is opened (see `migrations`), and a newer one is refused.
 """
@@ -26,7 +26,7 @@ SCHEMA_KEY: Final = b"schema"
 PROBE_KEY: Final = b"probe"
 """Key in `Table.META` of the test row that a node writes to check whether a failed store has recovered."""
 LEFT_TIP_KEY: Final = b"left-tip"
-"""Store key of the hash that was the tip before a deep reorganisation.
+"""The key under which the store remembers the previous tip's hash during a deep reorganisation.
 
 It is kept until the mempool has taken back the disconnected blocks' statements, so a crash cannot lose them.
 """
@@ -46,34 +46,39 @@ class Table(StrEnum):
     """
 
     ROLES = Bucket.ROLES.value
-    """Roles in the ledger state: entry key (docs/protocol.md, "State") -> encoded entry."""
+    """Which public keys hold which roles, and at which heights. docs/protocol.md, "State", gives the encoding."""
     ROLES_TREE = Bucket.ROLES_TREE.value
-    """Sparse Merkle tree over `ROLES`: depth u16 ‖ path bits -> tree node."""
+    """The nodes of the sparse Merkle tree over `ROLES`. A node's key is its depth u16 ‖ its path from the root."""
     SEQUENCES = Bucket.SEQUENCES.value
     """The ledger state's sequence number for each author, which orders that author's statements.
 
     The keys and values are defined in docs/protocol.md, section "State".
     """
     SEQUENCES_TREE = Bucket.SEQUENCES_TREE.value
-    """The nodes of the sparse Merkle tree over the authors' sequence numbers: depth u16 ‖ path bits -> node."""
+    """The nodes of the sparse Merkle tree over `SEQUENCES`. A node's key is its depth u16 ‖ its path from the root."""
     STAGES = Bucket.STAGES.value
-    """The ledger state's entries for batches and for stages (steps in making images): key -> encoded entry."""
+    """What the ledger state records about each image batch, and each step in making images, such as training."""
     STAGES_TREE = Bucket.STAGES_TREE.value
-    """The sparse Merkle tree over the table `STAGES`: depth u16 ‖ path bits -> tree node."""
+    """The nodes of the sparse Merkle tree over `STAGES`. A node's key is its depth u16 ‖ its path from the root."""
     PARAMETERS = Bucket.PARAMETERS.value
-    """Network-wide values in the ledger state, such as checkpoints: entry key -> encoded entry."""
+    """The values in the ledger state that apply to the whole network, such as checkpoints."""
     PARAMETERS_TREE = Bucket.PARAMETERS_TREE.value
-    """The nodes of the sparse Merkle tree over the network-wide values: depth u16 ‖ path bits -> node."""
+    """The nodes of the sparse Merkle tree over `PARAMETERS`. A node's key is its depth u16 ‖ its path from the root."""
     HISTORY = Bucket.HISTORY.value
-    """Merkle mountain range over the header hashes: level u8 ‖ index u64 -> tree node."""
+    """The nodes of an append-only Merkle tree (a Merkle mountain range) over the hashes of past block headers.
+
+    A node's key is its level u8 ‖ its index u64.
+    """
     META_STATE = Bucket.META_STATE.value
-    """Has one key, `size`: the number of block hashes in the Merkle mountain range over past headers."""
+    """A table with a single key, `size`, whose value is the number of block hashes in the tree in `HISTORY`."""
     RECORD_INDEX = Bucket.RECORD_INDEX.value
     """The Merkle roots with which the ledger state commits to all registered pixel hashes.
 
-    The hashes are divided into runs, each a sorted list of the hashes in a range of blocks. A run's key is
-    its position u32. Its value is the run's description and Merkle root ‖ the root over all runs up to this
-    one. The key `size` gives the number of runs.
+    The hashes are divided into "runs". A run is a sorted list of the hashes in one range of blocks, and has
+    one row in this table.
+
+    The row's key is the run's number u32. Its value has the run's description, the run's own Merkle root, and
+    the root over all runs up to this one. A further key, `size`, gives the number of runs.
     """
     META = "meta"
     """Single values by name: schema version, network id, genesis, tip and the others in `meta_keys`."""
@@ -86,15 +91,24 @@ class Table(StrEnum):
     UNDO = "undo"
     """Block hash -> the block's encoded state changes, used to disconnect it."""
     ACTIVE = "active"
-    """height u64 -> block hash of the active chain"""
+    """The active chain: height u64 -> hash of the block at that height."""
     STATEMENTS = "statements"
-    """statement id -> height u64 ‖ statement index u32 on the active chain"""
+    """Finds a statement on the active chain: statement id -> block height u64 ‖ index in the block u32."""
     BATCHES = "batches"
-    """Finds a batch by its contents: author ‖ records root ‖ height u64 ‖ statement index u32 -> statement id."""
+    """Finds the statement id of an image batch by the batch's author and contents.
+
+    The key is the author ‖ the Merkle root of the batch's image records ‖ height u64 ‖ statement index u32.
+    """
     PIXELS = "pixels"
-    """Unused since schema 2. Its keys were pixel hash ‖ height u64 ‖ statement index u32 ‖ record index u32."""
+    """The former index of images by pixel hash, which `PIXEL_RUNS` replaced in schema 2.
+
+    Its keys were pixel hash ‖ height u64 ‖ statement index u32 ‖ record index u32.
+    """
     FILES = "files"
-    """Unused since schema 2. Its keys were file hash ‖ height u64 ‖ statement index u32 ‖ record index u32."""
+    """The former index of images by file hash, which `FILE_RUNS` replaced in schema 2.
+
+    Its keys were file hash ‖ height u64 ‖ statement index u32 ‖ record index u32.
+    """
     RUNS = "runs"
     """Lists the block ranges ("runs") into which the indexes of pixel hashes and file hashes are divided.
 
@@ -107,9 +121,12 @@ class Table(StrEnum):
     u64 ‖ statement index u32 ‖ record index u32.
     """
     FILE_RUNS = "file-runs"
-    """Finds the registrations of a file hash. The layout is that of `PIXEL_RUNS`, with file hashes for pixel hashes."""
+    """Finds where an image is registered by its file hash. The layout is the same as in the table `PIXEL_RUNS`."""
     LOOKS = "looks"
-    """Height u64 ‖ statement index u32 of a batch -> the concatenated perceptual hashes of its images."""
+    """The perceptual hashes of each batch's images, concatenated into one value.
+
+    The key is the batch's position: block height u64 ‖ statement index u32.
+    """
     REFERENCES = "references"
     """Finds the statements that refer to a given one.
 
@@ -117,7 +134,10 @@ class Table(StrEnum):
     the referring statement's kind u8.
     """
     MEMPOOL = "mempool"
-    """The mempool's disk copies: leaf hash -> a statement that is unconfirmed or was confirmed only recently."""
+    """The mempool's statements that are saved to survive a restart: Merkle leaf hash -> statement.
+
+    A statement stays here for a short while after it is confirmed.
+    """
     PEERS = "peers"
     """Peer address -> its entry in the address book."""
     BANS = "bans"
@@ -130,7 +150,7 @@ RETIRED: Final = (Table.PIXELS, Table.FILES)
 """Buckets that only older schemas used. Rows left by a migration are deleted when the store is opened."""
 
 BUCKETS: Final[tuple[str, ...]] = tuple(sorted({*map(str, Bucket), *map(str, Table)}))
-"""The names of all the store's tables: the members of `Table`, and any that only the ledger state's `Bucket` lists."""
+"""The sorted names of all the store's tables, from both the node's `Table` and the ledger state's `Bucket`."""
 
 _NAMES: Final = frozenset(BUCKETS)
 
@@ -142,13 +162,13 @@ def check_bucket(bucket: str) -> None:
 
 
 def check_key(key: bytes) -> None:
-    """Refuse an empty or over-long key (StoreMisuse)."""
+    """Raise StoreMisuse if a key is empty or longer than `KEY_BYTES_MAX`."""
     if not 0 < len(key) <= KEY_BYTES_MAX:
         raise StoreMisuse(f"a key must have 1 to {KEY_BYTES_MAX} bytes, not {len(key)}")
 
 
 def check_value(value: bytes) -> None:
-    """Refuse an over-long value (StoreMisuse)."""
+    """Raise StoreMisuse if a value is longer than `VALUE_BYTES_MAX`."""
     if len(value) > VALUE_BYTES_MAX:
         raise StoreMisuse(f"a value may have at most {VALUE_BYTES_MAX} bytes, not {len(value)}")
 
@@ -163,7 +183,7 @@ def check_bounds(start: bytes, stop: bytes | None, limit: int | None) -> None:
 
 
 def height_key(height: int) -> bytes:
-    """Return `height` as the 8 bytes that sort like the number."""
+    """Encode a height as 8 big-endian bytes, so that keys sort in the order of their heights."""
     return height.to_bytes(8, "big")
 
 

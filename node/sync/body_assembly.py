@@ -37,10 +37,12 @@ class BodyAssembly:
         """Number of the block's statements that this node already had, and so did not need to download."""
 
     def set_leaves(self, leaves: tuple[bytes, ...], byte_count: int) -> None:
-        """Check the body's leaf hashes against the header's Merkle root, and store them.
+        """Record which statements the block contains, after checking the list against the header's Merkle root.
+
+        `leaves` are the statements' Merkle leaf hashes, and `byte_count` is their total size.
 
         Raises:
-            RuleViolation: bad-merkle-root, if the header commits to a different list.
+            RuleViolation: bad-merkle-root, if the header commits to a different list or size.
         """
         root = body_root(leaves, byte_count)
         if root != self.sealed.header.body_root:
@@ -69,7 +71,8 @@ class BodyAssembly:
         """Add consecutive statements of the body, beginning at index `start`.
 
         Raises:
-            RuleViolation: bad-merkle-root, if a statement does not match its leaf hash; payload-mismatch.
+            RuleViolation: a statement is not the one that the block lists at that index (bad-merkle-root), or
+                its payload does not match the hash in its header (payload-mismatch).
         """
         for index, statement in enumerate(statements, start):
             if self.leaves is None or index >= len(self.leaves) or self.leaves[index] != statement.leaf:

@@ -147,7 +147,7 @@ class BodyRequester:
         return Send(peer, GetBody(block_hash=block_hash, start=start, with_leaves=assembly.leaves is None))
 
     def _ask_leaves(self, peer: PeerId, sealed: SealedHeader, now: float) -> Action:
-        """Ask a peer which statements a new block contains, as a list of Merkle leaf hashes without the statements."""
+        """Return the action that asks a peer for just the Merkle leaf hashes of a new block's statements."""
         download = self.downloads[sealed.hash] = self.downloads.begun(sealed)
         deadline = now + self._peers[peer].timeout
         ask = BodyRequest(

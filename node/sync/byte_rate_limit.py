@@ -6,8 +6,8 @@ from __future__ import annotations
 class ByteAllowance:
     """Limits the bytes transferred per second, using a token bucket that starts full.
 
-    A transfer may take more bytes than the bucket holds. The bucket is then empty until the excess has been
-    refilled.
+    A transfer may take more bytes than the bucket holds. The balance then goes negative, and no further
+    transfer is allowed until refilling has paid off that debt.
     """
 
     def __init__(self, burst_bytes: int, bytes_per_second: float, now: float) -> None:

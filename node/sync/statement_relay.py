@@ -222,7 +222,7 @@ class Relay:
     def on_statements(
         self, peer: PeerId, encoded: Sequence[bytes], now: float
     ) -> tuple[list[Action], list[Statement]]:
-        """Decode and handle received statements in one step. Return the actions and the decoded statements."""
+        """Decode and handle a peer's statements. Return what the node must do next, and the decoded statements."""
         read = read_statements(encoded)
         return self.on_read(peer, read, now), read.statements
 
@@ -270,10 +270,10 @@ class Relay:
     def _close(
         self, state: _RelayPeer, is_answered: Callable[[_StatementRequest], bool], now: float
     ) -> list[_StatementRequest]:
-        """Remove the statement requests that a peer's reply has answered, as judged by `is_answered`.
+        """Remove the pending requests that a peer's reply has answered, and return them.
 
-        Returns the removed requests. If the reply answers a request that had already timed out, only that one
-        is removed and the list is empty.
+        `is_answered` says whether the reply answers a given request. A late reply, to a request that had
+        already timed out, removes only that request and gives an empty list.
         """
         late = next(filter(is_answered, state.overdue), None)
         groups = list(filter(is_answered, state.groups)) if late is None else [late]

@@ -1,4 +1,7 @@
-"""Parses a manifest's content and certificates without the C2PA library, and without verifying its signature."""
+"""Parses a C2PA manifest (signed provenance metadata in an image) without verifying its signature.
+
+It reads the manifest's content and certificates, and does not need the C2PA library.
+"""
 
 from __future__ import annotations
 

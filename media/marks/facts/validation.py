@@ -1,8 +1,12 @@
-"""Verifies manifests with the C2PA library, and reports the image, signature, certificate and time stamp separately.
+"""Verifies C2PA manifests (signed provenance metadata in an image) with the C2PA library.
 
-The library gives the same verdict for a changed image and an expired certificate. It also trusts a signer
-under any root that it is given, and accepts a time-stamping certificate as a signer's. This module
+It reports four results separately: whether the image is unchanged, and whether the signature, the certificate
+and the time stamp are valid.
+
+The library alone gives the same verdict for a changed image and an expired certificate. It also trusts a
+signer under any root that it is given, and accepts a time-stamping certificate as a signer's. This module
 distinguishes those cases.
+
 Source: C2PA technical specification 2.2, section "Validation".
 """
 

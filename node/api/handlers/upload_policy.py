@@ -27,14 +27,17 @@ from ..base.problems import ApiProblem, problem_of
 from .context import ApiContext, context_of
 
 Waiting = Sequence[tuple[Statement, Statement | None]]
-"""The image batches in the mempool, as pairs of statements: the batch, and the model that made its images.
+"""The image batches in the mempool, as pairs of statements.
 
-The second statement is None unless it is in the mempool too.
+The first statement registers the batch. The second describes the model that made the batch's images; it is
+None unless it is in the mempool too.
 """
 
 
 def waiting_batches(context: ApiContext) -> Waiting:
-    """Return the image batches in the mempool, each with the statement of its model if that is there too.
+    """Return the image batches in the mempool, each paired with the statement that describes its model.
+
+    That statement is None unless it is in the mempool too.
 
     Call this before taking a snapshot of the chain. In the other order, a batch that is mined in between
     would be in neither.
@@ -99,7 +102,11 @@ class Acceptance:
 
 
 def not_public(digest: bytes) -> ApiProblem:
-    """Return the 403 error for an uploaded file that is in no image batch, or is private but not encrypted."""
+    """Return the 403 error for an uploaded file that this node may not store.
+
+    Either no batch registers the file, or its author allowed only encrypted copies and this one is
+    unencrypted.
+    """
     return ApiProblem(
         403,
         "not-registered",

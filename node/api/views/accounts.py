@@ -52,7 +52,7 @@ def account_view(snapshot: ChainSnapshot, key: bytes, *, pooled_sequence: int) -
 
 
 def role_entries(snapshot: ChainSnapshot) -> Iterator[tuple[Role, bytes, RoleEntry]]:
-    """Yield (role, key, entry) for every current or former holder of a role."""
+    """Yield (role, public key, the heights at which the key held the role) for all current and former holders."""
     for role in Role:
         prefix = role_key(role, b"")
         for key, value in snapshot.chain.reader.scan(Table.ROLES, start=prefix, stop=prefix_stop(prefix)):

@@ -46,7 +46,7 @@ class StageFilter:
     """The only type of statement to list, such as `image-batch` or `training`. None lists all types."""
     author: bytes | None
     before: int | None
-    """List only the batches and provenance stages below this block height. None starts at the tip."""
+    """List only entries in blocks below this height. With None, the list starts at the tip."""
     limit: int
 
     def admits(self, entry: StageEntry) -> bool:
@@ -63,7 +63,7 @@ def _step(entry: StageEntry) -> str:
 
 
 def stages_view(snapshot: ChainSnapshot, wanted: StageFilter) -> JsonObject:
-    """Return the JSON for a page of image batches and provenance stages (such as training).
+    """Return the JSON for a page of image batches and of steps in making images, such as training.
 
     The page may exceed `wanted.limit`, because it never ends in the middle of a block.
     """
@@ -100,7 +100,7 @@ def _entries(snapshot: ChainSnapshot, wanted: StageFilter) -> Iterator[Entry]:
 
 
 def _newest(entries: Iterable[Entry], limit: int) -> tuple[list[Entry], bool]:
-    """Return the newest `limit` batches and provenance stages in `entries`, and whether that is all of them.
+    """Return the newest `limit` items of `entries`, and True if no item was left out.
 
     The result may exceed `limit`, because it never ends in the middle of a block. Older entries are discarded
     during the scan, so that memory stays bounded.

@@ -1,6 +1,6 @@
-"""Records the state of the node on which an image was not found: its height, peers, clock and pruning.
+"""Collects facts about a node that reported an image as not registered: its height, peers, clock and pruning.
 
-`consensus.audit.not_found_reliability` uses this to decide whether "not found" is reliable.
+`consensus.audit.not_found_reliability` uses these facts to decide whether that answer is reliable.
 """
 
 from __future__ import annotations

@@ -51,7 +51,10 @@ class EndorsedBlock:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Checkpoints:
-    """The current checkpoint and the votes for later blocks, from `GET /v1/checkpoints`."""
+    """The response of `GET /v1/checkpoints`: the current checkpoint, and the votes for later blocks.
+
+    A checkpoint is a block that is final, because a quorum of administrators has voted for it.
+    """
 
     height: int
     """The height of the node's tip."""
@@ -63,7 +66,7 @@ class Checkpoints:
     blocks: Mapping[int, EndorsedBlock]
     """The blocks that have votes, by height, from the highest down to the current checkpoint."""
     chain: Mapping[int, bytes]
-    """The hash of the node's block at each height that the request asked about, except heights above the tip."""
+    """The node's block hash at each height that the client asked for. Heights above the tip are omitted."""
     content: Mapping[str, Any]
 
     @classmethod

@@ -34,7 +34,14 @@ class Event:
     """An event from a node's event stream."""
 
     kind: str
-    """The event type: `tip`, `receipt`, `store`, `alarm` or `equivocation`. Newer nodes may send others."""
+    """The event's type. Newer nodes may send types that are not listed here.
+
+    - `tip`: the chain has a new tip.
+    - `receipt`: a submitted statement's status changed.
+    - `store`: the node's store failed or recovered.
+    - `alarm`: there was a deep reorganisation, or the node refused a fork.
+    - `equivocation`: a key signed two conflicting blocks or statements.
+    """
     content: Mapping[str, Any]
     """The event's complete JSON data."""
 

@@ -1,6 +1,7 @@
 """Sends HTTP requests to one node, limits the size of responses, and converts failures to `ClientError`s.
 
-Requests are retried after `Retry-After`, for up to `patience_seconds`. The routes themselves are in `api`.
+If a response has a `Retry-After` header, the request is retried for a time that the caller chooses. The
+methods for the individual routes are in the module `api`.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ MAX_ANSWER_BYTES: Final = 64 * 2**20
 MAX_LINE_BYTES: Final = 2**16
 """Longest line accepted in a streaming response."""
 GOT_BYTES: Final = 40
-"""How much of an unexpected response body is quoted in the error."""
+"""Number of bytes of an unexpected response body that an error message quotes."""
 LOCATION_CHARACTERS: Final = 200
 """How much of a redirect's target URL is quoted in the error."""
 OCTETS: Final = "application/octet-stream"
@@ -77,7 +78,7 @@ class NotANode(UnreachableError, AnswerError):
     """A server that is not a node, such as a reverse proxy, redirected or refused the request."""
 
     def __init__(self, request: str, *, status: int, advice: str) -> None:
-        """`request` is the method and the URL."""
+        """Describe the failure. `request` is text with the HTTP method and the URL of the request."""
         message = f"{request} was answered with status {status} by a server that is not a facechain node"
         ClientError.__init__(self, message, advice=advice)
         self.status = status
@@ -98,8 +99,8 @@ class NodeSession:
         """Set up requests to the node whose base URL is `api`. Raise UsageError if the URL is invalid.
 
         A busy node answers with a `Retry-After` header, and the request is then retried for up to
-        `patience_seconds`. `proxy_patience_seconds` can allow more time for such answers from a reverse
-        proxy.
+        `patience_seconds`. If that answer comes from a reverse proxy instead, the limit is the larger of
+        `patience_seconds` and `proxy_patience_seconds`.
         """
         self._url = base_url(api)
         self.api = without_credentials(self._url)
@@ -328,7 +329,11 @@ def _proxy_error(request: str, status: int, headers: Mapping[str, str]) -> Unrea
 
 
 def _retry_after(status: int, headers: Mapping[str, str]) -> float | None:
-    """Return the seconds to wait before asking again. `Retry-After` holds seconds or a date (RFC 9110, 10.2.3)."""
+    """Return the seconds to wait before retrying a request, according to the response's `Retry-After` header.
+
+    The header holds seconds or a date (RFC 9110, 10.2.3). Without a valid one, the result is 1 second for
+    status 429, and None for any other status.
+    """
     text = headers.get("Retry-After", "")
     if text.isascii() and text.isdigit():
         return float(text)

@@ -57,7 +57,7 @@ class Fields:
 
     @classmethod
     def of(cls, what: str, value: object) -> Self:
-        """Wrap a parsed JSON value. Raise AnswerError if it is not an object."""
+        """Wrap a parsed JSON value, or raise AnswerError if it is not an object. `what` names it in errors."""
         if not isinstance(value, dict):
             raise AnswerError(what, expected="a JSON object", got=value)
         return cls(what, value)
@@ -148,7 +148,7 @@ class NodeStatus:
 
     @classmethod
     def of(cls, value: object) -> Self:
-        """Parse the JSON response."""
+        """Parse the JSON response of `GET /v1/status`."""
         fields = Fields.of("status", value)
         return cls(
             network_id=fields.hash("network_id"),
@@ -240,7 +240,7 @@ class Proposal:
     effective_height: int | None
     """The block height at which enough administrators had approved the proposal; None while it is still open."""
     name: str | None = None
-    """The name that the proposal gives the key."""
+    """For a proposal that gives a public key a display name, that name."""
     quorum: int | None = None
     """For a proposal to change how many administrators must agree, the new number; otherwise None."""
 
@@ -351,7 +351,7 @@ class StatementStatus:
     """The height of the block that contains the statement; None while it is in no block."""
     confirmations: int
     refusal: str | None
-    """Why the node dropped the statement, if the receipt is `refused`."""
+    """Why the node dropped the statement; None if it was not dropped."""
     content: Mapping[str, Any]
 
     @classmethod

@@ -1,4 +1,4 @@
-"""Opens a folder, a zip archive or a single image as a `Source` from which a batch is read."""
+"""Opens the images that are to be registered as a batch: a folder, a zip archive or a single image file."""
 
 from __future__ import annotations
 

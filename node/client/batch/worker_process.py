@@ -73,7 +73,7 @@ class HashingWorker:
         ]
 
     def _ask(self, paths: bytes) -> bytes:
-        """Send the paths to the worker and return its response, which is truncated if the worker has died."""
+        """Send NUL-separated file paths to the worker, and return its response. A dead worker's is cut short."""
         try:
             self._requests.write(LENGTH.pack(len(paths)) + paths)
             self._requests.flush()

@@ -1,6 +1,7 @@
-"""Recognises a trial set-up by a self-made certificate, or by a node address that the public cannot reach.
+"""Recognises signs that an installation is only a trial, and not meant for production.
 
-Both checks are offline: no name is resolved and no server is contacted.
+The signs are a self-made certificate, and a node address that the public cannot reach. Both checks are
+offline: no name is resolved and no server is contacted.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Extra steps for batches whose files are not published: uploading thumbnails, and warning of earlier publication."""
+"""Extra steps in registering a batch whose author does not publish the image files.
+
+One step uploads thumbnails, with which the node recognises edited copies. Another warns if some of the images
+are already public.
+"""
 
 from __future__ import annotations
 
@@ -31,10 +35,10 @@ ALREADY_PUBLIC: Final = {
 
 
 async def find_public(client: NodeApi, folder: BatchFolder, chosen: Publication) -> list[str]:
-    """Return warnings about images that cannot be kept as private as `chosen`, because they are already public.
+    """Return warnings about images of which more is already public than the author now wants to publish.
 
-    An earlier registration may have published an image's file or its perceptual hash, and a new one cannot
-    undo that.
+    `chosen` says how much the author wants to publish. An earlier registration may have published an image's
+    file or its perceptual hash, and a new one cannot undo that.
     """
     try:
         found = await client.find(list(folder.records.pixel_hashes()))
@@ -59,7 +63,11 @@ def _describe(folder: BatchFolder, name: str) -> str:
 
 
 async def publication_of(client: NodeApi, batch: dict[str, Any]) -> Publication:
-    """Return whether a batch is published, unpublished or private, given its header as the node's JSON."""
+    """Return how much of a batch its author made public. `batch` is the batch's header, in the node's JSON.
+
+    `PUBLISHED` means the image files and all their hashes. `UNPUBLISHED` means all hashes but no files.
+    `PRIVATE` means only the exact hashes, without the perceptual ones.
+    """
     stage = None
     if batch.get("public") and isinstance(model := batch.get("model"), str):
         stage = (await client.statement(bytes.fromhex(model))).content.get("payload")
@@ -70,7 +78,10 @@ async def publication_of(client: NodeApi, batch: dict[str, Any]) -> Publication:
 async def send_references(
     client: NodeApi, draft: Draft, records: Records, folder: BatchFolder | None, key: LedgerKey
 ) -> dict[str, Any]:
-    """Upload a thumbnail of each image, with which the node confirms visual matches. Return a summary of the upload."""
+    """Upload a thumbnail of each image in a batch, and return a summary of the upload.
+
+    The node later compares a similar-looking image with the thumbnail, to confirm that it is an edited copy.
+    """
     from ..batch.batch_reader import read_batch
 
     held, why = 0, "the files are not published"

@@ -31,13 +31,16 @@ PRIVATE_MODE: Final = 0o700
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Vote:
-    """A vote for a block as a checkpoint, with all the fields needed to sign the identical statement again."""
+    """An administrator's vote to make a block final (a checkpoint).
+
+    It has all the fields needed to sign exactly the same vote again.
+    """
 
     height: int
     hash: bytes
     """The hash of the block that is voted for."""
     sequence: int
-    """The sequence number of the vote's statement."""
+    """The vote's number among all statements of its key, which numbers them consecutively."""
     time_ms: int
 
     def encode(self) -> bytes:

@@ -28,7 +28,7 @@ class AddressAllowance:
     """A token bucket that limits how many addresses are accepted from one peer. `now` is in monotonic seconds."""
 
     def __init__(self, now: float) -> None:
-        """Start with an allowance of one address, so that the peer can advertise its own."""
+        """At first, accept just one address from the peer, so that it can advertise its own."""
         self._tokens = 1.0
         self._filled_at = now
 

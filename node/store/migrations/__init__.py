@@ -25,7 +25,7 @@ _log = logging.getLogger(__name__)
 def bring_up_to_date(store: Store) -> None:
     """Migrate a store to the current schema, and delete the rows of obsolete tables.
 
-    Raises StoreError. The migration then resumes when the store is opened again.
+    Raises StoreError if the migration fails. A failed migration resumes when the store is opened again.
     """
     with store.read() as reader:
         found = int.from_bytes(reader.get(Table.META, SCHEMA_KEY) or b"", "big")
