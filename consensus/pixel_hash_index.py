@@ -161,7 +161,7 @@ class RunSource(Protocol):
     """
 
     def runs(self) -> Sequence[Run]:
-        """Return the runs (sorted lists of pixel hashes) of all earlier blocks, oldest first and already merged."""
+        """Describe the runs (sorted lists of pixel hashes) that the index has after the earlier blocks, oldest first."""
         ...
 
     def root(self, run: Run) -> bytes:

@@ -115,5 +115,5 @@ class Records:
         return inclusion_proof(self.leaf_hashes(), index)
 
     def tree(self) -> Tree:
-        """Return the whole Merkle tree over the records, which is faster than `prove` for many proofs."""
+        """Return the whole Merkle tree over the records. Use it to make many inclusion proofs quickly."""
         return Tree(self.leaf_hashes())

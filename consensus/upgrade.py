@@ -85,7 +85,7 @@ class Schedule:
         return self.following if height >= self.activation_height else self.version
 
     def pending_at(self, height: int) -> tuple[int, int] | None:
-        """Return (version, activation height) of an upgrade scheduled after ``height``, or None."""
+        """Return (version, activation height) of the upgrade that will take effect after block ``height``, if any."""
         return (self.following, self.activation_height) if self.activation_height > height else None
 
     def decided(self, height: int, version: int, activation_height: int) -> Schedule:
@@ -119,7 +119,7 @@ class Schedule:
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """Decode a stored schedule. Raises DecodeError if the length is wrong."""
+        """Decode the protocol upgrade schedule from the chain state. Raises DecodeError if the length is wrong."""
         if len(data) != _LAYOUT.size:
             raise DecodeError("schedule", expected=f"{_LAYOUT.size} bytes", got=f"{len(data)} bytes")
         decisions, version, following, activation_height = _LAYOUT.unpack(data)

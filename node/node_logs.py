@@ -52,7 +52,7 @@ class JsonFormatter(LineFormatter):
 
 
 class TolerantFileHandler(RotatingFileHandler):
-    """A rotating log file that silently drops lines while the disk fails. They still go to standard error."""
+    """Writes a rotating log file, silently skipping lines that cannot be written. Standard error still gets all lines."""
 
     def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802 - the name is logging's
         """Ignore disk errors, instead of printing a traceback for each lost line."""

@@ -1,1 +1,1 @@
-"""Commands for keys, roles, viewers and checkpoints."""
+"""Commands that manage keys, roles, access to encrypted images, and the checkpoints that make blocks final."""

@@ -1,4 +1,4 @@
-"""Runs an audit of an image file or a hash, for the commands `audit` and `attest`."""
+"""Audits an image, which means verifying its registration, for `facechain audit` and `facechain attest`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def run_audit(subject: str, *, trust_network: str | None, api: str, data_dir: DataDir) -> Audit:
-    """Audit an image file or a hash through the node at `api`.
+    """Look up an image on the node at `api`, and verify the node's proof. `subject` is the image's path or hash.
 
     Raises:
         CommandError: the subject cannot be read, or the node cannot be reached.
@@ -62,7 +62,7 @@ def detect_each(
 ) -> None:
     """Check each image for signs that it is AI-generated, and pass each result to the callback `tell`.
 
-    This function is kept for compatibility.
+    This function is kept so that programs written for earlier releases still work.
     """
     with node_client(api, data_dir, trust_network) as node:
         for item in node.detect_many(given, roots=roots, trustmarks=trustmarks):
@@ -87,9 +87,9 @@ def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, 
 def network_and_trust_store(
     trust_network: str | None, data_dir: DataDir
 ) -> tuple[bytes | None, TrustStore | None]:
-    """Return the id of the network that the user trusts, and the checkpoint and headers saved from its earlier audits.
+    """Return (id of the network that the user trusts, trust store), or (None, None) if no network is trusted.
 
-    Both are None if no network is trusted.
+    The trust store keeps the checkpoint and the block headers that earlier audits on that network verified.
     """
     trusted = trusted_network(trust_network, data_dir)
     return trusted, trust_store(trusted, data_dir)

@@ -1,1 +1,1 @@
-"""Commands that write and read marks in image files."""
+"""Commands that mark image files as AI-generated, with watermarks and signed metadata, and that read such marks."""

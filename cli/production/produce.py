@@ -84,7 +84,7 @@ class _FilterOptions:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _BatchOptions:
-    """The options that define the batch: its size, seed, clustering and visibility."""
+    """The options that define the batch of images: its size, seed and clustering, and whether it is private."""
 
     count: int
     seed: str | None
@@ -312,7 +312,7 @@ def _marker(
 
 
 def _annotator(device: "Device") -> "Callable[[Path], object]":
-    """Return a function that writes the predicted expressions into a finished batch folder.
+    """Return a function that predicts the facial expression of each image in a batch folder, and saves them there.
 
     The classifier is loaded now, so that a failure to load it comes before any image is generated.
     """
@@ -357,7 +357,7 @@ def _report(
 def _check_options(
     *, model_statement: str | None, submit: bool, key: str | None, data_dir: "DataDir"
 ) -> None:
-    """Check the key and --model-statement early, so that a mistake is reported before any image is generated."""
+    """Reject a missing signing key or a malformed --model-statement, before time is spent on generating images."""
     from ...gan.provenance_records import is_statement_id
 
     if submit and key is None:

@@ -1,4 +1,4 @@
-"""`facechain headers` downloads and verifies block headers, which serve as a trust anchor for offline proofs."""
+"""`facechain headers` downloads and verifies block headers, so that proof files can be checked against them offline."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ Differs = Callable[[int], Awaitable[bool]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Branch:
-    """A chain whose tip no other node has built on, with the nodes that follow that chain."""
+    """One of the competing chains in a test network, with the nodes that follow it, including those that lag behind."""
 
     height: int
     tip: bytes
@@ -37,7 +37,7 @@ class Branch:
 
     @property
     def depth(self) -> int | None:
-        """The number of blocks above the fork point, which a switch to the main branch would undo."""
+        """The number of blocks that a switch to the main branch would undo. None for the main branch, or if unknown."""
         return None if self.fork_height is None else self.height - self.fork_height
 
     def joined_by(self, tip: SharedTip) -> Branch:

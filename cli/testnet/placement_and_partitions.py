@@ -18,7 +18,7 @@ from .state_file import NetworkRecord, NodeRecord
 
 LOOPBACK: Final = "127.0.0.1"
 PARTITIONED: Final = "testnet partition"
-"""The reason given for the bans that make up a partition. Bans with other reasons are left alone."""
+"""The reason recorded with the bans that split a test network into groups. Bans with other reasons are left alone."""
 ANSWER_SECONDS: Final = 5.0
 """How long to wait for a node's API when changing its bans. A node that times out is skipped."""
 
@@ -27,7 +27,7 @@ class Site(Protocol):
     """The environment in which a test network's nodes run: loopback addresses or network namespaces."""
 
     def places(self, name: str) -> tuple[str, str | None]:
-        """Return the peer and API addresses (HOST:PORT) for a node's first start.
+        """Return the two addresses (HOST:PORT) on which a new node is to listen: one for peers, and one for its API.
 
         An API address of None means any free loopback port.
         """
@@ -50,7 +50,7 @@ class Site(Protocol):
 
 
 def site_of(record: NetworkRecord) -> Site:
-    """Return the `Site` in which a recorded network runs: loopback or network namespaces."""
+    """Return the environment in which the test network `record` runs: loopback addresses or network namespaces."""
     if record.lan is None:
         return Loopback(record)
     from .namespaces import Namespaces
@@ -59,13 +59,13 @@ def site_of(record: NetworkRecord) -> Site:
 
 
 class Loopback:
-    """The `Site` implementation that runs all nodes on loopback. On Linux, each gets its own 127.x address."""
+    """Runs all nodes of a test network on loopback addresses. On Linux, each node gets its own 127.x address."""
 
     def __init__(self, record: NetworkRecord) -> None:
         self._names = list(record.nodes)
 
     def places(self, name: str) -> tuple[str, None]:
-        """Return a currently free loopback address for peers, and None to let the API choose its port."""
+        """Return a free loopback address on which the node can listen for peers, and None (any free port) for its API."""
         return _free_address(self._names.index(name) + 1), None
 
     def command(self, name: str, command: Sequence[str]) -> list[str]:

@@ -34,14 +34,14 @@ from .state_proof import EntryProof, check_entry, check_sub_roots, read_sub_root
 MAX_LINKS: Final = 32
 """Maximum number of checkpoints (blocks that administrators signed as final) in one proof.
 
-A proof needs only one as long as enough of the network's first administrators still sign.
+One checkpoint is enough if a quorum of the network's original administrators signed it.
 """
 
 MAX_VOTES: Final = 64
 MAX_KEYS: Final = 256
-"""Maximum number of administrators that one step of a checkpoint chain can list.
+"""Maximum number of administrators that a checkpoint in a proof can list.
 
-A network with more administrators cannot provide checkpoint chains.
+A network with more administrators cannot provide proofs that are based on checkpoints.
 """
 
 MAX_LINK_BYTES: Final = 32_768
@@ -102,7 +102,7 @@ class CheckpointLink:
     sub_roots: tuple[bytes, ...]
     """The six Merkle roots (of roles, block hashes and so on) that make up the checkpointed block's state root."""
     administrators: EntryProof
-    """Proof of the list of administrators in the block's state."""
+    """Merkle proof of who the administrators are in the ledger state after the checkpointed block."""
     votes: tuple[Statement, ...]
     """The signed votes with which administrators declared this block final, sorted by their keys."""
 
@@ -117,7 +117,7 @@ class CheckpointLink:
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """Decode a checkpoint link. Raises DecodeError if it is malformed."""
+        """Decode a checkpoint with its votes and its list of administrators. Raises DecodeError if it is malformed."""
         fields = as_array(unpack(data, max_bytes=MAX_LINK_BYTES), "link", 4)
         sealed = SealedHeader.decode(as_bytes(fields[0], "sealed header", size=SEALED_HEADER_BYTES))
         payload = Checkpoint(height=sealed.height, block_hash=sealed.hash).encode()
@@ -138,9 +138,9 @@ class CheckpointLink:
 
     @property
     def board_after(self) -> AdministratorSet:
-        """The administrators and their quorum after the checkpointed block.
+        """The administrators after the checkpointed block, and how many of them must agree.
 
-        They are unverified until `check` passes. Raises DecodeError if the list is malformed.
+        Do not trust this value until the method `check` has passed. Raises DecodeError if it is malformed.
         """
         return AdministratorSet.decode(self.administrators.value or b"")
 
@@ -263,9 +263,10 @@ class SeenLink:
         return AdministratorSet(keys=self.administrators, quorum=self.quorum)
 
     def accept(self, genesis: Genesis, links: Sequence[CheckpointLink]) -> Self:
-        """Compare a proof's checkpoints, `links`, with this saved one, and return the newest that can be trusted.
+        """Return the checkpoint to remember after reading a proof: its newest trustworthy one, or else `self`.
 
-        :func:`check_links` must already have accepted `links`.
+        `self` is the checkpoint that the auditor saved earlier. `links` are the proof's checkpoints, which
+        :func:`check_links` must already have accepted.
 
         Raises:
             ProofError: the proof is for another network, or has a different block at the saved checkpoint's
@@ -299,7 +300,7 @@ class SeenLink:
         return max(0, now_ms - self.time_ms)
 
     def encode(self) -> bytes:
-        """Return the file contents: magic bytes, version and canonical MessagePack."""
+        """Encode this checkpoint for the auditor to save in a file: magic bytes, version and canonical MessagePack."""
         values = [self.network_id, self.height, self.block_hash, self.time_ms, self.board.encode()]
         return SEEN_MAGIC + SEEN_VERSION.to_bytes(2, "big") + pack(values)
 

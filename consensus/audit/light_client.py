@@ -65,7 +65,7 @@ class ProvenHeader:
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """Decode a header with its role proof. Raises DecodeError if it is malformed."""
+        """Decode a block header and the proof that its signer may mine. Raises DecodeError if `data` is malformed."""
         sealed, roots, role = as_array(unpack(data, max_bytes=MAX_PROVEN_HEADER_BYTES), "proven header", 3)
         return cls(
             sealed=SealedHeader.decode(as_bytes(sealed, "sealed header", size=SEALED_HEADER_BYTES)),
@@ -93,7 +93,7 @@ class LightNode(HeaderNode):
 
     @property
     def state_root(self) -> bytes:
-        """The header's state root, against which the role proofs of its children are checked."""
+        """The block's state root. The proof that the next block's signer may mine is checked against it."""
         return unpack_header(self.encoded)[4]
 
 
@@ -109,7 +109,7 @@ class TrustedStart:
     ``context_headers(params) - 1`` of them, or fewer near the start of the chain.
     """
     sub_roots: tuple[bytes, ...]
-    """The six Merkle roots (of roles, block hashes and so on) that are hashed into the trusted block's state root."""
+    """The Merkle roots of the six parts of the ledger state, which hash to the trusted block's state root."""
     first: Header
     """Header of block 1, the anchor from which the difficulty of all later blocks is computed."""
     first_path: tuple[bytes, ...]
@@ -147,7 +147,7 @@ class TrustedStart:
 
 
 class LightClient:
-    """Follows the best chain of headers signed by authorised producers.
+    """Follows the best chain by its headers alone, accepting only those signed by a key that is allowed to mine.
 
     Create one with :meth:`from_genesis`, :meth:`from_trusted` or :meth:`from_kept`.
     """
@@ -235,9 +235,9 @@ class LightClient:
         return client
 
     def keep(self, count: int) -> SavedHeaders:
-        """Return the last ``count`` headers of the best chain, to be saved so that the client can resume.
+        """Return the headers to keep on disk so that the client can resume: the last ``count`` of the best chain.
 
-        The older headers that are needed to validate their successors are included too.
+        The result also has the few headers before those, which are needed to validate new blocks.
         """
         first = max(self.base.height, self.tip.height - count + 1)
         base = self._active[first - self.base.height]
@@ -264,17 +264,19 @@ class LightClient:
         return self._active[0]
 
     def at(self, height: int) -> LightNode | None:
-        """Return the best chain's header at a height, or None if that is before the start or after the tip."""
+        """Return the best chain's header at a height. None below this client's first header or above the tip."""
         place = height - self.base.height
         return self._active[place] if 0 <= place < len(self._active) else None
 
     def accept(self, item: ProvenHeader, *, now_ms: int) -> LightNode:
-        """Check a header and its producer's role, store it, and switch to its branch if that has the most work.
+        """Check a header and its signer's right to mine, store it, and switch to its branch if that has the most work.
 
         Raises:
-            Temporary: missing-parent, time-too-new or unknown-version. The header may be offered again.
-            RuleViolation: any header rule, bad-seal, below-checkpoint or unauthorized-producer.
-            ProofError, DecodeError: the proof of the producer's role is invalid or has not been sent.
+            Temporary: the parent or the version is unknown, or the time is in the future. The header may be
+                offered again.
+            RuleViolation: the header or its signature is invalid, it conflicts with a checkpoint, or its
+                signer may not mine.
+            ProofError, DecodeError: the proof that the signer may mine is invalid or has not been sent.
         """
         header, params = item.sealed.header, self.genesis.params
         known, parent = self.nodes.get(header.hash), self.nodes.get(header.previous)

@@ -129,11 +129,12 @@ class _TreeUpdate:
     def change(self, depth: int, path: int, low: int, high: int, *, stored: bool = False) -> _Subtree:
         """Update one subtree of the stored Merkle tree, and return its new state.
 
-        `depth` and `path` locate the subtree. The changes that fall into it are those to
-        `self.keys[low:high]`. `stored` is True if the parent says that the subtree is not empty, so that it
-        must be found in storage.
+        `depth` and `path` locate the subtree. The keys that change within it are `self.keys[low:high]`.
+        `stored` is True if the parent says that the subtree is not empty, so that it must be found in
+        storage.
 
-        If the subtree ends up empty or as a single leaf, the caller must update its storage entry.
+        A result that is empty or a single leaf is not saved here. The caller must delete or store that tree
+        node.
         """
         node = _require(self.nodes, depth, path) if stored else _load(self.nodes, depth, path)
         if node is None or node[:1] == LEAF_PREFIX:
@@ -170,8 +171,8 @@ class _TreeUpdate:
     ) -> _Subtree:
         """Update an inner tree node after at least one of its children became empty, and return the resulting subtree.
 
-        A remaining single leaf moves up. `left` and `right` are each (hash before the update, subtree after
-        it).
+        If only one leaf remains, it takes the node's place. `left` and `right` describe the two children,
+        each as (old hash, updated subtree).
         """
         rest = _EMPTY_SUBTREE
         for (old, side), at in ((left, path), (right, path | _BIT[depth])):

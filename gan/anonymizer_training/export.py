@@ -1,4 +1,4 @@
-"""Writes trained networks as a model folder that `FacePainter` reads."""
+"""Exports the trained networks that replace faces in photographs, as a folder of ONNX files for the anonymiser."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ OPSET: Final = 13
 
 
 def require_onnx() -> None:
-    """Raise `MissingPackageError` unless the export can run, so that this is known before hours of training."""
+    """Raise `MissingPackageError` if onnx, which saves the networks, is missing. Call this before hours of training."""
     if importlib.util.find_spec("onnx") is None:
         raise MissingPackageError(
             "the package onnx is not installed", hint="pip install 'facechain-node[onnx]'"
@@ -34,7 +34,10 @@ def require_onnx() -> None:
 
 
 def export_networks(probe: Probe, sampler: FaceSampler, folder: Path) -> None:
-    """Write both networks, for one face at a time and with float16 weights."""
+    """Save the anonymiser's two networks in `folder` as ONNX files, with float16 weights and a batch size of one.
+
+    `probe` estimates a face's attributes, such as its pose and age. `sampler` paints a new face from them.
+    """
     face = torch.zeros(1, 3, 48, 40)
     write_file(folder / PROBE_FILE, _to_onnx(probe, faces=face))
     write_file(

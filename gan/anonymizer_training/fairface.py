@@ -31,9 +31,12 @@ Network = Callable[[Pixels], Array]
 COLUMNS: Final = frozenset({"file", "age", "gender", "race"})
 DETECTOR_SIDE: Final = 96
 DETECTOR_MARGIN: Final = 16
-"""The detector sees each image resized to `DETECTOR_SIDE`, with this many black pixels around it."""
+"""Width in pixels of the black border that is added to each resized image before the face detector sees it."""
 _AGES_AS_DATES: Final = {"sep": 3, "mar": 3, "oct": 10, "okt": 10}
-"""Spreadsheets save the age groups 3-9 and 10-19 as dates, such as 03-Sep, 9-Mar and Oct-19."""
+"""The first age of each age group that a spreadsheet has mistaken for a date, by the month's name.
+
+Spreadsheets save the groups 3-9 and 10-19 as dates such as 03-Sep, 9-Mar and Oct-19.
+"""
 _MALE: Final = {"male": 1.0, "female": 0.0}
 
 
@@ -42,16 +45,16 @@ class LabelledImage:
     """One image of FairFace with its published labels."""
 
     name: str
-    """Path as the table gives it, such as `train/1.jpg`."""
+    """The image's path as FairFace's label file gives it, such as `train/1.jpg`."""
     data: bytes
     first_age: int
-    """The age in years at which its age group begins."""
+    """The lowest age, in years, of the age group with which the face is labelled."""
     male: float
     race: str
 
     @property
     def older(self) -> float:
-        """Its age group as a steering value."""
+        """The face's age group on the scale that the anonymiser's networks use, from -1.5 (infant) to 1.5 (70+)."""
         return AGE_GROUPS[max(age for age in AGE_GROUPS if age <= self.first_age)]
 
     def pixels(self) -> Pixels:
@@ -59,10 +62,12 @@ class LabelledImage:
 
 
 def read_fairface(data: Path, part: str = "train") -> list[LabelledImage] | None:
-    """Return the labelled images of the folder `part`, in the table's order; None if `data` has no FairFace table.
+    """Return the labelled images in FairFace's subfolder `part`, in the order in which its label file lists them.
+
+    Return None if the folder or archive `data` has no FairFace label file.
 
     Raises:
-        DatasetError: a label cannot be read, or no image of that folder has a label.
+        DatasetError: a label cannot be read, or no image of that subfolder has a label.
     """
     rows: dict[str, tuple[str, CsvRow]] = {}
     for file in list_files(data, IngestStatistics()):
@@ -91,7 +96,10 @@ def digest_of(images: list[LabelledImage]) -> str:
 
 
 def find_landmarks(image: Pixels, detector: Network) -> tuple[Array, float] | None:
-    """Return the landmarks (x + iy) of the largest face in a close crop, and the detector's confidence."""
+    """Locate the eyes, nose and mouth corners of the main face in a close-up image. Return None if there is no face.
+
+    The result is the five points as complex numbers (x + iy), and the detector's confidence.
+    """
     height, width = image.shape[:2]
     method = cv2.INTER_AREA if width > DETECTOR_SIDE else cv2.INTER_CUBIC
     small = cv2.resize(image, (DETECTOR_SIDE, DETECTOR_SIDE), interpolation=method)

@@ -22,9 +22,9 @@ class Trunk(StrEnum):
     """The classifier's backbone network, which computes the features for its head."""
 
     PLAIN = "plain"
-    """A backbone with one residual block for each width, trained from random weights."""
+    """A backbone trained from random weights, with one residual block for each entry of `ClassifierConfig.widths`."""
     RESNET18 = "resnet18"
-    """A backbone with one ResNet-18 stage for each width, pretrained on ImageNet."""
+    """A backbone pretrained on ImageNet, with one ResNet-18 stage for each entry of `ClassifierConfig.widths`."""
 
 
 class Optimizer(StrEnum):
@@ -36,10 +36,11 @@ class Optimizer(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClassifierConfig:
-    """The architecture of the expression classifier.
+    """The architecture of the network that classifies facial expressions.
 
-    The network sees the central `crop` of a greyscale image. A strided convolution and residual blocks
-    compute `features` channels, which the classification head of the PPSA-GAN paper turns into class scores.
+    The network sees the centre of a greyscale image. A strided convolution and residual blocks compute
+    features, and a classification head turns them into class scores. The head follows the PPSA-GAN paper that
+    this project implements.
     """
 
     resolution: int
@@ -50,7 +51,7 @@ class ClassifierConfig:
     widths: tuple[int, ...]
     """Number of channels in each residual block. Every block but the first halves the height and width."""
     features: int
-    """Number of channels that the classifier's head receives (512 in the PPSA-GAN paper)."""
+    """Number of channels that the classifier's head receives (512 in PPSA-GAN, the paper behind this project)."""
     module: int
     """Number of channels of the convolution in the classifier's head."""
     hidden: int
@@ -58,7 +59,7 @@ class ClassifierConfig:
     dropout: float
     trunk: Trunk = Trunk.PLAIN
     enlarged: int = 0
-    """Side length in pixels to which the crop is upscaled for the network, or 0 for no upscaling."""
+    """Side length in pixels to which the image's central crop is upscaled for the network, or 0 for no upscaling."""
 
     def __post_init__(self) -> None:
         if not self.crop <= self.view <= MAX_ENLARGED:
@@ -232,7 +233,7 @@ FER_RESNET: Final = dataclasses.replace(
     small_crop=64,
     ema_half_life_images=8_000,
 )
-"""A preset with a pretrained ResNet-18. It needs fewer images than `fer-wide` and makes different mistakes."""
+"""A preset with a pretrained ResNet-18. It needs fewer training images than `FER_WIDE`, and errs on other faces."""
 
 FER_RESNET_64: Final = dataclasses.replace(
     FER_RESNET,
@@ -241,7 +242,7 @@ FER_RESNET_64: Final = dataclasses.replace(
     total_images=448_000,
     decay_share=0.9,
 )
-"""Like `fer-resnet`, but with 64-pixel input, which halves the time."""
+"""The preset `FER_RESNET` with input images of 64 pixels instead of 96, which makes it about twice as fast."""
 
 TINY: Final = dataclasses.replace(
     FER_COMPACT,

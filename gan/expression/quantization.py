@@ -20,7 +20,7 @@ LEVELS: Final = 127
 
 
 def quantize_weights(weights: Mapping[str, Tensor], *, small: bool) -> dict[str, Tensor]:
-    """Return the tensors to store: kernels and matrices as float16, or as int8 with `small`."""
+    """Shrink weights for storage: convolution kernels and matrices become float16, or int8 if `small` is True."""
     stored = dict(weights)
     for name, value in weights.items():
         if value.ndim < 2:

@@ -42,7 +42,7 @@ class ResNetTrunk(nn.Module):
         return self
 
     def forward(self, images: Tensor) -> Tensor:
-        """Return the features that ResNet-18 computes for an image with three equal channels."""
+        """Return the ResNet-18 features of greyscale images, as if the grey value were given as red, green and blue."""
         return cast("Tensor", self.stages(functional.relu(self.pool(self.stem(images)))))
 
     def take(self, weights: Mapping[str, Tensor]) -> None:

@@ -1,4 +1,4 @@
-"""Compute the learning rate, Adam's betas and the penalty weight from the number of images seen."""
+"""Compute the learning rate, Adam's betas and the gradient penalty's weight from the number of training images seen."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from .config import TrainingConfig
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StepHyperparameters:
-    """The scheduled hyperparameters of one training step."""
+    """The values, at one training step, of the hyperparameters that change during training."""
 
     learning_rate: float
     betas: tuple[float, float]

@@ -19,7 +19,7 @@ class Tick:
     step: int
     images_seen: int
     seconds: float
-    """Wall time spent training since the last tick."""
+    """Wall time spent training since the previous progress report."""
     images_per_second: float
     values: Mapping[str, float]
 

@@ -40,15 +40,15 @@ class StartingWeights:
     generator: LoadedGenerator
     """The pretrained generator. Its weights are the moving average that was kept during its training."""
     state: Mapping[str, object] | None
-    """The training state saved with `generator`, if that came from a run's checkpoint. Otherwise None."""
+    """The rest of the training checkpoint that the generator came from. None if it did not come from one."""
     parts: str = ""
     """Space-separated hashes of the files that were averaged into `generator`. Empty if it comes from one file."""
     folders: tuple[Path, ...] = ()
-    """The folders that the weights came from. Their records may name the data set that they were trained on."""
+    """The folders that the weights came from. Files in them may say which data set the weights were trained on."""
 
     @property
     def sha256(self) -> str:
-        """The hash that identifies these weights in `TrainingConfig.start_sha256`."""
+        """The hash that identifies these pretrained weights in the configuration of a run that uses them."""
         return hash_of_parts(self.parts) if self.parts else self.generator.digest.hex()
 
     def of(self, config: TrainingConfig) -> TrainingConfig:

@@ -18,7 +18,8 @@ class EventLog:
 
     Args:
         run: the run folder.
-        images_seen: the step at which the run resumes. TensorBoard hides earlier-written events beyond it.
+        images_seen: the step at which the run resumes. If the interrupted run logged later steps, TensorBoard
+            hides them.
     """
 
     def __init__(self, run: Path, *, images_seen: int = 0) -> None:

@@ -16,28 +16,44 @@ from numpy.typing import NDArray
 from .face_crop import CROP, DETAIL, FACE, MARGIN, PADDED_MASK, Crops, Floats, padded
 
 SKIN_OFFSET: Final = 12.0
-"""Added to colours before they are divided by the skin's colour, so that noise in a very dark face stays small."""
+"""A constant added to RGB values before they are converted to multiples of the face's skin colour.
+
+Without it, dividing by a very dark skin colour would amplify noise.
+"""
 BRIGHTEST: Final = 2.0
-"""Upper limit of a colour relative to the skin, so that a bright sky beside a dark face does not overwhelm a network."""
+"""Upper limit of the background colours that the face-painting network receives, relative to the skin colour.
+
+Without it, a bright sky beside a dark face would overwhelm the network.
+"""
 FADE_PIXELS: Final = 2.5
-"""Pixels of the crop, inside the mask, over which a painted face becomes opaque."""
+"""Width of the rim over which a newly painted face fades into the photograph, in pixels of the 64 x 64 face crop."""
 
 _INSIDE: Final = PADDED_MASK[FACE]
 _EDGE: Final = cv2.dilate(PADDED_MASK.astype(np.uint8), np.ones((3, 3), np.uint8)).astype(bool) & ~PADDED_MASK
 _OFFSETS: Final = np.argwhere(PADDED_MASK)[:, None] - np.argwhere(_EDGE)
 _WEIGHTS: Final = (np.square(_OFFSETS).sum(axis=2) ** -2.0).astype(np.float32)
-"""Influence of each pixel just outside the mask on each pixel inside it: distance to the power of -4."""
+"""Weights with which the colours around a removed face fill its area: pixel distance to the power of -4.
+
+There is a row for each pixel inside that area, and a column for each pixel that borders on it.
+"""
 _DEPTH: Final = cv2.distanceTransform(PADDED_MASK.astype(np.uint8), cv2.DIST_L2, cv2.DIST_MASK_PRECISE)
 FADE: Final[Floats] = np.clip((_DEPTH[FACE] - 0.5) / FADE_PIXELS, 0, 1).astype(np.float32)
-"""The highest opacity of each pixel of `FACE`. It is 0 at the mask's edge, so that no seam shows."""
+"""The highest opacity that a newly painted face may have, for each pixel of its bounding box.
+
+It is 0 at the edge of the replaced area, so that no seam shows.
+"""
 DETAILED_FADE: Final[Floats] = np.clip(cv2.resize(_DEPTH[FACE], None, fx=DETAIL, fy=DETAIL) - 0.4, 0, 1)
-"""The same for the enlarged face, which fades within one pixel of the crop."""
+"""The opacity of a newly painted face at its full resolution, which is `DETAIL` times that of the face crop.
+
+It rises from 0 at the edge of the replaced area to 1, over the width of one pixel of the crop.
+"""
 
 
 def continued(crops: Crops, known: NDArray[np.bool_] | None = None) -> Floats:
-    """Return the `FACE` part of padded crops, with the mask filled from the pixels around it.
+    """Remove the face from each padded face crop by continuing the surrounding colours inwards.
 
-    No pixel inside the mask is read. `known` marks the pixels of a padded crop that may be used; by default all.
+    Return only the bounding box of the filled area. No pixel of the face is read. `known` marks the
+    surrounding pixels that may be used; by default all.
     """
     weights = _WEIGHTS if known is None else _WEIGHTS * known[_EDGE]
     result = crops[:, *FACE].astype(np.float32)
@@ -46,9 +62,10 @@ def continued(crops: Crops, known: NDArray[np.bool_] | None = None) -> Floats:
 
 
 def padded_without_face(crops: Crops, mask: NDArray[np.bool_]) -> Crops:
-    """Pad crops and fill a padded crop's `mask` from around it, without reading a pixel of the mask.
+    """Add a margin to face crops, and fill the face's area with the colours around it.
 
-    The mask touches the bottom of a crop, so the padding there must not repeat the last row.
+    `mask` marks that area in a crop with its margin. No pixel inside it is read. The area touches the bottom
+    of the crop, so the margin there must not repeat the original last row.
     """
     unknown = np.pad(mask[CROP], MARGIN, mode="edge")
     result = padded(np.where(mask[CROP][..., None], np.uint8(128), crops))

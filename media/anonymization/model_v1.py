@@ -1,7 +1,10 @@
-"""Runs model folders of format 1, which commit 4f1e3ac shipped and trained.
+"""Runs face replacement models in the older format 1, which an earlier release (commit 4f1e3ac) shipped and trained.
 
-Such a model paints at the crop's own size, and sees the pixels around its mask. It knows no children and no profiles. Its
-mask and the scaling of its steering values are fixed by its weights, so they are defined here and never change.
+Such a model paints a new face into a 64 x 64 crop of the photograph, without enlarging it. It sees the pixels
+around the *mask*, the area that it replaces. It cannot paint children or faces in profile.
+
+The weights were trained for one mask and one scaling of the face attributes that steer the painting, such as
+pose and skin colour. Both are therefore defined here and never change.
 """
 
 from __future__ import annotations
@@ -35,17 +38,23 @@ from .onnx_network import PAINTER_FILE, PROBE_FILE, OnnxNetwork
 
 BACKDROPS_FILE: Final = "backdrops.npz"
 WINDOW: Final = (slice(16, 64), slice(8, 56))
-"""Rows and columns of the crop that the painting network works on."""
+"""The part of the 64 x 64 face crop, as (rows, columns), in which the network paints the new face."""
 CHEEKS: Final = (slice(37, 46), slice(22, 42))
-"""Rows and columns of the crop where skin tone and light are measured."""
+"""The part of the 64 x 64 face crop, as (rows, columns), in which skin colour and lighting are measured."""
 CHIN_ROWS: Final = 2
-"""Rows by which the mask is continued below the crop."""
+"""Number of pixel rows by which the replaced area extends below the 64 x 64 face crop, to cover the chin."""
 EMPHASIS: Final = {SMILE: 1.4, MALE: 1.6, AGE: 1.5}
-"""How far beyond its training range each attribute is requested. Without it, faces drift to young and neutral."""
+"""Factors that exaggerate the smile, sex and age that the network is asked to paint, beyond its training range.
+
+Without them, the painted faces tend to look young and neutral.
+"""
 NEAREST_BACKDROPS: Final = 4
 CODE: Final = 32
 CODE_SPREAD: Final = 0.9
-"""Spread of the `CODE` random numbers. It is below 1 because the rarest codes give the oddest faces."""
+"""Standard deviation of the random latent vector from which a face is painted.
+
+It is below 1 because extreme vectors give odd faces.
+"""
 
 _Y, _X = np.mgrid[:SIDE, :SIDE]
 _MASK: Final = np.abs((_X - 31.5) / 19) ** 2.8 + np.abs((_Y - 43) / 22) ** 2.8 < 1
@@ -63,7 +72,7 @@ _BACKDROP_COLUMNS: Final = [YAW, *range(len(VALUES))[SKIN], MALE]
 
 
 class ModelV1:
-    """A `PaintingModel` of format 1."""
+    """A model in the older format 1 that estimates a face's attributes and paints a new face with the same ones."""
 
     FILES: Final = (PROBE_FILE, PAINTER_FILE, BACKDROPS_FILE)
     mask = np.pad(
@@ -116,5 +125,5 @@ class ModelV1:
 
 
 def without_face(crop: Crops) -> Crops:
-    """Return a crop, or several, with every pixel of the mask set to grey."""
+    """Return a face crop, or several, in which the area that the model replaces is painted grey."""
     return np.where(_MASK[..., None], np.uint8(128), crop)

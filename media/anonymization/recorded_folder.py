@@ -1,8 +1,10 @@
-"""Keeps the record and the contact sheet of a folder of anonymised images complete, however a run ends.
+"""Keeps the two listings of a folder of anonymised images complete, even if the command is killed.
 
-Each result is appended to both files before the result itself is written. So even after `kill -9`, no result is
-missing from them; at worst they list one that was never written. Both are rewritten in full only before a run's
-first result and at its end, which keeps the cost linear in the number of images.
+The *record* is the file anonymization.json. The *contact sheet* is an HTML page that shows the images.
+
+Each image is appended to both listings before the image itself is written. So even after `kill -9`, no image
+is missing from them; at worst they list one that was never written. Both are rewritten in full only before a
+run's first image and at its end, which keeps the cost linear in the number of images.
 """
 
 from __future__ import annotations
@@ -31,7 +33,10 @@ from .record import (
 
 
 def check_empty(folder: Path) -> None:
-    """Refuse an output folder that has files, because originals among the results would be published with them."""
+    """Raise TargetExistsError if the output folder for anonymised images already has files.
+
+    Those might be original photographs, which would then be published along with the anonymised ones.
+    """
     if folder.exists() and not all(is_system_file(item.name) for item in folder.iterdir()):
         raise TargetExistsError(
             f"{folder} contains other files, which must not be mixed with the results",
@@ -40,7 +45,7 @@ def check_empty(folder: Path) -> None:
 
 
 class RecordedFolder(ResultFolder):
-    """An output folder that lists each anonymised image in its record and on its contact sheet."""
+    """An output folder that lists each anonymised image in anonymization.json and on an HTML overview page."""
 
     def __init__(self, path: Path | str, method: AnonymizationMethod) -> None:
         super().__init__(path)
@@ -51,7 +56,10 @@ class RecordedFolder(ResultFolder):
 
     @contextmanager
     def opened(self) -> Iterator[None]:
-        """Lock the folder and load its earlier results. At the end, rewrite the record and sort the sheet."""
+        """Lock the folder during a `with` block, and load its list of the images that were anonymised earlier.
+
+        When the block ends, anonymization.json is rewritten and the HTML overview page is sorted.
+        """
         with self.locked(wait=False):
             self._load()
             try:
@@ -65,11 +73,14 @@ class RecordedFolder(ResultFolder):
                         (self.path / name).unlink(missing_ok=True)
 
     def has(self, name: str) -> bool:
-        """Return whether a name is taken, or reserved for the record or the contact sheet."""
+        """Return whether a file name is in use, or is reserved for anonymization.json or the HTML overview page."""
         return name.partition("/")[0] in {RECORD_FILE, SHEET_FILE} or super().has(name)
 
     def add(self, image: FoundImage, data: bytes, entry: ResultEntry) -> None:
-        """List a result in the record and on the sheet, and then write it. Its name must be free."""
+        """List an anonymised image in anonymization.json and on the HTML overview page, and then write its file.
+
+        The folder must not have a file of that name yet.
+        """
         name = image.output_name
         if not self._is_appending:
             self._rewrite(UNFINISHED_RUN)
@@ -108,7 +119,10 @@ class RecordedFolder(ResultFolder):
         self.entries = {name: entry for name, entry in self.entries.items() if self.has(name)}
 
     def _unrecorded(self) -> list[str]:
-        """Return the images in the folder that the record lacks, such as those left by a killed run of 4f1e3ac."""
+        """Return the images in the folder that anonymization.json does not list.
+
+        An earlier release (commit 4f1e3ac) could leave such images behind when it was killed.
+        """
         source = FolderSource(self.path, follow_links=True)
         return [name for name in source.names if name not in self.entries and is_image(source, name)]
 

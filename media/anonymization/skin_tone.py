@@ -19,13 +19,22 @@ _ROWS, _COLUMNS = np.hstack(
 )
 _IS_RIGHT: Final = _COLUMNS >= 32
 TURN_SHIFT: Final = 0.5
-"""Pixels by which the sampled regions move away from the nose for each unit of yaw, to stay on a turned face."""
+"""Pixels by which the regions sampled for skin colour shift away from the nose, to stay on a turned face.
+
+The shift is per unit of yaw, which is 0 for a frontal face and about 10 for a profile.
+"""
 OTHER_WEIGHT: Final = 0.02
-"""Weight of a pixel that does not look like skin. Such pixels decide only if all are, as in a black-and-white photograph."""
+"""Weight, in the mean skin colour, of a pixel that does not look like skin.
+
+It is so small that such pixels matter only if no pixel looks like skin, as in a black-and-white photograph.
+"""
 
 
 def skin_likelihood(colours: Floats) -> Floats:
-    """Rate RGB colours (..., 3) from 0 to 1: skin of any darkness has more red than green, and no more blue than green."""
+    """Return how much each RGB colour in an array (..., 3) looks like skin, from 0 to 1.
+
+    Skin of any darkness has more red than green, and no more blue than green.
+    """
     red, green, blue = np.moveaxis(np.log(colours + 10), -1, 0)
     redness, yellowness = red - green, green - blue
     edges = (redness - 0.03, 0.95 - redness, yellowness + 0.4 * redness + 0.04, 0.9 - yellowness)
@@ -33,7 +42,11 @@ def skin_likelihood(colours: Floats) -> Floats:
 
 
 def measure_tone(crops: Crops, yaw: Floats | None = None) -> Floats:
-    """Return light and skin colour (N, 4), which are the `TONE` columns of the steering values."""
+    """Measure the lighting and the skin colour of N face crops, and return an array (N, 4).
+
+    The first column says how much brighter the right side is than the left. The others are the skin's red,
+    green and blue. `yaw` says how far each head is turned; None means frontal.
+    """
     shift = np.zeros(len(crops)) if yaw is None else np.clip(np.nan_to_num(yaw), -12, 12) * TURN_SHIFT
     columns = _COLUMNS - np.rint(shift).astype(int)[:, None]
     pixels = crops[np.arange(len(crops))[:, None], _ROWS, columns].astype(np.float32)

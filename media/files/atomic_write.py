@@ -38,7 +38,7 @@ def write_atomically(path: Path, write: Callable[[Path], object]) -> None:
 
 @contextmanager
 def staged(path: Path) -> Iterator[Path]:
-    """Yield a temporary path to write to. If the block succeeds, that file is synced and renamed to `path`."""
+    """Yield a temporary path to write to. If the `with` block succeeds, that file is synced and renamed to `path`."""
     with _errors_naming(path), temporary_folder(path.parent) as folder:
         temporary = folder / path.name
         yield temporary

@@ -123,7 +123,7 @@ def _without_borders(image: Image.Image) -> Image.Image:
 
 
 def _content_box(image: Image.Image, tolerance: int) -> tuple[int, int, int, int] | None:
-    """Return the bounding box of the pixels that differ from the top left one by more than `tolerance`."""
+    """Return the bounding box of the pixels that differ from the top left one by more than `tolerance`, if any do."""
     corner = image.crop((0, 0, 1, 1)).tobytes()
     differs = [abs(level - own) > tolerance for own in corner for level in range(256)]
     width, height = image.size

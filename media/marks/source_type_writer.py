@@ -31,7 +31,7 @@ _SYNTHETIC: Final = frozenset({Origin.GENERATED, Origin.COMPOSITE})
 
 
 class SourceType(StrEnum):
-    """The origin that a user declares for an image: wholly generated, or a composite."""
+    """The origin that a user declares for an image: wholly AI-generated, or only partly (a composite)."""
 
     GENERATED = "generated"
     COMPOSITE = "composite"
@@ -70,7 +70,10 @@ def choose_source(data: bytes, declared: SourceType | None = None) -> str:
 
 
 def with_source(data: bytes, source: str) -> EditedFile:
-    """Set the source type in an image's XMP, replacing any other. The pixels and the rest of the XMP are kept."""
+    """Record in an image's XMP metadata how the image was made. `source` is the URI of an IPTC Digital Source Type.
+
+    Any other such type in the file is replaced. The pixels and the rest of the XMP are kept.
+    """
     term, stated = term_of(source), [term_of(address) for address in read_sources(data)]
     others = [item for item in stated if item != term]
     changed = (

@@ -1,7 +1,8 @@
 """Reduces two images to a bounded size, and resamples them onto one pixel grid for comparison.
 
-A placement is a 3 x 3 affine matrix from the reference to the image. It maps unit coordinates, in which
-either image reaches from (0, 0) to (1, 1), so it is valid at every resolution.
+One is the image being checked. The other, the *reference*, is its suspected original. A *placement* is a 3 x
+3 affine matrix that maps points of the reference to the checked image. It uses coordinates in which each
+image reaches from (0, 0) to (1, 1), so it is valid at every resolution.
 """
 
 from __future__ import annotations

@@ -22,7 +22,7 @@ SIDE_MIN: Final = 16
 """Minimum side length, in pixels, of an image that is located inside a border or a screenshot."""
 
 SHARE_MIN: Final = 1 / 32
-"""An image inside a border or screenshot needs sides of at least this fraction of the outer image's longer side."""
+"""Minimum side length of an image found inside a screenshot or border, as a fraction of the outer longer side."""
 
 SAMPLES_A_SIDE: Final = 512
 """A large screenshot is reduced to about this many pixels a side before an image is searched for in it."""
@@ -31,7 +31,7 @@ TONES: Final = 16
 """The number of histogram bins per channel for finding the most common colour."""
 
 TOLERANCE: Final = 10
-"""A pixel counts as background if each channel is within this many levels of it, allowing for JPEG noise."""
+"""How far (of 255) each channel of a background pixel may differ from the background colour, to allow for JPEG noise."""
 
 SPECKS: Final = 0.01
 """A row or column still counts as background if at most this fraction of its pixels differs."""

@@ -65,7 +65,7 @@ PIXEL_HASH_TAG = "facechain/pixels/v1"
 FRAMES_HASH_TAG = "facechain/frames/v1"
 
 PNG_ALPHA_COLOURS = frozenset({4, 6})
-"""The PNG colour types with an alpha channel. Unused here, and kept because the name was released."""
+"""The PNG colour types with an alpha channel. Unused here; kept for programs written against earlier releases."""
 
 MEDIA_TYPES = {item.media_type: item.decoder for item in FORMATS}
 """Pillow's format name for each accepted media type."""
@@ -77,7 +77,7 @@ LOSSY = frozenset({JPEG, AVIF, HEIC})
 """The formats for which different decoders may produce slightly different pixels. WebP is judged file by file."""
 
 OPAQUE_MODES = frozenset({"1", "L", "P", "RGB"})
-"""Pillow's modes without an alpha channel. Unused here, and kept because the name was released."""
+"""Pillow's modes without an alpha channel. Unused here; kept for programs written against earlier releases."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -95,7 +95,7 @@ class Pixels:
     The hash of such an image cannot be computed from `rgb`, which holds only one opaque 8-bit frame.
     """
     alpha: bytes | None = None
-    """The first frame's alpha channel, one byte per pixel; None if it is opaque."""
+    """The first frame's alpha channel, one byte per pixel. None if that frame has no transparency."""
 
 
 def decode_image(data: bytes) -> Pixels:
@@ -126,9 +126,10 @@ def decode_image(data: bytes) -> Pixels:
 
 
 def decode_as_displayed(data: bytes) -> Pixels | None:
-    """Decode the first frame upright, for a perceptual hash or a watermark. Do not use it for the pixel hash.
+    """Decode an image's first frame, rotated as a viewer would show it. Return None if the file cannot be decoded.
 
-    The usual size limits apply. Returns None if the file cannot be decoded. The result's media type is empty.
+    Use the result for a perceptual hash or a watermark, never for the pixel hash. Its media type is empty.
+    The size limits for registered images apply.
     """
     try:
         with decoding():
@@ -138,7 +139,7 @@ def decode_as_displayed(data: bytes) -> Pixels | None:
 
 
 def decode_if_rotated(data: bytes) -> Pixels | None:
-    """Decode a PNG or WebP upright if its EXIF asks for a rotation or flip. Return None for any other file."""
+    """If a PNG or WebP has an EXIF rotation or flip, return its pixels with that applied. Otherwise return None."""
     try:
         turn = stored_orientation(data)
     except DecodeError:
@@ -164,8 +165,8 @@ def is_known_by_file(data: bytes) -> bool:
     """Return whether an image must be identified by the hash of its file, because its pixel hash is not reproducible.
 
     That is true of lossy formats, for which decoders give slightly different pixels. It is also true of a
-    2-bit or 4-bit grey PNG with a transparent colour, because release a9bab1c hashed those as if they were
-    opaque.
+    2-bit or 4-bit grey PNG with a transparent colour. An earlier release of facechain (commit a9bab1c) hashed
+    such files as if they were opaque.
     """
     if data.startswith(PNG_SIGNATURE) and data[PNG_DEPTH_AT : PNG_DEPTH_AT + 2] in {b"\2\0", b"\4\0"}:
         return any(chunk.name == b"tRNS" for chunk in png_chunks(data))
@@ -173,7 +174,7 @@ def is_known_by_file(data: bytes) -> bool:
 
 
 def pixel_hash(pixels: Pixels) -> bytes:
-    """Hash an image's size and samples. The result is the same in any lossless encoding and with any metadata."""
+    """Hash an image's dimensions and pixel values. The result is the same in any lossless format, with any metadata."""
     size = struct.pack(">II", pixels.width, pixels.height)
     return pixels.samples_hash or tagged_hash(PIXEL_HASH_TAG, size, pixels.rgb)
 

@@ -1,8 +1,9 @@
 """Checks at start-up that the stored chain is consistent, before anything is built on it.
 
-The check takes a second at 100,000 blocks. It covers the tip's state root, the stored heights, and the bodies
-and undo data of the last blocks; `header_load` checks the headers. Nothing is repaired. `facechain db verify`
-checks the rest: older bodies, the inner nodes of the state trees, and the indexes.
+The check takes a second at 100,000 blocks. It covers the tip's state root, the bodies and undo data of the
+last blocks, and the saved heights of the checkpoint, of pruning and of an imported snapshot. The module
+`header_load` checks the headers. Nothing is repaired. `facechain db verify` checks the rest: older bodies,
+the inner nodes of the state trees, and the indexes.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ class StoreUnsound(StoreError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoredHeights:
-    """The checkpoint, pruning and snapshot heights recorded in the store. Each is 0 if it is not recorded."""
+    """Three block heights that the store remembers, as the fields describe. Each is 0 if the store has no value."""
 
     checkpoint: int
     """Height of the highest checkpoint that was ever in force on this node."""
@@ -72,7 +73,10 @@ def unsound_on_error(place: str) -> Iterator[None]:
 
 
 def read_stored_height(reader: Reader, key: bytes, *, highest: int) -> int:
-    """Return the height stored under `key` in `Table.META`, or 0 if there is none."""
+    """Return the block height saved under `key` in the store's metadata, or 0 if there is none.
+
+    Raises StoreUnsound if the value is malformed or above `highest`.
+    """
     value = reader.get(Table.META, key)
     height = int.from_bytes(value or b"", "big")
     if value is not None and (len(value) != _HEIGHT_BYTES or height > highest):

@@ -30,7 +30,7 @@ class UpdateAccumulator:
         self._held = HeldBodies(read)
 
     def __bool__(self) -> bool:
-        """Return whether the accumulated tip changes leave any block connected or disconnected overall."""
+        """Return whether any connected or disconnected block is left, after opposite changes have cancelled out."""
         return bool(self.disconnected or self.connected)
 
     def add(self, disconnected: Sequence[Block], connected: Sequence[Block]) -> None:
@@ -43,7 +43,7 @@ class UpdateAccumulator:
                 self.connected[block.hash] = self._held.hold(block)
 
     def update(self) -> ChainUpdate:
-        """Return the net change, oldest block first."""
+        """Return the blocks that the accumulated changes disconnect and connect, each group by ascending height."""
         return ChainUpdate(
             disconnected=_by_height(self.disconnected),
             connected=_by_height(self.connected),

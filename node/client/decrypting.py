@@ -39,7 +39,7 @@ key of the batch's author.
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PrivateBatch:
-    """A private batch whose author's signature has been verified."""
+    """A registered batch whose images are not public. Its author's signature has been verified."""
 
     id: bytes
     author: bytes
@@ -58,12 +58,12 @@ class DecryptedImage:
     suffix: str = ""
     """The file name extension for the image's format, with the dot."""
     fault: str | None = None
-    """Why the node's file failed decryption or the hash checks; None if it did not."""
+    """Why the downloaded image could not be decrypted or did not match its registered hashes. None if nothing failed."""
 
 
 @dataclass(kw_only=True)
 class SavedImages:
-    """The images of a private batch that were decrypted into a folder, and the numbers of those that were not."""
+    """The result of decrypting a batch: the files written, and the positions of missing or faulty images."""
 
     batch: bytes
     folder: Path
@@ -194,7 +194,7 @@ async def granted_key(client: NodeApi, batch: bytes, viewer: X25519PrivateKey, n
 async def open_images(
     client: NodeApi, batch: PrivateBatch, key: bytes, numbers: Iterable[int]
 ) -> AsyncGenerator[DecryptedImage, None]:
-    """Fetch and decrypt the batch's images with the given record numbers, and yield them in order."""
+    """Fetch and decrypt the images at the positions `numbers` in a batch, and yield them in that order."""
     waiting = list(numbers)
     while waiting:
         group, waiting = waiting[:FETCHED_AT_ONCE], waiting[FETCHED_AT_ONCE:]
@@ -211,7 +211,10 @@ async def _open_image(client: NodeApi, batch: PrivateBatch, key: bytes, number: 
 
 
 def _decrypt_and_check(number: int, record: Record, sealed: bytes, key: bytes) -> DecryptedImage:
-    """Decrypt one downloaded image, and check that both the file and its pixels have the registered hashes."""
+    """Decrypt one downloaded image, and check that both the file and its pixels have the registered hashes.
+
+    A failure is reported in the result's `fault` instead of being raised.
+    """
     from ...consensus.base.hashing import sha256
     from ...media.formats.identification import format_of
     from ...media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
@@ -267,7 +270,10 @@ async def authors_key(client: NodeApi, batch_id: bytes, author: LedgerKey, netwo
 async def save_images(
     client: NodeApi, subject: Path | bytes, opener: DecryptionKey, folder: Path, *, trusted: bytes | None
 ) -> SavedImages:
-    """Decrypt a batch (by its id) or one image of it (by its hash or file) into a folder."""
+    """Download and decrypt the images of a private batch, and save them in `folder`.
+
+    `subject` is a batch's id, which selects all its images, or the hash or path of one image.
+    """
     network_id = trusted or (await client.status()).network_id
     batch, numbers = await _resolve_subject(client, subject, network_id)
     key = await _content_key(client, batch, opener, network_id)

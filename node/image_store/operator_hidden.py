@@ -20,7 +20,7 @@ class HiddenImages:
     """The set of images that the operator has hidden, by file hash."""
 
     def __init__(self, folder: Path | None = None) -> None:
-        """`folder` contains the marker files, and need not exist yet. If it is None, nothing is hidden."""
+        """`folder` has an empty file for each hidden image, and need not exist yet. If it is None, nothing is hidden."""
         self._folder = folder
 
     def __contains__(self, digest: bytes) -> bool:
@@ -29,7 +29,8 @@ class HiddenImages:
     def is_hidden_by_operator(self, digest: bytes) -> bool:
         """Return whether the operator has hidden this file.
 
-        The `in` test of a subclass may also match other files, such as erased ones. This method does not.
+        This can differ from `digest in self`, which a subclass may extend to other files, such as erased
+        ones.
         """
         return self._folder is not None and os.path.exists(f"{self._folder}/{digest.hex()}")  # noqa: PTH110 - called for each image of a page
 

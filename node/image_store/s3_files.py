@@ -16,16 +16,19 @@ from .s3_bucket import S3Bucket, StorageUnavailable
 from .s3_index import HEAD_BYTES, BucketIndex, ObjectState
 
 FILES_PER_STEP: Final = 64
-"""Maximum number of files that one call of `maintain` processes."""
+"""Maximum number of files that one step of background work on the S3 bucket handles, such as pending deletions."""
 
 _log = logging.getLogger(__name__)
 
 
 class BucketFiles:
-    """Image files in an S3 bucket. Only `get`, `write` and `maintain` use the network and raise StorageUnavailable."""
+    """Stores image files in an S3 bucket.
+
+    Only the methods `get`, `write` and `maintain` use the network, so only they can raise StorageUnavailable.
+    """
 
     def __init__(self, url: str, index: Path) -> None:
-        """`index` is the path of the local list of the bucket's contents. Both are opened on first use."""
+        """`url` locates the bucket, and `index` is the local list of its contents. Neither is opened until it is used."""
         self.bucket = S3Bucket(url)
         self.index = BucketIndex(index, self.bucket.url)
         self._locks = [threading.Lock() for _ in range(256)]

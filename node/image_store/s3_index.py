@@ -45,7 +45,7 @@ class BucketIndex:
     """
 
     def __init__(self, path: Path, url: str) -> None:
-        """If the index at `path` was built for another bucket URL, it is cleared when it is opened."""
+        """Use the database at `path` for the bucket at `url`. One built for another bucket is cleared on opening."""
         self._path = path
         self._url = url
         self._lock = threading.RLock()
@@ -65,7 +65,7 @@ class BucketIndex:
             return self._is_listed
 
     def mark_listed(self) -> None:
-        """Record that the whole bucket has been listed."""
+        """Record that the index is complete, because the list of all the bucket's files has been fetched from S3."""
         with self._transaction() as database:
             database.execute("UPDATE bucket SET is_listed = 1")
             self._is_listed = True
@@ -81,7 +81,7 @@ class BucketIndex:
         return rows[0][0] if rows else None
 
     def head(self, digest: bytes) -> bytes | None:
-        """Return the first bytes of a stored file, if they are known."""
+        """Return the first bytes of a stored file, or None if the index has no copy of them."""
         rows = self._rows("SELECT head FROM files WHERE digest = ? AND state = 0", digest)
         return rows[0][0] if rows else None
 
@@ -104,7 +104,7 @@ class BucketIndex:
         self._rows("INSERT OR REPLACE INTO files VALUES (?, ?, ?, ?, ?)", *row)
 
     def confirm_write(self, digest: bytes) -> None:
-        """Record that a file is in the bucket, unless it was deleted meanwhile."""
+        """Record that a file's upload to S3 has succeeded. Do nothing if the file was deleted in the meantime."""
         with self._transaction() as database:
             for (size,) in self._rows("SELECT size FROM files WHERE digest = ? AND state = 1", digest):
                 database.execute("UPDATE files SET state = 0 WHERE digest = ?", (digest,))

@@ -1,4 +1,4 @@
-"""Opens an existing store for maintenance: read-only next to a running node, or exclusively with its lock."""
+"""Opens an existing store for maintenance: either read-only, which works while a node runs, or locked for sole use."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ from .errors import MaintenanceRefused, StoreDamage
 from .open_store import ReadOnlyStore
 
 WORK_NAME: Final = "rebuild"
-"""Subfolder of the store in which the new data file is built. The next run removes any leftovers."""
+"""Subfolder of the store in which the new data file is built. If a crash leaves it behind, the next rebuild clears it."""
 
 FILE_MODE: Final = 0o600
 

@@ -129,8 +129,9 @@ def import_snapshot(
 ) -> SnapshotSummary:
     """Create a store in `folder` from a snapshot whose last block has the hash `expected`.
 
-    `network` is the id from the data directory's genesis file, if it has one. Raises StoreLocked,
-    SnapshotDamage, MaintenanceRefused (a store exists, or another block or network) or StoreError.
+    `network` is the id of the network that the snapshot must belong to; None accepts any. Raises
+    MaintenanceRefused if a store exists, or if the snapshot's last block or network is not the required one.
+    Also raises StoreLocked, SnapshotDamage or StoreError.
     """
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     with InstanceLock.acquire(folder):

@@ -20,20 +20,20 @@ _FRAME: Final = struct.Struct(">BQ")
 
 
 class SnapshotFrame(IntEnum):
-    """The kinds of frame in a snapshot file."""
+    """The kinds of frame, the length-prefixed pieces of which a snapshot file consists."""
 
     GENESIS = 1
-    """Encoded genesis."""
+    """A frame with the encoded genesis, which defines the network."""
     TARGET = 2
-    """The snapshot's last block: height u64, block hash, state root."""
+    """A frame that identifies the snapshot's last block by its height (u64), its hash and its state root."""
     HEADER = 3
-    """A signed header. Headers come in order of height, starting at 1."""
+    """A frame with one signed block header. These frames come in order of height, starting at 1."""
     ENTRY = 4
-    """MessagePack array of bucket name, key and value: an entry of the state."""
+    """A frame with one entry of the ledger state, as the MessagePack array [table name, key, value]."""
     BODY = 5
     """A block body. Bodies come in order of height."""
     END = 6
-    """SHA-256 of everything before this frame."""
+    """The file's last frame. It contains a checksum: the SHA-256 of all bytes before it."""
     ROW = 7
     """One row of the image index, which only a snapshot of a pruned chain needs: MessagePack [table, key, value]."""
     DROPPED = 8

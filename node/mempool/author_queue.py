@@ -1,4 +1,4 @@
-"""Keeps one author's pooled statements in sequence order and tracks their size. Validation happens in `pool`."""
+"""Keeps one author's statements in the mempool in sequence order, and tracks their size. It validates nothing."""
 
 from __future__ import annotations
 

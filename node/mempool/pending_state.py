@@ -39,7 +39,8 @@ def check_version(checked: CheckedStatement, transition: Transition) -> None:
     """Reject a statement that uses fields of a later protocol version, which a block could not contain yet.
 
     Raises:
-        MempoolRefusal: not a `RuleViolation`, because the sending peer may simply be ahead of this node.
+        MempoolRefusal: the statement needs a later version. This does not count as breaking a consensus rule,
+            because the sending peer may simply be ahead of this node.
     """
     first = first_version(checked.payload)
     if first > transition.version:
@@ -66,7 +67,7 @@ class TipState:
 
 
 def lone_sealer(tip: HeaderNode, spacing_ms: int) -> bytes | None:
-    """Return the tip's producer if no other key has mined a block for a long time, otherwise None."""
+    """Return the key that mined the tip if it is the only active miner (see `ALONE_BLOCKS`). Otherwise return None."""
     for count, node in enumerate(islice(tip.ancestors(), ALONE_BLOCKS), start=1):
         if not node.height or node.producer != tip.producer:
             return None
@@ -94,7 +95,7 @@ def add_to(transition: Transition, checked: CheckedStatement) -> None:
 
 
 class _Layered:
-    """A state reader with pending changes in front of the tip's state."""
+    """Reads the ledger state as it would be if the mempool's statements were applied to the tip."""
 
     def __init__(self, base: StateReader, writes: Mapping[Key, dict[bytes, bytes | None]]) -> None:
         self._base = base
@@ -113,9 +114,9 @@ class PendingChanges:
     def __init__(self, params: Params) -> None:
         self._params = params
         self._writes: dict[Key, dict[bytes, bytes | None]] = {}
-        """For each key of the ledger state, the values that pooled statements write to it.
+        """For each key of the ledger state, the values that statements in the mempool write to it.
 
-        The inner dictionary maps each statement's leaf hash to its value. The last entry is the one in
+        The inner dictionary maps a statement's hash to the value that it writes. The last entry is the one in
         effect.
         """
 

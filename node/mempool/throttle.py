@@ -26,11 +26,12 @@ On a network with slow blocks, two block intervals are used instead if that is l
 """
 BACKLOG_SPACINGS: Final = 2
 OWN_MIN: Final = 32
-"""Lowest limit on the number of waiting statements from this node's clients, even if the chain confirms none."""
+"""This node's clients may always have this many statements in the mempool, even if the chain confirms none."""
 IDLE_STATEMENTS: Final = 256
 """Number of extra statements that clients may submit at once while the network is idle.
 
-Each statement that was confirmed recently, or that another node relayed and still waits, reduces it by one.
+The allowance shrinks by one for each recently confirmed statement, and for each statement from another node
+that waits in the mempool.
 """
 IDLE_SECONDS: Final = 10.0
 POOL_BACKLOG_FACTOR: Final = 4.0
@@ -68,9 +69,9 @@ class SubmissionLimits:
     """The current limits on waiting statements, beyond which clients are asked to retry later."""
 
     own: int
-    """Maximum number of waiting statements from this node's clients."""
+    """Maximum number of unconfirmed statements that this node's clients may have in the mempool together."""
     all: int
-    """Pool size, including relayed statements, at which this node's clients are refused."""
+    """Once the mempool has this many statements, including those from peers, this node's clients are refused."""
     retry_seconds: int
     """Estimated time until more statements are accepted, at the current confirmation rate."""
 
@@ -83,7 +84,7 @@ class Allowance:
         self._seconds = max(BACKLOG_SECONDS, BACKLOG_SPACINGS * spacing_ms / 1_000)
         self._blocks: deque[_Confirmed] = deque(maxlen=RATE_BLOCKS + 1)
         self._own: dict[bytes, bytes] = {}
-        """The author of each waiting statement from this node's clients, by leaf hash."""
+        """Maps the hash of each statement that this node's clients have in the mempool to its author's key."""
         self._authors: Counter[bytes] = Counter()
         self._own_left = 0
 
@@ -104,7 +105,11 @@ class Allowance:
             del self._authors[author]
 
     def on_block(self, statements: int, now: float) -> None:
-        """Record how many statements a block confirmed. Call `on_left` for the confirmed statements first."""
+        """Record that a new block confirmed this many statements.
+
+        First report each one's removal from the mempool with `on_left`, so that those of this node's clients
+        are counted.
+        """
         self._blocks.append(_Confirmed(now, statements, self._own_left))
         self._own_left = 0
 
@@ -140,8 +145,8 @@ class Allowance:
     def room(self, author: bytes | None, limits: SubmissionLimits, *, coming: int = 0) -> int:
         """Return how many more statements `author` may submit; 0 or less means none.
 
-        With `author` None, return the most that any author may submit. `coming` counts client statements that
-        are about to enter the pool.
+        With `author` None, return the most that any author may submit. `coming` is the number of statements
+        from clients that are about to enter the mempool. They are counted as if they were in it already.
         """
         own = len(self._own) + coming
         reserve = int(limits.own * (1 + RESERVE)) - own

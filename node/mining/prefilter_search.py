@@ -29,7 +29,7 @@ class FirstWordSearch(ABC):
     """Base class of the compiled and GPU nonce searches.
 
     A subclass quickly finds nonces whose hash is small enough in its first 32 bits. This class then checks
-    their whole hash with `hashlib`. An instance is called like the function `search.search`.
+    their whole hash with `hashlib`. To search a range of nonces, call the instance like a function.
     """
 
     name: str
@@ -67,7 +67,7 @@ class FirstWordSearch(ABC):
         return None
 
     def words(self, prefix: bytes) -> Sequence[int]:
-        """Precompute the part of a block header's hash that is the same for every nonce; see `words_of`."""
+        """Return the SHA-256 state and input words that all nonces share. `prefix` is the header without a nonce."""
         return words_of(prefix)
 
     def check(self, nonces: int = 2**14) -> None:

@@ -16,7 +16,7 @@ BACKLOG_BYTES_MAX = 32 * 2**20
 """Bytes of received but unprocessed blocks and statements above which the node stops reading from peers."""
 
 TAKE_BYTES_MAX = 16 * 2**20
-"""Maximum bytes of blocks dequeued for processing at once, so that stored blocks leave memory promptly."""
+"""Maximum bytes of blocks taken from the queue at once. Small portions let their memory be freed sooner."""
 
 STATEMENTS_TAKEN = 256
 """Maximum number of statements dequeued at once, so that a new block does not wait behind them all."""
@@ -28,7 +28,7 @@ The wait ends early if a block arrives or enough statements for a full batch are
 """
 
 SOURCES_MAX = 4_096
-"""Maximum number of blocks whose sending peer is remembered until they are connected or rejected."""
+"""Maximum number of received blocks for which the node remembers the sending peer while the block awaits validation."""
 
 
 class Backlog:
@@ -94,7 +94,7 @@ class Backlog:
         return blocks, statements
 
     async def room(self) -> None:
-        """Wait until the backlog is within its size limit."""
+        """Wait until the queue of received blocks and statements is within its size limit."""
         while self._bytes > BACKLOG_BYTES_MAX:
             self._room.clear()
             await self._room.wait()

@@ -79,7 +79,8 @@ Linked = tuple[PastState, tuple[CheckpointLink, ...]]
 class PlannedLink:
     """A checkpoint that was chosen for a proof file, before its votes are collected.
 
-    `known` are the administrators whom an auditor trusts on reaching it, so only their votes count.
+    Only the votes of the administrators in the field `known` count. They are the administrators that the
+    proof's previous checkpoint lists or, for its first checkpoint, the genesis.
     """
 
     height: int
@@ -105,16 +106,16 @@ class PlannedLink:
 
     @property
     def key(self) -> tuple[bytes, AdministratorSet]:
-        """The key under which this checkpoint's proof is cached: its block hash, and the administrators `known`."""
+        """The key under which this checkpoint's proof is cached: (block hash, administrators whose votes count)."""
         return self.block_hash, self.known
 
 
 CheckpointPaths = dict[tuple[AdministratorSet, frozenset[AdministratorSet]], tuple[PlannedLink, ...]]
 """The working table of the search for the fewest checkpoints that lead from the genesis to the newest one.
 
-Each value is the shortest sequence of checkpoints found so far for its key. The key has two parts: the
-administrators in office at the end of the sequence, and those in office at later checkpoints that it leaves
-out.
+Each value is the shortest sequence of checkpoints found so far for its key. The key has two parts. The first
+is the administrators in office at the end of the sequence. The second is the sets of administrators at the
+checkpoints skipped since then.
 """
 
 
@@ -126,7 +127,7 @@ def plan_links(
     *,
     for_every_auditor: bool = False,
 ) -> tuple[PlannedLink, ...]:
-    """Choose the fewest checkpoints that lead an auditor from the genesis to the newest checkpoint within reach.
+    """Choose the fewest checkpoints that lead an auditor from the genesis to the newest one that can be proven.
 
     Each must be signed by a quorum of the administrators in office at the previous one. They are returned in
     order of height.
@@ -135,8 +136,8 @@ def plan_links(
     change of the quorum to the new value.
 
     With `for_every_auditor`, the result also suits auditors who start from a later checkpoint than the
-    genesis. A checkpoint is then left out only if a quorum of the administrators in office at it also signed
-    the next chosen checkpoint (see `SeenLink.accept`).
+    genesis. A checkpoint is then left out only if a quorum of its administrators also signed the next chosen
+    checkpoint (see `SeenLink.accept`).
     """
     ways: CheckpointPaths = {(AdministratorSet.of(genesis), frozenset()): ()}
     highest: tuple[PlannedLink, ...] = ()
@@ -170,9 +171,9 @@ def plan_links(
 
 
 def _skipping(ways: CheckpointPaths, board: AdministratorSet) -> CheckpointPaths:
-    """Update the candidate sequences in `ways` for the case that a proof leaves out the checkpoint being considered.
+    """Return the search table `ways` as it is after every sequence of checkpoints in it skips one more checkpoint.
 
-    `board` are the administrators in office at the omitted checkpoint. The returned table requires a quorum
+    `board` are the administrators in office at the skipped checkpoint. The returned table requires a quorum
     of them to have signed the next checkpoint that a sequence includes.
     """
     found: CheckpointPaths = {}
@@ -195,7 +196,8 @@ def _keep_shorter(
 class LinkProver:
     """Builds proof files that an auditor can verify with only the genesis file. Thread-safe.
 
-    Such a file includes the checkpoints that lead from the genesis to the newest one. They are cached here.
+    Such a file includes a series of checkpoints from the genesis to the newest one. This object caches that
+    series.
     """
 
     def __init__(self, kept: Path | None = None) -> None:
@@ -203,20 +205,20 @@ class LinkProver:
         self._lock = Lock()
         self._file = kept
         self._planned: tuple[bytes | None, list[tuple[PlannedLink, ...]]] = (None, [])
-        """The cached result of `_plans`, as (state hash, result).
+        """The cached choice of checkpoints to include in proofs, as (state hash, candidate sequences).
 
         The hash covers the part of the ledger state that holds the checkpoint votes. When it changes, the
-        result is computed again.
+        choice is made again.
         """
         self._links: LinkCache | None = None
         self._kept: tuple[SealedHeader, SavedPastState] | None = None
-        """The cached ledger state at the newest checkpoint, with the tip from which it was reconstructed."""
+        """A cache of (the chain's tip when it was filled, the ledger state at the newest checkpoint)."""
 
     def prove(self, chain: ChainReader, place: RecordPlace) -> bytes:
         """Return the proof file for the image registered at `place`.
 
-        The proof leads to the newest checkpoint if the image was registered by then, and otherwise to the
-        tip.
+        It proves the registration as of the newest checkpoint. If the image is newer than that, it uses the
+        tip instead.
 
         Raises:
             EvidenceUnavailable: no record is there, or its block's body was pruned.
@@ -265,8 +267,8 @@ class LinkProver:
     def _plans(self, chain: ChainReader) -> list[tuple[PlannedLink, ...]]:
         """Return one or two sequences of checkpoints that a proof could include, the preferred one first.
 
-        The last is the shortest sequence for auditors who start from the genesis. Another sequence also suits
-        auditors who start from a later checkpoint. That one is put first if it differs and ends at the same
+        The shortest sequence from the genesis is always returned. The sequence that also suits auditors who
+        start from a later checkpoint is put before it, provided that the two differ and end at the same
         height.
         """
         root = chain.reader.get(Table.PARAMETERS_TREE, ROOT_KEY)
@@ -358,7 +360,8 @@ def _link(chain: ChainReader, step: PlannedLink, state: PastState) -> Checkpoint
 def _votes(chain: ChainReader, step: PlannedLink) -> tuple[Statement, ...]:
     """Return enough administrators' votes to confirm the checkpoint `step`, sorted by author.
 
-    They are read from the blocks above it. Raises EvidenceUnavailable if there are too few.
+    The votes are read from the blocks after the checkpointed one. Raises EvidenceUnavailable if there are too
+    few.
     """
     found: dict[bytes, Statement] = {}
     genesis = _genesis(chain)

@@ -73,10 +73,10 @@ def collect_evidence(chain: ChainReader, place: RecordPlace) -> Evidence:
 def collect_linked_evidence(
     chain: ChainReader, place: RecordPlace, state: PastState, links: tuple[CheckpointLink, ...]
 ) -> Evidence:
-    """Collect the proof that the image at `place` is registered as of a checkpoint.
+    """Collect the proof that the image at `place` is registered as of a checkpoint, the last one in `links`.
 
-    `links` are the checkpoints that lead from the genesis to that one. `state` must be the ledger state after
-    its block.
+    `links` is a series of checkpoints that starts from the genesis. `state` must be the ledger state after
+    the last checkpoint's block.
 
     Raises:
         EvidenceUnavailable: no record is there, or its block's body was pruned.
@@ -106,16 +106,16 @@ class _EvidenceCollector:
     """Assembles the contents of the proof file for one registered image, caching the block bodies that it reads."""
 
     def __init__(self, chain: ChainReader, state: StateReader, anchor: SealedHeader) -> None:
-        """`anchor` is the block against which the auditor will verify everything. `state` is the state after it."""
+        """`anchor` is the block against which the file's Merkle proofs are verified. `state` is the state after it."""
         self.chain = chain
         self.state = state
         self.mentions = RelatedStatements(chain)
         self.anchor = anchor
         self.bodies: dict[int, Body] = {}
         self.blocks: dict[int, BlockProof] = {}
-        """Inclusion proofs of the blocks used so far, by height, in the order in which the evidence lists them."""
+        """For each block that the file uses, by height, the proof that it is on the chain, in the file's order."""
         self.after: list[Statement] = []
-        """Withdrawals in blocks newer than the anchor, the block to which all proofs in the file lead."""
+        """Withdrawals that are newer than `anchor`, the block against which the file's Merkle proofs are verified."""
 
     def collect(self, place: RecordPlace) -> Evidence:
         batch = self._statement(place.place)
@@ -187,7 +187,7 @@ class _EvidenceCollector:
         )
 
     def _block(self, height: int) -> int:
-        """Add a block's inclusion proof to the proof file being built, if it is new. Return its index in that file."""
+        """Add the proof that a block is on the chain to the proof file, if it is new. Return its index in that file."""
         if height not in self.blocks:
             sealed = sealed_header(self.chain, self.chain.block_hash(height))
             is_anchor = height == self.anchor.height

@@ -20,22 +20,25 @@ from ...consensus.statement import ABSENT, Statement
 from ..index.chain_index import ChainReader, Place, pick_statement
 
 ATTESTATIONS_REPORTED: Final = 8
-"""Maximum number of third parties' claims to have reproduced an image that are reported, one per author."""
+"""Maximum number of third-party attestations reported for an image. Each author gets at most one.
+
+An attestation is a statement that its author generated the same pixels again.
+"""
 
 MEASUREMENTS_EACH: Final = 3
-"""Maximum number of published measurements of a model that are reported for each author and kind of measurement."""
+"""How many evaluations of a model are reported from any one author. The same limit applies to privacy reports."""
 
 THIRD_PARTY_MEASUREMENTS_REPORTED: Final = 16
-"""Maximum number of measurements of one model that are reported from all third parties together."""
+"""Maximum total number of a model's evaluations and privacy reports that are reported from third parties."""
 
 BLOCKS_OPENED_MAX: Final = 1_024
-"""Maximum number of blocks that one search for attestations or measurements reads, oldest first."""
+"""Maximum number of blocks read, oldest first, in one search for reproductions of an image or tests of a model."""
 
 PlacedStatement = tuple[Place, Statement]
 
 
 class RelatedStatements:
-    """Finds statements that refer to a given one, in one snapshot. The last block read is cached."""
+    """Finds the statements that refer to a batch or a model, in one chain snapshot. Caches the last block read."""
 
     def __init__(self, chain: ChainReader) -> None:
         """`chain` is a snapshot of the chain, and must stay open while this object is used."""
@@ -44,7 +47,7 @@ class RelatedStatements:
         self._statements: tuple[Statement | None, ...] = ()
 
     def retractions(self, target: bytes, record: int | None = None) -> tuple[PlacedStatement, ...]:
-        """Return each author's oldest withdrawal of the statement with the id `target`.
+        """Return the withdrawals of the statement with the id `target`, keeping only the oldest from each author.
 
         With `record`, return the withdrawals of the image at that index in the batch `target` instead.
         """

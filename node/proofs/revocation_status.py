@@ -1,6 +1,6 @@
-"""Determines whether registrations, batches and stages on this node's chain are withdrawn or disputed.
+"""Determines whether images, batches and production steps (stages, such as training) are withdrawn or disputed.
 
-The node has validated its blocks, so it reads the facts directly instead of verifying evidence.
+The node has validated its blocks, so it reads the facts directly instead of verifying proofs.
 `consensus.audit.combine_registrations` then draws the same conclusion as in an audit.
 """
 
@@ -63,7 +63,7 @@ class RevocationReader:
         self._stage_facts: dict[tuple[tuple[bytes, ...], bytes], tuple[StageFact, ...]] = {}
 
     def of_pixels(self, pixel_hash: bytes) -> Outcome | None:
-        """Return the audit outcome for the image with this pixel hash, taking its oldest registrations together.
+        """Return the verdict on the image with this pixel hash, combining the verdicts on its oldest registrations.
 
         Returns None if the image is not registered, or if its first registration was pruned.
         """
@@ -80,9 +80,9 @@ class RevocationReader:
         return outcome_of(found) if found else None
 
     def in_list(self, place: RecordPlace, pixel_hash: bytes) -> Result:
-        """Return the audit result to show next to one image in the list of a batch's images.
+        """Return the status, such as verified or withdrawn, to show next to one image in the list of a batch's images.
 
-        If this registration is withdrawn or disputed, the result says so. Otherwise it takes the image's
+        If this registration is withdrawn or disputed, the status says so. Otherwise it takes the image's
         other registrations into account too.
         """
         own = result_of(self.of_record(place) or ())
@@ -102,10 +102,11 @@ class RevocationReader:
         return reasons_of(replace(batch.facts, record_retractions=mine))
 
     def of_statement(self, statement: bytes, *, at_hand: Statement | None = None) -> tuple[Reason, ...]:
-        """Return the reasons why a batch or stage is revoked. Other kinds of statement have none.
+        """Return the reasons why a batch or a production step (such as training) is revoked.
 
-        `statement` is the id. If the caller has already read the statement, passing it as `at_hand` saves a
-        read. For a batch, `at_hand` may lack the payload, because only its header is used.
+        Other kinds of statement have none. `statement` is the id. If the caller has already read the
+        statement, passing it as `at_hand` saves a read. For a batch, `at_hand` may lack the payload, because
+        only its header is used.
         """
         entry = self._state.stage(statement)
         if entry is None:
@@ -152,9 +153,9 @@ class RevocationReader:
         )
 
     def _stages(self, named: tuple[bytes, ...], model: bytes) -> tuple[StageFact, ...]:
-        """Return what decides whether the provenance stages (such as training) with the ids `named` are withdrawn.
+        """Describe the production steps (such as training) with the ids `named`, including any withdrawals of them.
 
-        The result also covers the earlier stages that they build on, directly or indirectly, and the stages
+        The result also covers the earlier steps that they build on, directly or indirectly, and the steps
         that evaluate the generator `model`.
         """
         if (named, model) not in self._stage_facts:

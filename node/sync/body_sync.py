@@ -1,6 +1,7 @@
-"""Assembles block bodies from peers' replies and emits each complete block as `BlockReady`.
+"""Assembles block bodies from peers' replies, and hands each complete block to the chain in a `BlockReady` action.
 
-Newly announced blocks are rebuilt from the mempool where possible. `body_requests` schedules the requests.
+Newly announced blocks are rebuilt from the mempool where possible. The module `body_requests` decides which
+peer is asked for what.
 """
 
 from __future__ import annotations
@@ -220,9 +221,9 @@ class BodySync(BodyRequester):
         """Continue downloading a block body after a peer has answered the request `ask`.
 
         A complete block is passed to the chain. The rest of an incomplete one is requested from the same
-        peer. That is skipped if another peer has been asked for it, or if the downloads in progress have
-        reached their total size limit. With `whole`, the request is for a consecutive range of statements,
-        even if few are missing.
+        peer, unless another peer has been asked for it or the downloads in progress have reached their total
+        size limit. With `whole`, the request is for a consecutive range of statements, even if few are
+        missing.
         """
         state, assembly, download = self._peers[peer], _assembly_of(ask), ask.download
         since = ask.since + state.clock.waited(ask.asked)
@@ -236,7 +237,7 @@ class BodySync(BodyRequester):
         return [self._ask(peer, download, assembly, now, since=since, whole=whole)]
 
     def _finish(self, download: Download, peer: PeerId, now: float) -> list[Action]:
-        """Return a `BlockReady` action if the body is complete, and otherwise no actions."""
+        """Return the action that passes a fully downloaded block to the chain, or [] if parts are still missing."""
         assembly = download.assembly
         block = None if assembly is None else assembly.block()
         if assembly is None or block is None:
@@ -248,7 +249,7 @@ class BodySync(BodyRequester):
     # Feedback from the chain.
 
     def on_refused(self, block_hash: bytes) -> None:
-        """Prepare to download a block again after the chain has rejected it, unless it is marked invalid.
+        """Handle the chain's rejection of a block. If the block was not marked invalid, prepare to download it again.
 
         This time the body is requested from a peer even if the header shows it to be empty. Otherwise the
         node would rebuild and reject the empty block in an endless loop.

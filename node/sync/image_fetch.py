@@ -59,18 +59,19 @@ Place = tuple[bytes, int]
 class WantedFiles:
     """A list of image files that this node lacks and wants to fetch from peers.
 
-    The files all belong to one block, and come from its images at position `start` and later.
+    The files all belong to one block. With the block's images numbered from 0, the list covers those from
+    `start` on.
     """
 
     block_hash: bytes
     start: int
     height: int
     time_s: int
-    """The block's time in Unix seconds. When the cache of fetched files is full, those of older blocks go first."""
+    """Unix time of the block that registered the files. A full cache of fetched files drops those of old blocks first."""
     missing: Mapping[int, bytes]
     """The SHA-256 hashes of the missing image files, each listed once.
 
-    The key is the image's position in its block, counted from the position `start`.
+    Each key is an offset: key 0 is the block's image number `start`, key 1 is the next image, and so on.
     """
     private: frozenset[bytes] = frozenset()
     """Hashes of the missing files that belong to private batches and are therefore encrypted."""
@@ -84,8 +85,8 @@ class WantedFiles:
     def place(self) -> Place:
         """The key under which the search for these image files is tracked.
 
-        For a block's files, it is (block hash, position in the block at which this list starts). For a single
-        file, it is (file hash, -1).
+        It is (block hash, number of the first image covered) for a block's files, and (file hash, -1) for a
+        single file.
         """
         return (self.missing[0], -1) if self.is_single else (self.block_hash, self.start)
 
@@ -105,10 +106,10 @@ class FetchResult:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FileDelivery:
-    """Files received from a peer whose hashes have been verified."""
+    """Image files that one peer sent. Each has been verified against its requested hash."""
 
     wanted: WantedFiles
-    """The list of wanted files that this delivery belongs to."""
+    """The list of missing files for which the peer was asked."""
     files: Mapping[bytes, bytes]
     """File contents by SHA-256 hash."""
 
@@ -127,16 +128,15 @@ class _Search:
     """For each peer that has not yet said which image files it has, the monotonic time at which it was asked."""
 
     def of(self, peer: PeerId, most: int) -> dict[bytes, int]:
-        """Choose up to `most` image files to request from `peer`.
+        """Choose up to `most` missing image files that `peer` claims to have and that nobody has been asked for.
 
-        The files are still missing, are not yet requested from anyone, and the peer claims to have them. The
-        result maps each file's hash to its key in `missing`.
+        The result maps each file's hash to its key in `missing`.
         """
         free = ((name, item) for item, name in self.missing.items() if self.is_free(peer, item))
         return dict(islice(free, most))
 
     def is_free(self, peer: PeerId, item: int) -> bool:
-        """Return whether image `item` is missing, not yet requested, and available from `peer`."""
+        """Return whether the file with the key `item` in `missing` is not yet requested, and `peer` claims to have it."""
         return item in self.missing and item in self.held.get(peer, ()) and item not in self.asked
 
 
@@ -144,10 +144,7 @@ class _Search:
 class _ImageRequest:
     place: Place
     files: dict[bytes, int]
-    """The hashes of the requested image files, in the order of the request.
-
-    Each maps to the image's position, as used for the keys of `WantedFiles.missing`.
-    """
+    """Maps the hash of each requested image file to its key in `WantedFiles.missing`, in the order of the request."""
     asked: float
     is_late: bool = False
 
@@ -170,7 +167,7 @@ class _FetchPeer:
     is_storing: bool = False
     """Whether the files that this peer last sent are still being stored.
 
-    The peer gets no new request until `FileFetch.on_kept` is called.
+    The peer gets no new request until the caller reports, with `FileFetch.on_kept`, that they are stored.
     """
     part: _PartialFile | None = None
     seconds: float = 0.0
@@ -194,8 +191,8 @@ class FileFetch:
     ) -> None:
         """Start with no peers and no wanted files.
 
-        `clocks` records when each peer last replied to any request, including those for blocks and
-        statements. A file request then does not time out merely because it is queued behind those.
+        `clocks` tells when each peer last answered any request, including those for blocks and statements.
+        With it, a file request does not time out merely because the peer is still answering earlier requests.
         """
         self._clocks = {} if clocks is None else clocks
         self._limits = limits
@@ -238,7 +235,7 @@ class FileFetch:
         return self._ask(now)
 
     def want(self, wanted: WantedFiles, now: float) -> list[Action]:
-        """Start searching for missing files. The result is eventually appended to `finished`."""
+        """Start asking peers for missing files. When the search ends, its result is appended to `self.finished`."""
         search = _Search(wanted=wanted, missing=dict(wanted.missing))
         self._searches[wanted.place] = search
         if wanted.is_single:
@@ -269,7 +266,7 @@ class FileFetch:
         self._ended = {height: sums for height, sums in self._ended.items() if height not in heights}
 
     def on_held_files(self, peer: PeerId, message: HeldFiles, now: float) -> list[Action]:
-        """Record which wanted files a peer claims to have, and request some."""
+        """Handle a peer's answer about which of the wanted image files it has, and return any new requests for files."""
         search = self._searches.get((message.block_hash, message.start))
         asked = None if search is None else search.questions.pop(peer, None)
         if search is None or asked is None:
@@ -425,7 +422,7 @@ class FileFetch:
         return (Send(peer, GetFiles(files=tuple(files), start=start)),)
 
     def _finish(self) -> None:
-        """Stop searching for each list of wanted files that has arrived in full, or whose rest no peer offers."""
+        """End each search whose files have all arrived, or whose remaining files no peer offers."""
         for place, search in list(self._searches.items()):
             free = search.missing.keys() - search.asked
             is_open = search.questions or search.asked or any(free & held for held in search.held.values())

@@ -11,7 +11,7 @@ class StatusThrottle:
     """Decides when to report a changed tip to peers in a new `Status` message."""
 
     def __init__(self, tip: bytes, least_seconds: float) -> None:
-        """`tip` is the hash that peers already know; `least_seconds` is the minimum interval between reports."""
+        """`tip` is the block hash that peers already know. New tips are sent to them at least `least_seconds` apart."""
         self._reported_tip = tip
         self._least_seconds = least_seconds
         self._next = 0.0

@@ -1,5 +1,6 @@
-"""Gives large faces the features of generated portraits, called stand-ins, which are sharper than painted faces.
+"""Replaces large faces in photographs with faces from generated portraits, called stand-ins.
 
-`portraits` reads a set of them and draws one for a face. `outline` finds the edge of a portrait's face, and `fitting` adapts
-that face to a photograph.
+Stand-ins are sharper than the faces that the anonymiser's own network paints. The module `portraits` reads a
+set of portraits and picks one for each face. `outline` finds the edge of a portrait's face, and `fitting`
+adapts that face to a photograph.
 """

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 FILE_NAME: Final = "manifests-2"
 EARLIER_FILE_NAME: Final = "manifests"
-"""Name of the obsolete index file of release a9bab1c, which is deleted when found."""
+"""The name that this index's file had in an earlier release (commit a9bab1c). Such a file is deleted when found."""
 PARTS: Final = ("", "fetched")
 """The subfolders of the image folder to scan: the folder itself for uploads, and `fetched` for files from peers.
 
@@ -137,7 +137,7 @@ class ManifestIndex:
         return sorted((int(apart[number]), rows[number, :HASH_BYTES].tobytes()) for number in near)
 
     def _table(self) -> NDArray[np.uint8]:
-        """Return the index rows, loading them on first use and ignoring an incomplete last row."""
+        """Return the index of C2PA manifests as a byte array, loaded on first use. A partial last row is ignored."""
         if self._rows is None:
             with suppress(OSError):
                 (self._root / EARLIER_FILE_NAME).unlink()

@@ -75,7 +75,7 @@ class ApiConfig:
     detect_only: bool = False
     """Whether the server offers only the page `/detect`, for checking an image, and the API routes that it uses."""
     tokens: Tokens = field(default_factory=Tokens)
-    """The named API tokens, which are accepted in addition to `token` and the admin token."""
+    """API tokens that the operator created by name. The node's main API token and admin token stay valid too."""
     origins: frozenset[str] = frozenset()
     """Origins whose web pages may read responses (CORS). `*` allows all."""
     admin: AdminAccess = field(default_factory=AdminAccess)
@@ -94,9 +94,9 @@ class ApiConfig:
     object_quota_bytes: int = OBJECT_QUOTA_BYTES
     object_bytes_max: int = OBJECT_BYTES_MAX
     images: ImageFolders | None = None
-    """The image storage that the node's peer networking also uses.
+    """The node's image storage, which the API shares with the code that fetches images from peers.
 
-    Through it, the API can serve images fetched from peers as well as uploaded ones.
+    Through it, the API can serve fetched images as well as uploaded ones.
     """
     links: Path | None = None
     """Path of the cache file for the checkpoint chain, which the node includes in proof files.
@@ -117,7 +117,7 @@ class Load:
 
     requests: int = 0
     statements: int = 0
-    """Number of statements in submissions that have not been answered yet."""
+    """Number of statements that clients have submitted in requests which the server has not answered yet."""
     registrations: int = 0
     """Number of `POST /v1/images` requests in progress."""
     asking: set[web.RequestHandler] = field(default_factory=set)
@@ -143,7 +143,7 @@ class ApiContext:
     objects: ObjectFolder | None
     metrics: Metrics
     manifests: ManifestIndex | None = None
-    """Index of the C2PA manifests of the images in `objects`."""
+    """An index for finding the node's stored images by their C2PA manifests."""
     load: Load = field(default_factory=Load)
     searching: asyncio.Lock = field(default_factory=asyncio.Lock)
     """No longer used; kept for compatibility. This lock once limited concurrent searches for watermarks."""
@@ -161,7 +161,10 @@ class ApiContext:
 
     @property
     def references(self) -> References | None:
-        """The store of small copies of unpublished images, used to confirm visual matches, or None if there is none."""
+        """The store of small copies of images whose files are not public, or None if the node has no such store.
+
+        The node compares an image with such a copy to confirm a visual match.
+        """
         return None if self.config.images is None else self.config.images.references
 
     def pooled(self, statement_id: bytes) -> MempoolStatus:
@@ -177,10 +180,10 @@ class ApiContext:
     async def statement_view(
         self, statement_id: bytes, compute: Callable[[ChainSnapshot, MempoolStatus], T]
     ) -> T:
-        """Look up a statement on the chain and in the mempool, and return the result of `compute`.
+        """Build an API response about one statement, which may be on the chain or in the mempool.
 
-        `compute` receives a snapshot of the chain and the statement's status in the mempool. The mempool is
-        read first, so that a statement which is mined in between is not missed.
+        The function `compute` builds it from a snapshot of the chain and the statement's status in the
+        mempool. The mempool is read first, so that a statement which is mined in between is not missed.
 
         If `compute` does not find the statement, it is called once more after any reorganisation has
         finished.

@@ -30,7 +30,10 @@ from .register_images import sender_of
 PATH: Final = "/v1/marked-images"
 TAKEN: Final = (*MEDIA_TYPES, "application/octet-stream")
 NOTES_CHARACTERS_MAX: Final = 500
-"""Longest text in the `Facechain-Notes` header. Proxies limit response headers; nginx allows 4 KiB."""
+"""Longest text in the response header `Facechain-Notes`, which carries remarks about the marking of an image.
+
+Proxies limit the size of response headers; nginx allows 4 KiB.
+"""
 
 _FLAG: Final = "^(true|false)$"
 PARAMETERS: Final = (

@@ -145,7 +145,7 @@ def _place_view(place: RecordPlace) -> JsonObject:
 
 
 def record_view(place: RecordPlace, record: Record) -> JsonObject:
-    """Return the JSON fields of an image's registration that differ within a batch, such as its hashes and position."""
+    """Return the JSON fields that are specific to one image of a batch, such as its hashes and its position."""
     return {
         "place": _place_view(place),
         "record_index": place.record,

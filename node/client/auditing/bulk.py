@@ -28,13 +28,13 @@ if TYPE_CHECKING:
     from .trust_store import TrustStore
 
 GROUP_MAX: Final = 64
-"""Maximum number of images whose evidence is fetched in one request."""
+"""Maximum number of images for which a bulk audit fetches the proofs of registration in one request."""
 
 GROUP_SECONDS: Final = 0.5
 """Target time for reading one group of images in a bulk audit. After a slower group, the group size is halved."""
 
 GROUP_PIXELS_MAX: Final = 1 << 26
-"""A bulk audit stops adding images to a group once their pixels and files take this many bytes."""
+"""Memory budget, in bytes, of a group of images that are audited together. Files and decoded pixels both count."""
 
 LoadedInput: TypeAlias = AuditedImage | bytes | ClientError
 """An input after reading: a decoded image, a hash, or the error from reading it."""
@@ -65,7 +65,10 @@ class Audited:
 async def audit_each(
     client: NodeApi, asked: Iterator[AuditInput], *, trusted: bytes | None, keeper: TrustStore | None
 ) -> AsyncGenerator[Audited, None]:
-    """Yield a result for each input. A failure of the node raises ClientError, since it would affect all of them."""
+    """Audit each image or hash in `asked`, and yield the results in order.
+
+    A failure of the node raises ClientError instead, since it would affect all the remaining audits.
+    """
     groups = _Groups(client, asked)
     ahead = asyncio.ensure_future(groups.next())
     try:
@@ -130,7 +133,7 @@ def _judge_some(
 
 
 class _Groups:
-    """Reads the inputs in groups, and fetches each group's evidence in one request."""
+    """Reads the images and hashes of a bulk audit in groups, and fetches each group's proofs in one request."""
 
     def __init__(self, client: NodeApi, asked: Iterator[AuditInput]) -> None:
         self._client = client
@@ -164,7 +167,7 @@ def _digest(found: LoadedInput) -> bytes | None:
 
 
 def _read_some(asked: Iterator[AuditInput], count: int) -> list[tuple[str, LoadedInput]]:
-    """Read and decode the next `count` images or hashes to audit, or fewer if they fill a group's memory budget."""
+    """Read and decode the next `count` images or hashes to audit. Stop early once they fill `GROUP_PIXELS_MAX` bytes."""
     from ....media.pixels.png_batch_decoder import may_be_plain
 
     found: list[tuple[str, LoadedInput | ImageFile]] = []

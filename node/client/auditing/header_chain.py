@@ -157,7 +157,10 @@ async def sync_headers(
 
 
 def check_network(chain: HeaderChain, trusted: bytes | None, source: str) -> None:
-    """Raise CheckFailedError if the headers belong to a different network than the trusted one."""
+    """Raise CheckFailedError unless the headers in `chain` belong to the network whose id is `trusted`.
+
+    With None, any network is accepted. `source` names the headers' file or node in the error message.
+    """
     found = chain.client.genesis.network_id
     if trusted is not None and found != trusted:
         raise CheckFailedError(

@@ -55,7 +55,7 @@ async def find_visual_match(client: NodeApi, image: AuditedImage) -> Candidate |
 async def compare_registered(
     client: NodeApi, pixels: Pixels, *, file_hash: bytes, pixel_hash: bytes
 ) -> Comparison | None:
-    """Download the registered image with these hashes, and compare `pixels` with it.
+    """Download the registered image with these hashes, and return the result of comparing `pixels` with it visually.
 
     Return None if the node does not send a file that has these hashes.
     """
@@ -66,10 +66,10 @@ async def compare_registered(
 def _examine(
     image: AuditedImage, reading: QueryHash, match: PerceptualMatch, data: bytes | None
 ) -> Candidate | None:
-    """Compare `image` with the registered image `match` that a node suggested, whose file is `data` if available.
+    """Check a node's suggestion that `image` is a copy of the registered image `match`, and describe that candidate.
 
-    Return None if that file does not have the registered hashes, or if the perceptual hashes are too far
-    apart.
+    `data` is the registered file, if available. Return None if that file does not have the registered hashes,
+    or if the two images' perceptual hashes are too far apart.
     """
     from ....media.pixels.perceptual_hashing import hamming, perceptual_hash
 

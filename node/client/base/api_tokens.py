@@ -1,4 +1,4 @@
-"""Finds a node's API tokens, and runs a single request from blocking code such as a command."""
+"""Finds the tokens that authenticate a client to a node's API, and lets code without asyncio query a node."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ ResultT = TypeVar("ResultT")
 
 
 def api_token(data_dir: DataDir | None) -> str | None:
-    """Return the token for writes: FACECHAIN_API_TOKEN, else the data directory's, else None."""
+    """Return the API token for writes, from $FACECHAIN_API_TOKEN or else a file in `data_dir`, if there is one."""
     return _token(TOKEN_VARIABLE, None if data_dir is None else data_dir.api_token_file)
 
 
 def admin_token(data_dir: DataDir) -> str | None:
-    """Return the operator's token: FACECHAIN_ADMIN_TOKEN, else the data directory's, else None."""
+    """Return the admin token, from $FACECHAIN_ADMIN_TOKEN or else a file in `data_dir`. None if neither has one."""
     return _token(ADMIN_TOKEN_VARIABLE, data_dir.admin_token_file)
 
 

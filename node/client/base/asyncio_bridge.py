@@ -18,7 +18,10 @@ ResultT = TypeVar("ResultT")
 async def in_thread(
     function: Callable[ArgumentsP, ResultT], *given: ArgumentsP.args, **named: ArgumentsP.kwargs
 ) -> ResultT:
-    """Run a blocking function in a worker thread. On cancellation, wait for it to finish, then re-raise."""
+    """Run a blocking function in a worker thread, and return its result.
+
+    If the calling task is cancelled, CancelledError is raised only after the function has finished.
+    """
     work = asyncio.ensure_future(asyncio.to_thread(function, *given, **named))
     try:
         return await asyncio.shield(work)

@@ -37,7 +37,7 @@ class HttpResponse:
         self._connection = line
 
     async def chunks(self) -> AsyncIterator[bytes]:
-        """Yield the body in pieces; OSError or `h11.ProtocolError` when it breaks off."""
+        """Yield the response's body in pieces. Raise OSError or `h11.ProtocolError` if the body is cut off."""
         while isinstance(event := await self._connection.next_event(), h11.Data):
             yield bytes(event.data)
 

@@ -45,7 +45,10 @@ SIDECARS: Final = frozenset({MANIFEST_FILE, STAGE_FILE, NUMBERING_FILE})
 """Metadata files that `facechain generate` and `facechain mark` write next to their images."""
 
 MANIFEST_BYTES_MAX: Final = 2**28
-"""Size limit of manifest.json. A million images take 150 MiB; the file is compared bytewise, not parsed."""
+"""Size limit of a batch's manifest.json, which takes 150 MiB for a million images.
+
+The limit can be this high because the file is never parsed, only compared with the bytes that it should have.
+"""
 JSON_BYTES_MAX: Final = 2**23
 """Size limit of a batch's JSON files that are parsed. The longest valid provenance (64 steps) takes 5 MiB."""
 HASH_BYTES: Final = 32
@@ -56,7 +59,7 @@ _NUMBERED: Final = re.compile(r"(?:.*/)?([0-9]{8,10})\.png")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchFolder:
-    """A batch read from disk and checked, with the image records and provenance stages needed to submit it."""
+    """A batch of images that was read from disk and checked, with the hashes and provenance needed to register it."""
 
     path: Path
     names: tuple[str, ...]
@@ -67,10 +70,10 @@ class BatchFolder:
     looks: tuple[bytes, ...]
     """The perceptual hash of each image, in the same order as `names`."""
     public: bool
-    """False when the producer marked the batch as private."""
+    """False if the batch was made as a private one, whose image files are not to be published."""
     seed: bytes | None
     seed_commitment: bytes | None
-    """For a private batch, a hash of the secret random seed, which is registered instead of the seed itself."""
+    """The hash that a private batch registers instead of its secret random seed. None if there is no such hash."""
     micro_batch: int
     manifest_hash: bytes
     stages: tuple[StageDraft, ...]
@@ -100,7 +103,7 @@ class BatchFolder:
     warnings: tuple[str, ...] = ()
     """Warnings to show the user, for example that an image's registration cannot be found by its watermark."""
     source: Source | None = None
-    """The reader of the images if the caller passed them as a list, which `path` cannot reopen. Otherwise None."""
+    """Reads the images again if the caller passed them as a list. None if they can be read again from `path`."""
     marked_model: Model | None = None
     """The generator model that the C2PA manifests of all images name, if the batch does not name one itself."""
     disclosures: tuple[tuple[str, tuple[str, ...]], ...] = ()
@@ -248,9 +251,9 @@ def _disclosures(source: Source, images: Sequence[ImageFacts]) -> tuple[tuple[st
 
 
 def _with_marked_model(folder: BatchFolder, models: set[Model | None]) -> BatchFolder:
-    """Give a batch without provenance the generator model that its images' C2PA manifests name.
+    """If a batch has no provenance, credit it to the generator model that is named in its images' C2PA manifests.
 
-    `models` has the model named by each image. If they differ, the batch gets a warning instead.
+    `models` has the model named by each image. If they differ, the returned batch has a warning instead.
     """
     model = next(filter(None, models), None)
     if folder.stages or model is None:
@@ -280,7 +283,8 @@ def _by_seed(images: Sequence[ImageFacts], seeds: Mapping[str, bytes]) -> Sequen
 def _check_none_produced(source: Source) -> None:
     """Raise BatchRejected if a subfolder is a batch from `facechain produce`.
 
-    Read as ordinary images, that batch would become public and lose its provenance records.
+    Reading it as ordinary images would ignore its metadata, losing its provenance and making a private batch
+    public.
     """
     for name in source.names:
         if name.endswith(f"/{BATCH_FILE}") and name.removesuffix(BATCH_FILE) + RECORDS_FILE in source.names:

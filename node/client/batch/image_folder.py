@@ -36,7 +36,7 @@ class PlainImages:
 
     images: tuple[ImageFacts, ...]
     left_out: tuple[str, ...]
-    """The files that are not images, and archive members that duplicate a file outside the archive."""
+    """The files that were skipped: those that are not images, and copies of loose images found in nested archives."""
     damaged: tuple[BatchRejected, ...]
     stand_in_files: frozenset[bytes] = frozenset()
     """For anonymised photographs, the file hashes of the generated portraits that supplied new faces."""

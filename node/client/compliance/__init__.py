@@ -1,4 +1,4 @@
-"""Reports which measures of the EU's Code of Practice a registered batch meets (docs/compliance.md)."""
+"""Reports how well a batch meets the EU's Code of Practice on marking AI-generated content (docs/compliance.md)."""
 
 from typing import Final
 

@@ -1,7 +1,8 @@
 """Checks one batch against the EU's Code of Practice on Transparency of AI-Generated Content.
 
-The Code calls its requirements "measures". The result for each has a state, the evidence, and the command
-that shows it. docs/compliance.md says what each measure leaves to the provider of the AI system.
+The Code calls its requirements "measures". For each one, the report says whether it is met, gives the
+evidence, and names a command that shows that evidence. docs/compliance.md says what each measure leaves to
+the provider of the AI system.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ class MeasureState(StrEnum):
     NOT_DONE = "not done"
     UNKNOWN = "not looked at"
     YOURS = "yours"
-    """The provider must meet this measure itself; facechain cannot do or check it."""
+    """Whoever provides the image generator must meet this requirement; facechain can neither meet nor check it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,9 +40,9 @@ class Measure:
     name: str
     state: MeasureState
     by: str
-    """A sentence that gives the evidence for the state, or says what is missing."""
+    """A sentence that says how the batch meets this requirement, or what is missing."""
     command: str = ""
-    """The command with which a user can check this measure."""
+    """The command with which a user can check that this requirement is met."""
     is_optional: bool = False
     trial: str = ""
     """A warning that this measure is met only in a test set-up, for example with a self-made certificate.
@@ -50,7 +51,7 @@ class Measure:
     """
 
     def as_json(self) -> dict[str, Any]:
-        """Return the measure as a JSON object."""
+        """Return this row of the compliance report as a JSON object."""
         return asdict(self)
 
 
@@ -69,7 +70,7 @@ class ComplianceFacts:
 
 
 def judge_measures(batch: ComplianceFacts) -> Iterator[Measure]:
-    """Yield a result for each requirement that the EU's code on AI-generated content sets for providers, in order."""
+    """Yield the rows of the compliance report: one for each duty that the EU's code sets for providers of AI systems."""
     yield from _marking(batch)
     yield from _detection(batch)
     yield from _quality(batch)

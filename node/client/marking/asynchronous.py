@@ -175,7 +175,7 @@ class AsyncMarkingClient:
         await self._stack.aclose()
 
     async def _finish(self, parts: _Resources, delivering: asyncio.Task[None]) -> None:
-        """Wait for running `mark` calls, then try for a few seconds to deliver the queued images."""
+        """Wait for running `mark` calls, then try for a few seconds to send the queued registrations to the node."""
         delivering.cancel()
         await asyncio.wait([delivering, *self._marking])
         try:
@@ -388,7 +388,7 @@ class AsyncMarkingClient:
             ) from problem
 
     async def backlog(self) -> int:
-        """Return how many marked images of this key are still queued on disk, unsent or not yet confirmed."""
+        """Return how many images marked with this client's key are still queued on disk, unsent or not yet confirmed."""
         return await in_thread(self._open.queue.count)
 
 
@@ -419,7 +419,7 @@ def _prepare(
 
 @contextmanager
 def _client_errors() -> Iterator[None]:
-    """Raise RefusedError if a manifest cannot be signed, and UsageError if the input for marking is invalid."""
+    """Convert errors from marking an image: signing failures to RefusedError, and invalid input to UsageError."""
     from ....media.pixels.pixel_hashing import ImageRejected
 
     try:

@@ -64,7 +64,7 @@ class Submitter:
         return await self.deliver(group, wait=draft.wait, folder=folder, upload=draft.with_objects)
 
     async def _encrypted_records(self, folder: BatchFolder) -> Records:
-        """Encrypt a batch's images, and return their chain entries with the hashes of the encrypted files.
+        """Encrypt a batch's images, and return the records to register, with the hashes of the encrypted files.
 
         Raise BatchRejected if an encrypted file is too large for the node, so that nothing is signed in vain.
         """
@@ -79,7 +79,7 @@ class Submitter:
     async def deliver(
         self, group: OutboxBatch, *, wait: int, folder: BatchFolder | None = None, upload: bool | None = None
     ) -> SubmissionReceipt:
-        """Sign and send a batch that is saved in the outbox, and wait for `wait` confirmations.
+        """Sign and send the batch `group` from the on-disk queue, and wait for `wait` confirmations.
 
         `folder` is the batch's images, if they are already loaded. `upload` says whether to send the image
         files; None keeps the choice of the original submission.

@@ -15,10 +15,10 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WithdrawalTarget:
-    """The target of a withdrawal or erasure: a statement id, an image's hash, or the hashes of an image file."""
+    """What a user wants to withdraw (revoke on the chain) or erase (delete from nodes): a statement or an image."""
 
     digest: bytes
-    """The id or hash that was given, or the file hash if a file was given."""
+    """The statement id or image hash that the user typed. If the user named an image file, the hash of that file."""
     pixel_hash: bytes | None = None
     is_file: bool = False
 
@@ -38,7 +38,7 @@ async def claims_of(client: NodeApi, target: WithdrawalTarget) -> list[Registrat
     """Return the registrations of the image that is to be withdrawn or erased, oldest first.
 
     The list is empty if the target is a statement's id or an unknown hash. Both pixel hashes and file hashes
-    are always searched, because anyone can register any 32 bytes as either.
+    are always searched, because anyone can register any 32 bytes as a pixel hash or as a file hash.
 
     Raises:
         NotFoundError: the target is a file that is not registered.
@@ -61,7 +61,10 @@ async def claims_of(client: NodeApi, target: WithdrawalTarget) -> list[Registrat
 
 
 async def oldest_claim(client: NodeApi, file_hash: bytes) -> RegistrationRecord | None:
-    """Return a file's first registration, whose author may erase it. Raise RefusedError if the node has pruned it."""
+    """Return a file's first registration, or None if it has none. Its author has the right to erase the file.
+
+    Raise RefusedError if the node has pruned that registration.
+    """
     found = await client.file_registrations(file_hash)
     return _claim(found[0]) if found else None
 

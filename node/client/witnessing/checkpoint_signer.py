@@ -1,4 +1,4 @@
-"""Signs checkpoint votes so that a key never contradicts itself.
+"""Signs an administrator's votes to make blocks final (checkpoints), and never votes for two conflicting chains.
 
 For each vote, the key's earlier votes are read and compared with the node's chain. The new vote is then
 written to disk, and only after that signed and sent. `CheckpointSigner` signs no other kind of statement.
@@ -27,9 +27,9 @@ if TYPE_CHECKING:
     from .vote_file import VoteLog
 
 VOTES_COMPARED_MAX: Final = 150
-"""Only this many of an administrator's newest checkpoint votes are compared with the node's chain.
+"""Maximum number of a key's earlier votes, newest first, that are checked for conflicts before it votes again.
 
-If the check reaches an older vote whose block is not final yet, it assumes a conflict, to be safe.
+If there are still older votes whose blocks are not final yet, a conflict is assumed, to be safe.
 """
 
 
@@ -82,7 +82,11 @@ class CheckpointSigner:
         )
 
     async def _submit(self, client: NodeApi, votes: VoteLog, vote: Vote) -> StatementStatus:
-        """Submit a vote. If its sequence number is taken, record the vote with the next number and retry."""
+        """Sign a vote and send it to the node.
+
+        If the node refuses its sequence number, save the vote again with the key's next free number, and
+        retry.
+        """
         for _ in range(SIGNINGS_MAX):
             try:
                 return await client.submit(self._sign(vote))
@@ -137,7 +141,10 @@ async def create_checkpoint(
 
 
 def _uncontradicted_hash(checkpoint_status: Checkpoints, height: int, votes: VoteLog) -> bytes:
-    """Return the hash of the node's block at `height`. Raise Contradiction if it conflicts with an earlier vote."""
+    """Return the hash of the node's block at `height`, for an administrator to vote for.
+
+    Raise Contradiction if the node's chain conflicts with one of that administrator's earlier `votes`.
+    """
     found = checkpoint_status.chain.get(height)
     if found is None:
         raise RefusedError(f"the node has no block {height}: its tip is at height {checkpoint_status.height}")

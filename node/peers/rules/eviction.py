@@ -35,7 +35,7 @@ class InboundPeer:
     ping_seconds: float | None = None
     """The shortest round-trip time measured to this peer, if any."""
     last_block: float = 0.0
-    """Time at which the peer last delivered a new, valid block."""
+    """Monotonic time, in seconds, at which the peer last delivered a new, valid block. 0 means never."""
     last_statement: float = 0.0
     is_discouraged: bool = False
     """Whether the peer's address misbehaved recently. Such peers are evicted first."""

@@ -1,7 +1,8 @@
-"""Counters of peer offences, bans, evictions and feeler connections, which the HTTP API publishes as metrics.
+"""Counts peer offences, bans, evictions and connections that test an address. The HTTP API publishes the counts.
 
-Reasons are this node's own codes (consensus rules and `wire.errors.DisconnectReason`), never text from a peer, so the
-number of labels stays small.
+Offences and bans are counted by reason. A reason is one of this node's own codes (a consensus rule or a
+`wire.errors.DisconnectReason`), never text from a peer. The number of Prometheus label values thus stays
+small.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ BY_OPERATOR: Final = "operator"
 
 @dataclass(slots=True, kw_only=True)
 class PeerCounts:
-    """Counters of peer offences, bans, evictions and feeler connections since the node started."""
+    """Counts of peer offences, bans, evictions and connections that test an address, since the node started."""
 
     offences: Counter[str] = field(default_factory=Counter)
     """Number of peer offences, by reason. It includes peers that the operator added, which are never banned."""

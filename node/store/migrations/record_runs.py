@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from ..record_runs.row_arrays import RowArray
 
 PASS_ROWS: Final = 3 << 19
-"""Maximum number of index rows that the migration holds in memory, unless one sorted run alone has more."""
+"""Maximum number of index rows that the migration holds in memory. A single sorted list that is longer is held whole."""
 STEP_ROWS: Final = 1 << 16
 """Number of rows read or deleted at a time."""
 
@@ -97,7 +97,7 @@ def _empty(store: Store, table: Table) -> None:
 
 
 def _block_runs(reader: Reader) -> list[DirectoryRun]:
-    """Plan one sorted list of hashes (run) for each block that has images, by counting them in the old index.
+    """Describe one run (sorted list of hashes) for each block that has images. The old index gives each run's length.
 
     Raises RunsDamaged if the old tables of pixel hashes and of file hashes disagree.
     """
@@ -121,7 +121,7 @@ def _counts(reader: Reader, source: Table) -> NDArray[np.int64]:
 
 
 def _old_rows(reader: Reader, source: Table) -> Iterator[RowArray]:
-    """Yield the keys of a schema 1 table as arrays of up to `STEP_ROWS` index rows."""
+    """Yield the entries of the old image index table `source`, in arrays of up to `STEP_ROWS` rows."""
     for step in _steps(reader.scan(source)):
         text = b"".join(key for key, _ in step)
         if len(text) != len(step) * ROW_BYTES:
@@ -136,7 +136,7 @@ def _steps(rows: Iterable[tuple[bytes, bytes]]) -> Iterator[list[tuple[bytes, by
 
 
 def _passes(live: list[DirectoryRun]) -> Iterator[list[DirectoryRun]]:
-    """Split the planned sorted lists of hashes (runs) into groups that are small enough to build in memory."""
+    """Split the runs (sorted lists of hashes) that are to be written into groups small enough to build in memory."""
     group: list[DirectoryRun] = []
     for run in live:
         if group and sum(item.rows for item in group) + run.rows > PASS_ROWS:
@@ -148,7 +148,10 @@ def _passes(live: list[DirectoryRun]) -> Iterator[list[DirectoryRun]]:
 
 
 def _write_pass(store: Store, table: Table, group: list[DirectoryRun]) -> None:
-    """Fill the sorted runs in `group` with rows from the old index. Runs written before an interruption are skipped."""
+    """Write the runs (sorted lists of hashes) that `group` describes to `table`, taking the hashes from the old index.
+
+    Runs that an interrupted migration has already written are skipped.
+    """
     with store.read() as reader:
         missing = [run for run in group if not _is_written(reader, table, run)]
         found = _select(reader, _SOURCES[table], missing) if missing else None
@@ -168,7 +171,7 @@ def _is_written(reader: Reader, table: Table, run: DirectoryRun) -> bool:
 
 
 def _select(reader: Reader, source: Table, runs: list[DirectoryRun]) -> RowArray:
-    """Return the rows of a schema 1 table that fall in the height range of the adjacent `runs`, sorted."""
+    """Return the sorted rows of the old index table `source` for the consecutive blocks that `runs` cover."""
     first, last = runs[0].first, runs[-1].last
     parts = [np.empty((0, ROW_BYTES), np.uint8)]
     for rows in _old_rows(reader, source):

@@ -18,7 +18,7 @@ from ..schema import height_key
 from .row_layout import CHUNK_ROWS, HASH_BYTES, ROW_BYTES, PlacedRecords, count_rows
 
 CHUNKS_AT_ONCE: Final = 48
-"""Number of stored values (chunks of 16 KB) that are prepared at a time while index rows are written."""
+"""Rows of the image index are stored in chunks of 16 KB. This many chunks are prepared at a time."""
 
 _PLACE: Final = struct.Struct(">QI")
 
@@ -27,7 +27,7 @@ RowArray = NDArray[np.uint8]
 
 
 def block_rows(height: int, batches: Sequence[PlacedRecords], column: int) -> RowArray:
-    """Return one index row for each image in a block, sorted by hash.
+    """Return a block's rows for the image index, sorted. Each row has an image's hash and its position on the chain.
 
     `column` selects the pixel hash or the file hash, by its byte offset in an image's record.
     """
@@ -44,7 +44,7 @@ def block_rows(height: int, batches: Sequence[PlacedRecords], column: int) -> Ro
 
 
 def order_of(rows: RowArray) -> NDArray[np.intp]:
-    """Return the indexes that sort the rows bytewise.
+    """Return the permutation that sorts rows of the image index bytewise, like `numpy.argsort`.
 
     The first eight bytes almost always decide, and only ties are compared in full.
     """
@@ -74,18 +74,18 @@ def _as_strings(rows: RowArray) -> NDArray[np.bytes_]:
 
 
 def heights_of(rows: RowArray) -> NDArray[np.uint64]:
-    """Return the block height that each index row points to."""
+    """Return, for each row of the image index, the height of the block that registered the image."""
     return np.ascontiguousarray(rows[:, HASH_BYTES:40]).view(">u8").ravel().astype(np.uint64)
 
 
 def chunks(
     first: int, rows: RowArray, order: NDArray[np.intp] | None = None
 ) -> Iterator[tuple[bytes, bytes]]:
-    """Split the index rows of one run into chunks, and yield each as a (key, value) pair for the store.
+    """Split the image index's rows for a range of blocks into chunks, and yield each as a (key, value) for the store.
 
-    `first` is the run's first block height. `rows` must be sorted, or `order` must give the indexes that sort
-    them. Each key is `first` followed by the chunk's last row, so seeking to a hash finds the first chunk
-    that can contain it.
+    `first` is the height at which the range starts. `rows` must be sorted, or `order` must give the indexes
+    that sort them. Each key is `first` followed by the chunk's last row, so seeking to a hash finds the first
+    chunk that can contain it.
     """
     prefix = height_key(first)
     step = CHUNKS_AT_ONCE * CHUNK_ROWS
