@@ -149,9 +149,9 @@ class Stage:
 
     stage_type: StageType
     artifact: bytes
-    """SHA-256 of this provenance stage's output, such as model weights or a data set listing. Zeros if it has none."""
+    """SHA-256 of what this step produced, such as model weights or a data set listing. Zeros if it has no output."""
     inputs: tuple[bytes, ...]
-    """Statement ids of the earlier provenance stages or image batches that this stage used as input."""
+    """Ids of the statements that record this step's inputs: earlier steps, or batches of images."""
     name: str
     details: tuple[tuple[str, str], ...]
     """Free-form (key, value) pairs, with keys strictly ascending by their UTF-8 bytes."""
@@ -281,7 +281,7 @@ class RoleApproval:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeyRotate:
-    """Transfers all roles of the author's key to a new key, which signs its consent."""
+    """Transfers all roles of the author's key to a new key. A signature by the new key shows that it agrees."""
 
     new_key: bytes
     consent: bytes
@@ -312,7 +312,7 @@ class ViewGrant:
     """Last block height at which the viewer's access is valid, or None if it never expires. Since protocol version 2."""
 
     def has_ended(self, height: int) -> bool:
-        """Return whether the grant has expired at block ``height``."""
+        """Return whether the viewer's access to the encrypted images has expired at block ``height``."""
         return self.until_height is not None and height > self.until_height
 
     def encode(self) -> bytes:

@@ -28,23 +28,26 @@ class Publication(StrEnum):
     """How much of a batch's images its author makes public."""
 
     PUBLISHED = "published"
-    """The hashes, the perceptual hashes and the image files are public."""
+    """Everything is public: anyone can download the image files, and search by exact or perceptual hash."""
     UNPUBLISHED = "unpublished"
-    """The hashes and perceptual hashes are public, but the image files are not."""
+    """Anyone can search for the images by exact or perceptual hash, but nodes do not share the image files.
+
+    Unlike in a private batch, the perceptual hashes are public, so edited copies can be recognised.
+    """
     PRIVATE = "private"
     """Only the hashes are public. Image files are shared only if they are encrypted."""
 
     @property
     def openness(self) -> int:
-        """A rank for comparing choices: 0 for private, 1 for unpublished, 2 for published."""
+        """A number that grows with how much is made public: 0 for private, 1 for unpublished, 2 for published."""
         return (Publication.PRIVATE, Publication.UNPUBLISHED, Publication.PUBLISHED).index(self)
 
     @classmethod
     def of(cls, *, public: bool, model_details: Iterable[tuple[str, str]]) -> Publication:
-        """Return how much of a batch its author makes public.
+        """Return how much of a batch of images its author makes public.
 
-        `public` is the flag in the batch's header, and `model_details` are the (key, value) pairs of its
-        model's training statement.
+        `public` is False if the batch's signed header declares the batch private. `model_details` are the
+        (key, value) pairs in the statement that describes the training of the model that made the images.
         """
         if not public:
             return cls.PRIVATE
@@ -74,7 +77,10 @@ class FileState(StrEnum):
 
 
 def is_unpublished(details: Iterable[tuple[str, str]]) -> bool:
-    """Return whether the `details` of a model's training statement ask that its image files stay unpublished."""
+    """Return whether a model's author asks nodes not to publish the image files that the model generated.
+
+    `details` are the (key, value) pairs in the statement that describes the model's training.
+    """
     return UNPUBLISHED_DETAIL in details
 
 
@@ -87,9 +93,9 @@ class Erasure:
     """
 
     batch: bytes
-    """Statement id of the batch."""
+    """Id of the statement that registered the batch of images."""
     record: int | None = None
-    """Index of the record whose file is to be deleted, or None for the whole batch."""
+    """Position in the batch of the one image whose file is to be deleted, or None for the whole batch."""
 
     def payload(self) -> Cancel:
         """Return the payload of a statement that puts this request to delete image files on the chain.
@@ -104,7 +110,7 @@ class Erasure:
 
     @classmethod
     def read(cls, payload: AnyPayload) -> Self | None:
-        """Return the erasure request in a payload, or None if the payload is not one."""
+        """Return the request to delete image files that a statement's payload contains, or None if it has none."""
         from .payloads import Cancel  # noqa: PLC0415 - as above
 
         found = _ERASURE.fullmatch(payload.note) if isinstance(payload, Cancel) else None

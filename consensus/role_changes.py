@@ -36,7 +36,11 @@ class RoleChanges:
     """Applies one block's role changes on top of the parent block's state."""
 
     def __init__(self, reader: StateReader, params: Params, *, height: int, sealer: bytes | None) -> None:
-        """Start block ``height`` on its parent's state. ``sealer`` is its producer's key, or None if unknown."""
+        """Prepare to apply the role changes of block ``height``.
+
+        ``reader`` reads the state after the previous block. ``sealer`` is the public key of the producer that
+        signs the new block, or None if that key is unknown.
+        """
         self.params = params
         self.height = height
         self.parent: StateView = FixedView(reader)
@@ -49,7 +53,7 @@ class RoleChanges:
 
     @property
     def version(self) -> int:
-        """The block's protocol version, according to the upgrade schedule in the parent's state."""
+        """The protocol version of this block, according to the upgrades scheduled up to the previous block."""
         return self.parent.schedule().version_at(self.height)
 
     def role_proposal(self, statement: Statement, payload: RoleProposal) -> None:
@@ -86,7 +90,7 @@ class RoleChanges:
             self.state.put_revocation(payload.subject, self.height)
 
     def _has_quorum(self, keys: Iterable[bytes]) -> bool:
-        """Return whether ``keys`` include a quorum of the administrators in the parent's state."""
+        """Return whether ``keys`` include enough administrators to decide, as of the end of the previous block."""
         return len(set(keys) & set(self.parent.administrators())) >= self._quorum_of(self.parent)
 
     def _quorum_of(self, state: StateView) -> int:

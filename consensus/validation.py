@@ -55,7 +55,7 @@ class HeaderContext:
     measured.
     """
     newest_time_ms: int = 0
-    """The latest of the last 11 ancestors' times."""
+    """The highest timestamp among the 11 preceding blocks, whose timestamps need not be in order."""
 
 
 def median_time_past(times_ms: Sequence[int]) -> int:
@@ -250,9 +250,10 @@ NOTHING_VERIFIED: VerifiedCache = MappingProxyType({})
 def check_statement(
     statement: Statement, params: Params, network_id: bytes, *, verified: VerifiedCache = NOTHING_VERIFIED
 ) -> CheckedStatement:
-    """Run the checks on a statement that need no chain state: its size, signature and payload.
+    """Check a statement's size, signature and payload, and return the statement with its decoded payload.
 
-    If the cache ``verified`` shows that the statement has already passed them, they are skipped.
+    These checks need no chain state. They are skipped if the cache ``verified`` shows that the statement has
+    already passed them.
 
     Raises:
         RuleViolation: payload-mismatch, oversized, bad-signature or bad-payload.
@@ -304,7 +305,10 @@ def _check_payload(statement: Statement, payload: AnyPayload, network_id: bytes)
 
 
 def _check_batch(batch: BatchHeader, payload: ImageBatch) -> None:
-    """Check that a batch header matches the records, perceptual hashes and seed in its payload."""
+    """Check that the signed summary of an image batch, ``batch``, agrees with the batch's content, ``payload``.
+
+    The content consists of the images' records, their perceptual hashes and the seed.
+    """
     facts: tuple[tuple[str, object, object], ...] = (
         ("record count", batch.record_count, len(payload.records)),
         ("records root", batch.records_root, payload.records.root()),
@@ -353,11 +357,11 @@ def check_producer(entry: RoleEntry, producer: bytes, *, height: int) -> None:
 def check_version(
     transition: Transition, version: int, versions: Container[int] = SUPPORTED_VERSIONS
 ) -> None:
-    """Check that a header's protocol version is the one that the parent's state requires.
+    """Check that a block header has the protocol version that the earlier blocks have scheduled for its height.
 
     Raises:
         RuleViolation: bad-version.
-        UpgradeNeeded: the version is correct but not in ``versions``.
+        UpgradeNeeded: the version is correct, but is not among the supported ``versions``.
     """
     schedule = transition.parent.schedule()
     in_force = schedule.version_at(transition.height)

@@ -46,7 +46,10 @@ from .wire.listening import open_socket
 BACKLOG: Final = 128
 MISSING_OBJECTS: Final = "/v1/objects/missing"
 DETECT_ONLY_PATHS: Final = frozenset({"/healthz", "/v1/look-ups"})
-"""The API routes that stay enabled with `api_detect_only`: the health check, and the lookup by hash."""
+"""The API routes that stay enabled if the setting `api_detect_only` limits the node to checking images.
+
+They are the health check and the lookup by hash.
+"""
 
 
 class ApiListenError(CodedError):

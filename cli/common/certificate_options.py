@@ -1,7 +1,7 @@
 """Options that choose the certificate and key with which C2PA manifests are signed.
 
-The key is in a file, or is held by an external signing command. The default is the trial certificate in the
-data directory.
+The key is in a file, or is held by an external signing command. The default is the self-issued trial
+certificate that `facechain certificate new` saves in the data directory.
 """
 
 from __future__ import annotations
@@ -38,7 +38,10 @@ class MarkSigner:
 
 
 def mark_signer_options(command: Callable[..., object]) -> Callable[..., object]:
-    """Add the certificate, key and time stamp options, passed to the command as `mark_signer: MarkSigner`."""
+    """Add the options for signing C2PA manifests: certificate, key or signing command, and time stamp server.
+
+    The command receives their values together, as `mark_signer: MarkSigner`.
+    """
     names = ("certificate", "certificate_key", "sign_command", "time_stamp")
     command = bundle_options("mark_signer", MarkSigner, *names)(command)
     for option in (

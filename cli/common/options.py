@@ -112,7 +112,10 @@ def passphrase_file_option(command: Command) -> Command:
 
 
 def key_option(command: Command) -> Command:
-    """Add `--key`, passed to the command as `key: str`. `keyring.open_key` loads the key."""
+    """Add `--key`, the name or file of the key to sign with. The command receives it as `key: str`.
+
+    The command can load that key with `keyring.open_key`.
+    """
     return click.option(
         "--key",
         required=True,
@@ -136,7 +139,10 @@ def api_option(command: Command) -> Command:
 
 
 def wait_options(command: Command) -> Command:
-    """Add `--wait` and `--timeout`, passed to the command as `wait: int` and `timeout: float`."""
+    """Add `--wait`, the number of block confirmations to wait for, and `--timeout`, the limit in seconds.
+
+    The command receives them as `wait: int` and `timeout: float`.
+    """
     with_timeout = click.option(
         "--timeout",
         type=click.FloatRange(min=0, min_open=True),
@@ -154,7 +160,7 @@ def wait_options(command: Command) -> Command:
 
 
 def network_option(*names: str, **settings: Any) -> Callable[[Command], Command]:
-    """Return a `click.option` that names the trusted network by its genesis file or its id."""
+    """Return a `click.option` with which the user names the network to trust, by its genesis file or its id."""
     return click.option(
         *names,
         metavar="ID|FILE",
@@ -165,7 +171,10 @@ def network_option(*names: str, **settings: Any) -> Callable[[Command], Command]
 
 
 def trust_network_option(command: Command) -> Command:
-    """Add `--trust-network`, passed to the command as `trust_network: str | None`."""
+    """Add `--trust-network`, the genesis file or id of the network that the user trusts.
+
+    The command receives it as `trust_network: str | None`.
+    """
     return network_option("--trust-network")(command)
 
 

@@ -1,7 +1,7 @@
-"""Regenerates a registered image from its model and seed, for `audit --regenerate` and `attest`.
+"""Generates a registered image again from its model and seed, for `audit --regenerate` and `attest`.
 
-The seed of a public batch comes from a node, and is checked against the commitment in the signed
-registration.
+If the image's batch is public, its random seed is fetched from a node. That seed is checked against the hash
+of the seed that the signed registration contains.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Defines `facechain demo`, which runs a `Demonstration`, cleans up after it and prints a JSON summary."""
+"""Defines `facechain demo`, which tries out facechain on a local network, cleans up and prints a JSON summary."""
 
 from __future__ import annotations
 

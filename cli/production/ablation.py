@@ -1,4 +1,7 @@
-"""`facechain ablation` measures the effect of self-attention, label smoothing and the clustering's feature space."""
+"""`facechain ablation` varies one design choice of the face generator at a time, and measures the effect.
+
+The choices are self-attention, label smoothing, and the features by which generated faces are clustered.
+"""
 
 from pathlib import Path
 from typing import Any

@@ -19,7 +19,10 @@ UNITS = ("image", "identity")
 
 
 def dp_options(command: Command) -> Command:
-    """Add `--dp-epsilon`, `--dp-delta` and `--dp-unit`, passed to the command as three keyword arguments."""
+    """Add the options for training with differential privacy: `--dp-epsilon`, `--dp-delta` and `--dp-unit`.
+
+    The command receives them as three keyword arguments.
+    """
     for option in (
         click.option(
             "--dp-unit",
@@ -47,7 +50,11 @@ def dp_options(command: Command) -> Command:
 def with_privacy(
     config: "TrainingConfig", *, epsilon: float | None, delta: float | None, unit: str | None
 ) -> "TrainingConfig":
-    """Return `config` with the requested privacy budget. Raises UsageError for `delta` or `unit` without `epsilon`."""
+    """Return `config` set up for differential privacy with `epsilon` and `delta`, or unchanged without `epsilon`.
+
+    `unit` says what is protected: one image, or all images of one person. Raises UsageError if `delta` or
+    `unit` is given without `epsilon`.
+    """
     import dataclasses
 
     from ...gan.model.config import PrivacyConfig, PrivacyUnit
@@ -63,7 +70,11 @@ def with_privacy(
 
 
 def made_private(config: "TrainingConfig") -> "TrainingConfig":
-    """If `config` has a privacy budget, turn off the features that private training cannot use, and report them."""
+    """Return `config` without the features that training with differential privacy cannot use.
+
+    Each change is reported on stderr. If `config` does not ask for differential privacy, it is returned
+    unchanged.
+    """
     from ...gan.training.dp.adjust_config import changes, private_recipe
 
     if not config.privacy.active:

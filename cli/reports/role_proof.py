@@ -17,11 +17,11 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RoleProofReport(JudgedRole):
-    """A checked role proof, with methods that format it and give the command's exit code."""
+    """The verdict on a proof of whether a key had a role, with methods that format it and give the exit code."""
 
     @classmethod
     def of(cls, judged: JudgedRole) -> Self:
-        """Copy a `JudgedRole` into this printable subclass."""
+        """Return a printable report with the same fields as `judged`, the verdict on a proof of a key's role."""
         return cls(**{field.name: getattr(judged, field.name) for field in fields(judged)})
 
     @property
@@ -37,7 +37,7 @@ class RoleProofReport(JudgedRole):
         return "held" if self.held else "not-held"
 
     def json(self) -> dict[str, Any]:
-        """Return the result as the object that --json prints."""
+        """Return the verdict on whether the key had the role, as the object that --json prints."""
         proof, entry = self.file.proof, self.verdict.entry
         return {
             "result": self.word if self.vouched else "unvouched",
@@ -56,7 +56,7 @@ class RoleProofReport(JudgedRole):
         }
 
     def lines(self) -> list[str]:
-        """Return the result as text lines."""
+        """Return the verdict on whether the key had the role, as lines of text for the user."""
         proof, verdict = self.file.proof, self.verdict
         spans = [
             f"{start} on" if until == 2**64 - 1 else f"{start} to {until - 1}"
@@ -105,7 +105,7 @@ def judge(
     headers: HeaderChain | LightClient | None,
     must_vouch: bool = False,
 ) -> RoleProofReport:
-    """Check a role proof with `judge_role`, and return the result in printable form."""
+    """Verify a proof of whether a key had a role at a block height, and return the verdict in printable form."""
     return RoleProofReport.of(
         judge_role(file, height=height, trusted=trusted, headers=headers, must_vouch=must_vouch)
     )

@@ -11,10 +11,10 @@ if TYPE_CHECKING:
 
 
 def receipt_lines(receipt: SubmissionReceipt) -> list[str]:
-    """Return a batch's receipt as text lines.
+    """Return the receipt for a submitted batch of images as lines of text.
 
     A batch that fits in one statement is shown with that statement's id, which other commands accept. A
-    larger one is shown with its group id.
+    larger batch is split into several statements, and is shown with the id of that group of statements.
     """
     ids = [item.id for item in receipt.parts if item.id is not None]
     rows: list[tuple[str, object]] = [

@@ -1,7 +1,7 @@
-"""Runs each node of a test network in its own network namespace, where a partition drops packets.
+"""Runs each node of a test network in its own Linux network namespace, which acts as a simulated host.
 
-This module assigns nodes to the hosts that `simulated_hosts` creates, and removes hosts that earlier networks left
-behind.
+The network can then be split by making the hosts drop each other's packets. This module assigns nodes to the
+hosts that `simulated_hosts` creates, and removes hosts that earlier networks left behind.
 """
 
 from __future__ import annotations
@@ -23,7 +23,10 @@ API_PORT: Final = 7441
 
 
 class Namespaces:
-    """Runs each node of a test network in its own network namespace. Implements the `Site` protocol."""
+    """Runs each node of a test network in its own Linux network namespace.
+
+    It implements `Site`, the interface for the place where a test network's nodes run.
+    """
 
     def __init__(self, record: NetworkRecord) -> None:
         if record.lan is None:
@@ -35,7 +38,10 @@ class Namespaces:
         return self._lan.host(name, self._names.index(name))
 
     def places(self, name: str) -> tuple[str, str]:
-        """Return a node's peer and API addresses: the default ports at its host's IP address."""
+        """Return the two addresses on which the node `name` listens: one for peers, and one for the HTTP API.
+
+        Both are the IP address of the node's namespace, with the default port.
+        """
         address = self._host(name).address
         return f"{address}:{PEER_PORT}", f"{address}:{API_PORT}"
 

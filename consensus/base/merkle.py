@@ -128,7 +128,10 @@ def _subproof(leaves: Sequence[bytes], old_size: int, *, whole: bool) -> list[by
 
 
 def _check_hashes(what: str, hashes: Sequence[bytes]) -> None:
-    """Reject hashes of the wrong length. Once concatenated, they could be mistaken for a leaf or another pair."""
+    """Raise ProofError if one of `hashes` is not 32 bytes long.
+
+    Concatenated hashes of other lengths could be mistaken for a leaf, or for a different pair of hashes.
+    """
     for item in hashes:
         if len(item) != HASH_BYTES:
             raise ProofError(what, expected=f"hashes of {HASH_BYTES} bytes", got=f"{len(item)} bytes")

@@ -1,7 +1,13 @@
 """Trains the networks with which `facechain anonymize` replaces faces. `media.anonymization` runs them, without torch.
 
-`training_data` aligns and labels a data set. `training` then runs three stages. The probe learns to estimate the steering values
-of a real face: pose, smile, sex, glasses and age group. The painter learns to draw a small face from those values and a
-code, as the decoder of a variational autoencoder. The enlarger learns, against a critic, to fit that face into its
-surroundings and to give it three times the resolution. `exported_generator` and `export` turn the result into a model folder.
+`training_data` aligns and labels a data set. `training` then trains three networks in turn:
+
+- The *probe* estimates a real face's pose, smile, sex, glasses and age group. These attributes are called
+  *steering values*, because they steer what the replacement face looks like.
+- The *painter* draws a small face from the steering values and a latent vector. It is the decoder of a
+  variational autoencoder.
+- The *enlarger* fits that face into its surroundings and triples its resolution. It is trained against a
+  discriminator, as in a GAN.
+
+`exported_generator` and `export` turn the result into a model folder.
 """

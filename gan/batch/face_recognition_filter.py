@@ -32,10 +32,12 @@ class FaceEmbedder:
 
 
 class FaceFilter(ReferenceFilter):
-    """Rejects an image that a face verifier accepts as one of the training people. See `ReferenceFilter`.
+    """Rejects a generated image if a face recogniser takes it for one of the people in the training set.
+
+    The base class `ReferenceFilter` does the comparison with the training faces.
 
     Raises:
-        MissingPackageError: the embedding's weights are not installed.
+        MissingPackageError: the face recogniser's weights are not installed.
     """
 
     @property

@@ -58,9 +58,10 @@ class EncodedImages:
     perceptual: tuple[bytes, ...]
 
     def records(self, labels: Sequence[int]) -> Records:
-        """Return the entry that goes on the chain for each image: its hashes, generator index and cluster.
+        """Return the entry that goes on the chain for each image: its hashes, its number and its cluster.
 
-        `labels` has each image's cluster number.
+        The number ("generator index") and the batch's seed together determine the image. `labels` has each
+        image's cluster number.
         """
         rows = zip(self.pixel_hashes, self.objects, self.indices, labels, strict=True)
         return Records.of(
@@ -74,7 +75,7 @@ class EncodedImages:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchFacts:
-    """The fields of `batch.json` that cannot be derived from the images."""
+    """The facts about a batch, such as its seed, that its file `batch.json` records and the images do not show."""
 
     public: bool
     seed: bytes
@@ -93,7 +94,10 @@ def encode_images(
     on_image: Callable[[], object] = lambda: None,
     mark: Mark | None = None,
 ) -> EncodedImages:
-    """Encode uint8 images (N, H, W, 3) as PNG, apply `mark` if given, and compute file, pixel and perceptual hashes."""
+    """Encode uint8 images (N, H, W, 3) as PNG files, and return them with their file, pixel and perceptual hashes.
+
+    `mark`, if given, adds provenance metadata to each file before the file is hashed.
+    """
     files: list[bytes] = []
     hashes: list[bytes] = []
     height, width = images.shape[1:3]

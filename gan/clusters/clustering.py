@@ -1,4 +1,6 @@
-"""Cluster synthetic faces, and merge or withhold the clusters that are too small.
+"""Groups synthetic faces into clusters of similar images.
+
+A cluster that is too small is merged into another, or its images are withheld from release.
 
 Clusters reflect pose, lighting, background and hair, because they are computed from pixels (`feature_space`).
 They do not reflect identity.
@@ -40,7 +42,10 @@ class ClusteringOptions:
     clusters: int = DEFAULT_CLUSTERS
     """Number of clusters. With 0, `choose_clusters` picks it."""
     k_min_cluster_size: int = 1
-    """Clusters with fewer images are merged or withheld. This does not provide k-anonymity."""
+    """Minimum number of images in a cluster. This does not provide k-anonymity.
+
+    A smaller cluster is merged into another, or its images are not released.
+    """
     small: SmallClusters = SmallClusters.MERGE
     components: int = DEFAULT_COMPONENTS
     backend: KMeansBackend = KMeansBackend.SKLEARN
@@ -119,12 +124,13 @@ class Clustering:
 
 
 def cluster_images(images: Pixels, *, options: ClusteringOptions, seed: bytes) -> Clustering:
-    """Cluster (N, H, W, 3) uint8 images; the same images, options and seed give the same result.
+    """Cluster (N, H, W, 3) uint8 images. The same images, options and seed give the same result.
 
-    `images` may be mapped from a file: it is read in chunks, and only the projections stay in memory.
+    `images` may be memory-mapped from a file. It is read in chunks, and only each image's principal
+    components stay in memory.
 
     Raises:
-        ConfigError: fewer images than clusters, or a backend that is not installed.
+        ConfigError: there are fewer images than clusters, or the chosen clustering library is not installed.
     """
     options.check_count(len(images))
     from threadpoolctl import threadpool_limits

@@ -25,7 +25,7 @@ class ClusterQuality:
     inertia: float
     """Mean squared distance from a point to its cluster's centroid."""
     variance_explained: float
-    """Share of the variance that the clusters explain: 1 - inertia / total variance."""
+    """Share of the variance that the clusters explain: 1 - (variance within the clusters / total variance)."""
 
     def to_json(self) -> dict[str, object]:
         return {

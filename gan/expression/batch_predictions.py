@@ -1,6 +1,7 @@
-"""Store predicted expressions in a batch folder, and check on reading that they belong to its images.
+"""Saves the predicted facial expressions of a batch of generated images in the folder that has those images.
 
-The predictions stay off the chain: they are neither signed nor submitted.
+Reading the predictions checks that they still belong to the folder's images. They stay off the chain: they
+are neither signed nor submitted.
 """
 
 from __future__ import annotations
@@ -17,10 +18,10 @@ from .predictions_file import EXPRESSIONS_FILE, ExpressionTable, make_table, rea
 
 
 def annotate_batch(folder: Path, loaded: LoadedClassifier, device: Device) -> ExpressionTable:
-    """Predict the expression of each image in a batch folder, and write or replace its `expressions.jsonl`.
+    """Predict the facial expression in each image of a folder, and write or replace its `expressions.jsonl`.
 
     Raises:
-        DatasetError: the folder's images differ from those that its manifest lists.
+        DatasetError: the folder's images differ from those that its `manifest.json` lists.
     """
     faces = open_images([folder], resolution=loaded.config.classifier.resolution)
     check_matches_manifest(folder, faces)
@@ -31,12 +32,12 @@ def annotate_batch(folder: Path, loaded: LoadedClassifier, device: Device) -> Ex
 
 
 def read_annotation(folder: Path) -> ExpressionTable:
-    """Read a batch folder's predictions, and check that they cover exactly the images of its manifest."""
+    """Return the saved facial expressions of a folder's images, checking that each image has exactly one."""
     return read_table(folder / EXPRESSIONS_FILE, file_hashes=batch_file_hashes(folder))
 
 
 def check_matches_manifest(folder: Path, faces: LabelledFaces) -> None:
-    """Raise `DatasetError` unless `faces` are the images of the folder's manifest, in the same order."""
+    """Raise `DatasetError` unless `faces` are the images that the folder's `manifest.json` lists, in that order."""
     expected = batch_file_hashes(folder)
     if faces.file_hashes != expected:
         raise DatasetError(

@@ -30,9 +30,11 @@ _BY_HAND: Final = f"put {' and '.join(SHA256)} from huggingface.co/{REPOSITORY} 
 
 
 def open_dinov2(folder: Path | None) -> Callable[[Tensor], Tensor]:
-    """Return a function from images (N, 3, S, S) in [0, 1] to class tokens (N, 384), without gradients.
+    """Load the network DINOv2, and return a function that computes images' feature vectors without gradients.
 
-    Without a folder, the files come from huggingface.co or from its cache on this machine.
+    The function maps images (N, 3, S, S) in [0, 1] to the network's class tokens (N, 384), each of which
+    summarises one image. If `folder` is None, the model's files come from huggingface.co or from its cache on
+    this machine.
 
     Raises:
         MissingPackageError: transformers is not installed.

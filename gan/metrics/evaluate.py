@@ -47,7 +47,10 @@ class EvaluationOptions:
     count: int
     seed: int = 0
     rounds: int = 5
-    """Number of bootstrap resamples for a Fréchet distance's interval. Below 2, no interval is computed."""
+    """How often the images are resampled (bootstrap) to estimate the confidence interval of a Fréchet distance.
+
+    If this is less than 2, no interval is computed.
+    """
     holdout_share: float = 0.125
 
 
@@ -135,10 +138,10 @@ def write_evaluation(evaluation: Evaluation, folder: Path) -> bytes:
 def evaluation_record(
     evaluation: Evaluation, document: bytes, before: tuple[StageRecord, ...]
 ) -> StageRecord:
-    """Return the provenance record that documents an evaluation and lists its main metrics.
+    """Return the record that adds this evaluation, with its main metrics, to the generator's documented history.
 
-    `document` is the SHA-256 of `evaluation.json`. `before` holds the records of the generator's earlier
-    steps, such as its training.
+    `document` is the SHA-256 of `evaluation.json`. `before` has the records of the earlier steps in that
+    history, such as the training.
     """
     model = find_label(before, StageType.TRAINING)
     distances = {

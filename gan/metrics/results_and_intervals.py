@@ -25,13 +25,16 @@ class MetricResult:
     value: float
     low: float | None = None
     high: float | None = None
-    """`low` and `high` bound the 95% confidence interval, and `method` says how it was computed."""
+    """`low` and `high` bound the 95% confidence interval, or are None if no interval was computed.
+
+    The field `method` says how the interval was computed.
+    """
     method: str = ""
     left: str
     right: str = ""
     """`left` and `right` name the compared sets of images with their sizes, such as `generated (5000)`."""
     space: str = ""
-    """The feature network in which the metric was computed, with the SHA-256 of its weights."""
+    """The neural network that extracted the image features for this metric, with the SHA-256 of its weights."""
     resizer: str = ""
     seed: str = ""
     stamp: str = ""

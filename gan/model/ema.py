@@ -1,4 +1,7 @@
-"""Exponential moving average of a generator's weights, with a half-life in images."""
+"""Keeps an exponential moving average of a generator's weights.
+
+Its half-life is given as a number of training images, rather than of steps.
+"""
 
 from __future__ import annotations
 

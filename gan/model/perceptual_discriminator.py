@@ -24,7 +24,11 @@ HEAD_WIDTH = 64
 
 
 class PerceptualDiscriminator(nn.Module):
-    """Scores images (N, 3, R, R) with one head per EfficientNet stage and one on pixels. A positive sum means real."""
+    """Gives each of the images (N, 3, R, R) a score, which is positive if the image seems real.
+
+    The score is the sum of the outputs of several small networks (heads). One head looks at the pixels. Each
+    of the others looks at the features from one stage of a frozen EfficientNet.
+    """
 
     def __init__(self, config: DiscriminatorConfig) -> None:
         super().__init__()
@@ -35,7 +39,7 @@ class PerceptualDiscriminator(nn.Module):
         self.heads = nn.ModuleList([*heads, _pixel_head(config)])
 
     def forward(self, images: Tensor) -> Tensor:
-        """Return the scores in float32, also under autocast."""
+        """Return one score per image, positive for "real". The scores are float32 even with mixed precision."""
         seen = [*self.sight(images), images]
         maps = [head(part) for head, part in zip(self.heads, seen, strict=True)]
         return torch.stack([scores.float().mean(dim=(1, 2, 3)) for scores in maps]).sum(dim=0)

@@ -27,7 +27,10 @@ _RED = (180, 0, 0)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Neighbours:
-    """The distances from generated faces to their nearest training faces, with held-out faces as a baseline."""
+    """How close each generated face is to its nearest training face.
+
+    Real faces that were left out of training ("held-out" faces) serve as a baseline.
+    """
 
     rms: np.ndarray[tuple[int], np.dtype[np.float64]]
     """For each generated face, the RMS difference in grey levels to its nearest training face."""
@@ -35,10 +38,13 @@ class Neighbours:
     nearer_to_training: float
     """Share of generated faces that are nearer to a training face than to a held-out one. Chance is 0.5."""
     compared: int
-    """Size of each of the two equally large groups, training and held-out faces, used for `nearer_to_training`."""
+    """How many training faces were used to compute `nearer_to_training`. Equally many held-out faces were used."""
 
     def facts(self) -> dict[str, object]:
-        """Return summary statistics of the distances, for the run's privacy record. They identify no face."""
+        """Return statistics on how close the generated faces are to training faces. They identify no face.
+
+        They are saved in the training run's privacy record.
+        """
         low, middle = np.quantile(self.rms, [0.01, 0.5])
         return {
             "nearest_training_face_rms_least": round(float(self.rms.min()), 3),
@@ -50,7 +56,10 @@ class Neighbours:
 
 
 def find_neighbours(generated: Pixels, training: FaceSet, held_out: FaceSet) -> Neighbours:
-    """Compare every generated face with every training face, and with held-out ones."""
+    """Find each generated face's nearest training face, and return the distances.
+
+    `held_out` has real faces that were left out of training, which serve as a baseline.
+    """
     nearest = nearest_images(generated, training.images)
     count = min(len(training), len(held_out))
     inside = choose_people(training, images=count).images[:count]

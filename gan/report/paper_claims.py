@@ -12,9 +12,9 @@ class PaperClaim:
 
     topic: str
     paper: str
-    """The result as the paper reports it."""
+    """The result as reported in the PPSA-GAN paper, which this project implements."""
     remark: str
-    """A comment on why the paper's result is implausible, or on how to interpret it. May be empty."""
+    """A comment on why the PPSA-GAN paper's result is implausible, or on how to interpret it. May be empty."""
     figures: tuple[str, ...] = ()
     """Names of this run's metrics to show next to the claim. A trailing * matches any suffix."""
 

@@ -15,7 +15,7 @@ class PublishedResult:
     fid: str
     """Fréchet Inception distance."""
     score: str
-    """Inception score; empty where none is given."""
+    """The model's Inception score, or an empty string if the source gives none."""
     source: str
 
 

@@ -198,7 +198,8 @@ class Trainer:
     def _pass_discriminator(self, real: Tensor, fake: Tensor, noise: Tensor) -> tuple[Tensor, Tensor]:
         """Update the discriminator, and return its scores for the `real` and the `fake` images.
 
-        If `fake` requires a gradient, this also fills `fake.grad`.
+        `noise` has the uniform random numbers for label smoothing. If `fake` requires a gradient, this also
+        fills `fake.grad`.
         """
         loss_config = self.config.loss
         with self.device.autocast():

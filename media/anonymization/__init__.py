@@ -1,6 +1,7 @@
 """Replaces the faces in photographs with synthetic ones. It needs neither torch nor a node.
 
-Names are imported on first use, so that `submit` reads the record of a result folder without loading OpenCV.
+This package imports its modules only when they are first used. `facechain submit` can therefore read the
+record that `facechain anonymize` leaves in its output folder without loading OpenCV.
 """
 
 from importlib import import_module

@@ -1,6 +1,10 @@
-"""Where the aligned crop of a face lies in an image, and resampling between the two.
+"""Maps points and pixels between an image and the aligned crop of a face in that image.
 
-Points are complex numbers, x + iy, with pixel centres at integers. A rotation with a scale is then one multiplication.
+An *aligned crop* is a small square cut-out, rotated and scaled so that the eyes, nose and mouth are at
+standard positions.
+
+Points are complex numbers, x + iy, with pixel centres at integers. Rotating and scaling is then one
+multiplication.
 """
 
 from __future__ import annotations
@@ -18,10 +22,10 @@ from .face_crop import TEMPLATE
 
 Array: TypeAlias = NDArray[Any]
 Box: TypeAlias = tuple[int, int, int, int]
-"""Left, top, right and bottom; the last two are outside."""
+"""A rectangle of pixels as (left, top, right, bottom). Right and bottom are exclusive, as in a slice."""
 
 LANDMARKS: Final[Array] = TEMPLATE.astype(float) @ (1, 1j)
-"""Of the aligned crop: eyes, nose and mouth corners."""
+"""The standard positions of the eyes, the nose and the corners of the mouth in an aligned face crop."""
 _MIDDLE: Final = complex(LANDMARKS.mean())
 _FIT: Final[Array] = np.linalg.pinv((LANDMARKS - _MIDDLE)[:, None])[0]
 _EYES_TO_MOUTH: Final[Array] = np.array([-0.5, -0.5, 0, 0.5, 0.5])
@@ -30,17 +34,22 @@ _PROFILE_SCALE: Final = 0.95 / abs(complex(_EYES_TO_MOUTH @ LANDMARKS))
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Placement:
-    """A similarity transform: the point `p` of a crop lies at `origin + step * p` in the image."""
+    """The position, rotation and scale of a cut-out (crop) within a larger image.
+
+    The point `p` of the crop lies at `origin + step * p` in the image. All three are complex numbers, x + iy.
+    """
 
     origin: complex
     step: complex
 
     @classmethod
     def fit(cls, landmarks: Array, *, min_scale: float = 0.0) -> Placement:
-        """Return the transform that brings the crop's landmarks closest to those of a face, by least squares.
+        """Return where to cut out a face so that its eyes, nose and mouth come closest to their standard positions.
 
-        The landmarks of a turned head lie close together and would give too small a crop. The distance from the eyes to
-        the mouth does not shrink, so it sets a lower limit to the scale.
+        `landmarks` are the positions of those features in the image. The fit is by least squares.
+
+        The landmarks of a turned head lie close together and would give too small a crop. The distance from
+        the eyes to the mouth does not shrink, so it sets a lower limit to the scale.
         """
         step = complex(_FIT @ landmarks) or 1
         min_scale = max(min_scale, _PROFILE_SCALE * abs(complex(_EYES_TO_MOUTH @ landmarks)))
@@ -49,7 +58,7 @@ class Placement:
 
     @property
     def scale(self) -> float:
-        """Pixels of the image for one of the crop."""
+        """The width of one pixel of the crop, measured in pixels of the image."""
         return abs(self.step)
 
     def to_image(self, points: Array) -> Array:
@@ -61,11 +70,11 @@ class Placement:
         return np.asarray((points - self.origin) / self.step)
 
     def within(self, outer: Placement) -> Placement:
-        """Return the placement in a larger image, in which `outer` places this one's image."""
+        """If this placement locates a crop in image A, and `outer` locates A in B, return where the crop is in B."""
         return Placement(origin=outer.origin + outer.step * self.origin, step=outer.step * self.step)
 
     def tilted(self, radians: float) -> Placement:
-        """Return the placement turned about the middle of the face."""
+        """Return the placement of the same crop after rotating it by `radians` about the middle of the face."""
         step = self.step * cmath.rect(1, radians)
         return Placement(origin=self.origin + (self.step - step) * _MIDDLE, step=step)
 
@@ -79,11 +88,14 @@ class Placement:
         return Placement(origin=self.origin + (step - self.step) / 2 * (1 + 1j), step=step)
 
     def bounds(self, side: int, image: Array) -> Box:
-        """Return the part of an image that a square crop touches."""
+        """Return the rectangle of `image` that encloses the crop, which is `side` pixels wide and high."""
         return enclosing(self.to_image(np.array([0, 1, 1j, 1 + 1j]) * (side + 1) - (1 + 1j)), image)
 
     def cut(self, image: Array, side: int, *, interpolation: int = cv2.INTER_LINEAR) -> Array:
-        """Return a square crop, shrunk without aliasing. Beyond the image's edges, they are repeated."""
+        """Cut the crop out of `image`, as a square of `side` pixels. Shrinking causes no aliasing.
+
+        Where the crop extends beyond the image, the image's edge pixels are repeated.
+        """
         left, top, right, bottom = self.bounds(side, image)
         part, matrix = image[top:bottom, left:right], self._matrix(left, top)
         if self.scale > 1:
@@ -97,7 +109,7 @@ class Placement:
         return cv2.warpAffine(part, matrix, (side, side), flags=flags, borderMode=cv2.BORDER_REPLICATE)
 
     def spread(self, crop: Array, box: Box, *, interpolation: int = cv2.INTER_LINEAR) -> Array:
-        """Return a crop resampled to the pixels of a part of the image."""
+        """Scale and rotate `crop` back to its place in the image, and return the pixels within the rectangle `box`."""
         left, top, right, bottom = box
         size = (right - left, bottom - top)
         return cv2.warpAffine(
@@ -110,7 +122,7 @@ class Placement:
 
 
 def enclosing(points: Array, image: Array) -> Box:
-    """Return the smallest box around points, cut to an image. It has at least one pixel."""
+    """Return the smallest rectangle around `points`, clipped to the bounds of `image`. It has at least one pixel."""
     height, width = image.shape[:2]
     left = min(max(math.floor(points.real.min()), 0), width - 1)
     top = min(max(math.floor(points.imag.min()), 0), height - 1)

@@ -1,6 +1,7 @@
 """Draws hair, ears, neck, shoulders and background for a face that has no photograph around it.
 
-The faces of a k-anonymous set stand on these backdrops. They are made of shapes and noise, so no data set's terms cover them.
+`k_anonymous` needs these backdrops, because each face that it releases stands for a whole group of people.
+They are drawn from shapes and noise, so no data set's licence applies to them.
 """
 
 from __future__ import annotations
@@ -13,13 +14,16 @@ import numpy as np
 from .face_crop import AGE, MALE, SIDE, SKIN, YAW, Crops, Floats
 
 HAIR_COLOURS: Final = np.array([(24, 21, 21), (44, 32, 27), (72, 51, 38), (112, 84, 58)])
-"""From black to light brown. Lighter skin draws from more of them."""
+"""RGB hair colours from black to light brown. The lighter the skin, the more of the lighter ones may be chosen."""
 GREY_HAIR: Final = np.array((150, 146, 142))
 _Y, _X = np.mgrid[:SIDE, :SIDE]
 
 
 def draw_backdrop(values: Floats, rng: np.random.Generator) -> Crops:
-    """Return a crop (SIDE, SIDE, 3) with a faceless head that suits the steering values."""
+    """Return an image (SIDE, SIDE, 3) of a head without a face, into which a face can then be painted.
+
+    `values` are the attributes of that face. The head matches their skin colour, age, sex and pose.
+    """
     skin, age, middle = values[SKIN], values[AGE], 31.5 - 0.6 * values[YAW]
     hair = HAIR_COLOURS[rng.integers(1 + min(3, int(skin.clip(0).mean()) // 45))] * rng.uniform(0.85, 1.15)
     hair = hair + (GREY_HAIR - hair) * np.clip((age - 0.6) * rng.uniform(0.4, 1.2), 0, 1)

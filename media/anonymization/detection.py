@@ -1,7 +1,10 @@
-"""Finds the faces of an image at several scales and in four orientations, and decides which can be aligned.
+"""Finds the faces in an image, and decides which of them can be replaced with synthetic ones.
 
-The detection network only has to find upright faces of moderate size. A possible face that cannot be aligned is reported
-without a placement, so that it gets a solid fill.
+The neural network that detects faces only has to find upright ones of moderate size, because it is run on
+scaled and rotated copies of the image (*views*).
+
+To be replaced, a face needs an *aligned crop*: a square cut-out with the eyes, nose and mouth at standard
+positions. A possible face that has none is still reported, so that it can be covered with a solid fill.
 """
 
 from __future__ import annotations
@@ -23,18 +26,28 @@ from .fill_reasons import FillReason
 from .quality import Network as Network  # noqa: PLC0414 - released under this path
 
 SMALLEST_SIDE: Final = 200
-"""The image is shrunk to a half, a sixth, an eighteenth and so on, until its shorter side is at most this."""
+"""To find large faces, the image is shrunk repeatedly until its shorter side has at most this many pixels.
+
+The copies have a half, a sixth, an eighteenth and so on of the original width.
+"""
 LARGE_PIXELS: Final = 4_000_000
 TILE: Final = 1_024
 OVERLAP: Final = 128
-"""Large images are searched in tiles. A face that is wider than their overlap is found at the next scale."""
+"""Pixels by which neighbouring tiles overlap when a large image is searched tile by tile.
+
+A face that is wider than this is found in the next smaller copy of the image.
+"""
 DIAGONAL_SIDE: Final = 0.48
-"""Side of the largest search view that is rotated by 45 degrees, as a fraction of the image's mean side."""
+"""Size of the largest copy of the image that is rotated by 45 degrees to search for tilted heads.
+
+The value is the side of that square copy, as a fraction of the geometric mean of the image's width and
+height.
+"""
 DIAGONAL: Final = 0.6
-"""Lowest confidence that counts for a detection in a view rotated by 45 degrees."""
+"""In a copy of the image that is rotated by 45 degrees, detections below this confidence are ignored."""
 
 CLEAR: Final = 0.9
-"""The network reaches this confidence only for upright faces, so such a detection shows which way is up."""
+"""The face detector reaches this confidence only for upright faces, so such a detection shows which way is up."""
 SURE: Final = 0.88
 """A detection below this confidence is checked a second time, on an upright crop."""
 CONFIRMED: Final = 0.7
@@ -43,25 +56,34 @@ TILTS_RADIANS: Final = (0.0, math.radians(40), math.radians(-40))
 CORRECTIONS_MAX: Final = 2
 FILLED: Final = 0.5
 FILLED_IF_TURNED: Final = 0.8
-"""An unconfirmed detection gets a solid fill from this confidence in a rotated view, and from `FILLED` otherwise."""
+"""Lowest confidence at which an unconfirmed face is covered, if it was found in a rotated copy of the image.
+
+`FILLED` is the same threshold for copies that are not rotated.
+"""
 UPRIGHT_RADIANS: Final = math.radians(15)
 CHECK_MARGIN: Final = 16
 """Margin in pixels around the aligned crop on which a doubtful detection is checked again."""
 
 BOX_HEIGHT: Final = 49
-"""Typical height of a detected box, from hairline to chin, in pixels of the aligned crop."""
+"""Typical height of a detected face, from hairline to chin, in pixels of the standard 64 x 64 face crop."""
 SCALE_MIN: Final = 0.1
-"""Fewest image pixels per crop pixel. A smaller mask could fall between the image's pixels and erase nothing."""
+"""Minimum width of one pixel of a face crop, measured in pixels of the image.
+
+With a smaller crop, the area to erase could fall between the image's pixels, and nothing would be erased.
+"""
 NOSE_OFFSET_MAX: Final = 10
-"""A face is in profile if its nose is more than this many pixels of the crop beside the middle."""
+"""A face counts as seen in profile if its nose is further than this to the left or right of the middle.
+
+The unit is pixels of the aligned face crop.
+"""
 RIVAL_MARGIN: Final = 0.05
 """Two detections of one face whose confidences differ by less than this are equally credible."""
 FILL_MARGIN: Final = 0.1
-"""Share of a box's size by which a solid fill exceeds it on each side."""
+"""How far the rectangle that hides a face extends beyond the face on each side, as a fraction of its size."""
 
 CELEBA_SIZE: Final = (178, 218)
 CELEBA_CROP: Final = (15, 35, 148)
-"""Left, top and side of the aligned crop in an image of CelebA's own size."""
+"""The square (left, top, side) that is cut out as the face from a 178 x 218 image of the CelebA data set."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,19 +93,26 @@ class Face:
     box: Box
     """The rectangle to cover if the face is not replaced."""
     placement: Placement | None
-    """Where its aligned crop lies in the image; None if the face is to be covered."""
+    """The position, rotation and scale of the square around the face that is cut out to replace the face.
+
+    None if the face cannot be replaced, and is to be hidden under a solid fill instead.
+    """
     fill_reason: FillReason = FillReason.UNCERTAIN
-    """Why `placement` is None. It has no meaning otherwise."""
+    """Why the face must be hidden instead of replaced. Ignore this field unless `placement` is None."""
     profile_placement: Placement | None = None
-    """For a face in profile, the placement to use if the model can paint profiles."""
+    """For a face in profile, the square to cut out if the face generator can paint profiles. Otherwise None."""
 
 
 class Detector(Protocol):
-    """Finds the faces in an image. `open_detector` and `ALIGNED` provide one."""
+    """Finds the faces in an image.
+
+    Get one from `open_detector` for photographs, or use `ALIGNED` for images that are already cropped to one
+    face.
+    """
 
     @property
     def name(self) -> str:
-        """The detector's name in the record and on the chain."""
+        """The detector's name, which is recorded with the anonymised images and in their registration."""
         ...
 
     def find(self, image: Array) -> Sequence[Face]:
@@ -97,7 +126,7 @@ class AlignedCrop:
     name = "none (aligned crops)"
 
     def find(self, image: Array) -> Sequence[Face]:
-        """Return the one face; ImageRejected when the image cannot be such a crop."""
+        """Return the image as one face. Raise ImageRejected unless it is square or has CelebA's size, 178 x 218."""
         height, width = image.shape[:2]
         if width != height and (width, height) != CELEBA_SIZE:
             raise ImageRejected(
@@ -117,16 +146,16 @@ ALIGNED: Final[Detector] = AlignedCrop()
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Candidate:
-    """One detection by the network in a scaled or rotated view of the image."""
+    """A possible face that the detector found in a scaled or rotated copy ("view") of the image."""
 
     row: Array
     view: Placement
-    """Where the searched view lies in the image."""
+    """Maps coordinates in the scaled or rotated copy in which the face was found to those of the original image."""
     centre: complex
     height: float
     confidence: float
     is_at_tile_edge: bool
-    """Whether the detection touches an edge between two tiles, and so may be incomplete."""
+    """Whether the face may be incomplete because it touches a border between the tiles of a large image."""
 
     @classmethod
     def of(cls, row: Array, view: Placement, *, is_at_tile_edge: bool = False) -> _Candidate:
@@ -145,11 +174,18 @@ class _Candidate:
         return self.view.to_image(self.row[4:14:2] + 1j * self.row[5:14:2])
 
     def placement(self) -> Placement:
-        """Return the aligned crop's placement. A turned head's landmarks lie close together, so its box sets a minimum size."""
+        """Return the position, rotation and scale of the square crop around this face.
+
+        The eyes, nose and mouth of a turned head lie close together and would give too small a crop. The
+        height of the detected face therefore sets a minimum size.
+        """
         return Placement.fit(self.landmarks(), min_scale=max(0.95 * self.height / BOX_HEIGHT, SCALE_MIN))
 
     def is_upright(self) -> bool:
-        """Return whether the face was upright for the network, whose landmarks are unreliable otherwise."""
+        """Return whether the face was upright in the copy of the image in which it was detected.
+
+        If it was not, the detected positions of the eyes, nose and mouth are unreliable.
+        """
         return abs(cmath.phase(self.placement().step / self.view.step)) < UPRIGHT_RADIANS
 
     def is_same(self, other: _Candidate) -> bool:
@@ -158,7 +194,10 @@ class _Candidate:
         return larger < 2 * smaller and abs(self.centre - other.centre) < 0.35 * larger
 
     def is_part_of(self, other: _Candidate) -> bool:
-        """Return whether this is a doubtful detection within another face."""
+        """Return whether this detection is probably just a part of the larger face `other`.
+
+        That is so if it lies within `other`, and either has a low confidence or touches the edge of a tile.
+        """
         reach = abs(self.centre - other.centre) + (0 if self.confidence < CONFIRMED else self.height / 4)
         is_doubtful = self.is_at_tile_edge or self.confidence < SURE
         return is_doubtful and self.height < other.height and reach < 0.4 * other.height
@@ -171,14 +210,18 @@ class _Candidate:
         )
 
     def may_be_face(self) -> bool:
-        """Return whether to cover this detection if it is not confirmed. Rotated views give many more false detections."""
+        """Return whether this detection is confident enough to be hidden, even if a second check does not confirm it.
+
+        The threshold is higher in rotated copies of the image, because they give many more false detections.
+        """
         return self.confidence >= (FILLED if cmath.phase(self.view.step) == 0 else FILLED_IF_TURNED)
 
 
 class FaceSearch:
-    """A `Detector` that runs a network for upright faces on scaled and rotated views of the image.
+    """Finds faces of any size and tilt, by running a detector of upright faces on scaled and rotated copies.
 
-    With `checks_results`, the network also judges each new face, so it must recognise painted faces.
+    With `checks_results`, the same detector also checks each synthetic face that replaces a real one. It must
+    then be able to recognise synthetic faces.
     """
 
     def __init__(self, network: Network, *, name: str, checks_results: bool = False) -> None:
@@ -213,10 +256,13 @@ class FaceSearch:
         return faces
 
     def _candidates(self, image: Array) -> list[_Candidate]:
-        """Search all scales in four orientations, and small scales for heads tilted by 45 degrees to either side.
+        """Return all possible faces that the detector finds in scaled and rotated copies of the image.
 
-        The turned views at full size take most of the time, and add only faces below 20 pixels. They are left out for a
-        large image, and for one that has a clear upright face.
+        Each size is searched in four orientations. Small copies are also searched for heads tilted by 45
+        degrees to either side.
+
+        The rotated copies at full size take most of the time, and add only faces below 20 pixels. They are
+        skipped if the image is large or has a clear upright face.
         """
         full, *smaller = scales = list(_scales(image))
         candidates = [item for scale in scales for item in self._search(*scale, (0,))]
@@ -240,9 +286,11 @@ class FaceSearch:
                 yield _Candidate.of(row, in_level.within(in_image), is_at_tile_edge=is_at_tile_edge)
 
     def _check(self, image: Array, candidate: _Candidate) -> _Candidate | None:
-        """Confirm a detection on an upright crop. Return the better detection, or None if the crop shows no face.
+        """Confirm a possible face by cutting it out, turning it upright and running the detector on it again.
 
-        The network underestimates how far a head is tilted, so tilted crops are tried too, and each result is straightened further.
+        Return the more accurate detection, or None if no face is confirmed. The detector underestimates how
+        far a head is tilted. Crops at other angles are therefore tried too, and a face that still looks
+        tilted is rotated and detected again.
         """
         if candidate.confidence >= SURE and not candidate.is_at_tile_edge and candidate.is_upright():
             return candidate
@@ -267,10 +315,11 @@ class FaceSearch:
 
 
 def _face(image: Array, candidate: _Candidate, cut_off: Sequence[_Candidate], *, is_confirmed: bool) -> Face:
-    """Decide whether a detection can be replaced.
+    """Turn a detection into a `Face`, deciding whether it can be replaced or must be hidden.
 
-    The network may read the upper half of a face as a whole face that is upside down. So a face also counts as cut off if
-    an equally credible detection of it is among `cut_off`.
+    `cut_off` has the detections that extend beyond the image's edge. The face is hidden if one of them shows
+    the same face with about the same confidence or more. The reason is that the detector may mistake the
+    upper half of a face for a whole face that is upside down.
     """
     corners = candidate.centre + (_corners(candidate.row, candidate.view) - candidate.centre) * (
         1 + 2 * FILL_MARGIN
@@ -292,9 +341,9 @@ def _corners(row: Array, view: Placement) -> Array:
 
 
 def _scales(image: Array) -> Iterator[tuple[Array, Placement]]:
-    """Yield an image pyramid: ever smaller copies, each with its placement in the original.
+    """Yield the image and ever smaller copies of it, each with the transform back to the original's coordinates.
 
-    The last one has a margin, because the network misses a face that fills the image.
+    The last copy has a margin, because the face detector misses a face that fills the image.
     """
     level, step = image, 1
     while min(level.shape[:2]) > SMALLEST_SIDE:
@@ -309,7 +358,7 @@ def _scales(image: Array) -> Iterator[tuple[Array, Placement]]:
 
 
 def _diagonal_scales(image: Array) -> Iterator[tuple[Array, Placement]]:
-    """Yield ever smaller versions of an image turned by 45 degrees, each with its placement in it."""
+    """Yield ever smaller copies of an image rotated by 45 degrees, each with the transform back to the original."""
     height, width = image.shape[:2]
     side = round(DIAGONAL_SIDE * math.sqrt(width * height))
     while side >= SIDE + SIDE // 2:
@@ -324,7 +373,10 @@ def _tile_starts(length: int) -> range:
 
 
 def _turned(tile: Array, quarters: int) -> tuple[Array, Placement]:
-    """Rotate a tile anticlockwise by quarter turns. Also return its placement in the unrotated tile."""
+    """Rotate a part of an image anticlockwise by `quarters` times 90 degrees.
+
+    Return the rotated pixels, and the transform from their coordinates back to the unrotated ones.
+    """
     right, bottom = tile.shape[1] - 1, tile.shape[0] - 1
     origin = (0, right, complex(right, bottom), 1j * bottom)[quarters]
     turns = (cv2.ROTATE_90_COUNTERCLOCKWISE, cv2.ROTATE_180, cv2.ROTATE_90_CLOCKWISE)
@@ -333,7 +385,11 @@ def _turned(tile: Array, quarters: int) -> tuple[Array, Placement]:
 
 
 def _touches_tile_edge(corners: Array, left: int, top: int, level: Array) -> bool:
-    """Return whether a box comes close to an edge of its tile behind which the image goes on."""
+    """Return whether a detected face is close to a border between two tiles of the image `level`.
+
+    `corners` are those of the face's box, and its tile starts at (`left`, `top`). The image's own edges do
+    not count.
+    """
     box, near = enclosing(corners, level), OVERLAP // 16
     return any(
         (start > 0 and low < start + near) or (start + TILE < length and high > start + TILE - near)

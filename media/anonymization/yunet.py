@@ -19,7 +19,7 @@ FILE: Final = "face_detection_yunet_2023mar.onnx"
 SHA256: Final = "8f2383e4dd3cfbb4553ea8718107fc0423210dc964f9f4280604804ed2552fa4"
 FILE_BYTES_MAX: Final = 2**20
 CONFIDENCE_MIN: Final = 0.3
-"""Lowest confidence that YuNet reports. It can be low, because `FaceSearch` checks doubtful detections again."""
+"""YuNet reports no face below this confidence. It can be low, because doubtful faces are checked again later."""
 _BY_HAND: Final = f"download {FILE} from huggingface.co/{REPOSITORY} and name it with --detector"
 
 
@@ -42,7 +42,10 @@ def open_detector(path: Path | str | None = None) -> FaceSearch:
 
 
 class _YuNet:
-    """Runs YuNet as a `Network`. A lock serialises calls, because OpenCV's detector is not thread-safe."""
+    """A callable that runs the face detector YuNet on an RGB image, and returns one row of numbers per face.
+
+    A lock serialises calls, because OpenCV's detector is not thread-safe.
+    """
 
     def __init__(self, weights: bytes) -> None:
         self._lock = threading.Lock()

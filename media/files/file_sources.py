@@ -169,7 +169,7 @@ class FolderSource:
 
 
 class ZipSource:
-    """A `Source` for the members of a zip archive, which is never unpacked to disk."""
+    """Lists and reads the files in a zip archive, without unpacking them to disk. Implements `Source`."""
 
     def __init__(
         self,
@@ -245,7 +245,11 @@ class ZipSource:
         return name.rpartition("\0")[2]
 
     def stored_name(self, name: str) -> str:
-        """Return a zip member's name as `zipfile` decodes it, without this module's correction of its encoding."""
+        """Return a zip member's name exactly as `zipfile` reports it.
+
+        It may differ from `name`, because this module repairs names that `zipfile` decodes with the wrong
+        encoding.
+        """
         return self._members[name].filename
 
     def size_of(self, name: str) -> int:

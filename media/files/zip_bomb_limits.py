@@ -30,7 +30,7 @@ can reach.
 
 INNER_FILES: Final = 2**15
 DISK_BYTES_PER_FILE: Final = 16
-"""Nested archives may contain one file per this many bytes of the outer archives on disk.
+"""Each time the outer archives on disk grow by this many bytes, their nested archives may have one more file.
 
 This comes on top of the fixed allowance `INNER_FILES`.
 """
@@ -54,7 +54,7 @@ class NestingBudget:
         self._files = 0
 
     def add_outer(self, size_bytes: int) -> None:
-        """Increase the limits in proportion to the size of an archive on disk."""
+        """Count an outer archive of `size_bytes` on disk. The limits for nested archives grow in proportion."""
         self._disk_bytes += size_bytes
 
     def reserve(self, sizes: Iterable[int]) -> None:

@@ -39,7 +39,10 @@ FINGERPRINT: Final = "io.iscc.v0"
 """The name by which a C2PA manifest identifies the image fingerprint algorithm ISCC (ISO 24138)."""
 
 ASSERTION_BYTES_MAX: Final = 2**18
-"""Maximum bytes of assertions decoded from one C2PA manifest. Decoded CBOR can take 64 times its size in memory."""
+"""Maximum total size in bytes of the entries ("assertions") that are decoded from one C2PA manifest.
+
+The limit is low because decoded CBOR can take 64 times its size in memory.
+"""
 
 MANIFESTS_MAX: Final = 100
 INFLATED_BYTES_MAX: Final = 2**24
@@ -72,10 +75,10 @@ _GIF_BLOCKS_MAX: Final = 2**18
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Manifest:
-    """An unverified summary of a file's newest C2PA manifest: its label, how the image was made, and its fingerprints."""
+    """An unverified summary of a file's newest C2PA manifest: its id, how the image was made, and its fingerprints."""
 
     id: str
-    """The manifest's label, by which it can be requested from a node."""
+    """The manifest's unique name (its "label" in C2PA), by which it can be requested from a node."""
     sources: tuple[str, ...] = ()
     """How the image was made according to the manifest, as URIs from IPTC's Digital Source Type vocabulary."""
     bindings: tuple[tuple[str, bytes], ...] = ()
@@ -83,13 +86,16 @@ class Manifest:
 
     @property
     def image_codes(self) -> tuple[bytes, ...]:
-        """The perceptual hashes of the image that the manifest lists, in the ISCC standard (32 bytes each)."""
+        """The perceptual hashes that the manifest lists for the image. Each is a 32-byte ISCC code (ISO 24138)."""
         values = (value for algorithm, value in self.bindings if algorithm == FINGERPRINT)
         return tuple(code for value in values for code in read_image_codes(value))
 
 
 def find_store(data: bytes) -> bytes | None:
-    """Return the C2PA manifest store in an image file, or None if it has none."""
+    """Return the block of an image file that contains its C2PA manifests (the "manifest store").
+
+    Return None if the file has no such block, or is too damaged to find it.
+    """
     try:
         return next(filter(_is_store, embedded_stores(data)), None)
     except DecodeError:
@@ -233,7 +239,10 @@ def _manifests(store: bytes) -> list[bytes]:
 
 
 def _check_size(level: list[bytes]) -> None:
-    """Raise DecodeError for manifests that are so large or deeply nested that decoding them would be slow."""
+    """Raise DecodeError if C2PA manifests are so large or deeply nested that decoding them would be slow.
+
+    `level` has the contents of the outermost containers (JUMBF superboxes) to examine.
+    """
     count = text_bytes = 0
     for _ in range(NESTING_MAX):
         below = []
@@ -251,7 +260,10 @@ def _check_size(level: list[bytes]) -> None:
 
 
 def _inflate(manifest: bytes, bytes_max: int) -> tuple[bytes, int]:
-    """Return (decompressed manifest, number of bytes decompressed). An uncompressed manifest counts as 0 bytes."""
+    """Return a C2PA manifest in uncompressed form, and the number of bytes that decompression produced.
+
+    That number is 0 if the manifest was not compressed.
+    """
     packed = jumbf.first_box(manifest, b"brob")
     if packed is None:
         return manifest, 0

@@ -28,7 +28,7 @@ FOUND: Final = "found"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MarkedFile:
-    """An image and its marked copy."""
+    """An input image, and the copy of it that is marked as AI-generated."""
 
     source: str
     copy: Path
@@ -63,10 +63,10 @@ def mark_files(
     on_progress: Callable[[str, int, int], object] = lambda *_: None,
     on_left_out: Callable[[LeftOut], object] | None = None,
 ) -> MarkReport:
-    """Write a marked copy of each image below `out`. An image that fails does not stop the others.
+    """Copy each image into the folder `out`, marking the copy as AI-generated. Return a report on all images.
 
-    No file is replaced, and a copy that an earlier call wrote is not signed again. Results of `anonymize` are
-    refused.
+    An image that fails does not stop the others. No file is replaced, and a copy that an earlier call wrote
+    is not signed again. Images that `facechain anonymize` wrote are refused.
 
     Args:
         paths: one or several images, folders and zip archives. Links to files in a folder are followed.
@@ -169,6 +169,10 @@ class _MarkedFolder(ResultFolder):
             return marked.notes if self.create(image, marked.data) else None
 
     def _is_copy(self, marked: bytes, data: bytes) -> bool:
-        """Return whether `marked` is a marked copy of the image `data`, whatever its watermark number is."""
+        """Return whether the file `marked` is a copy of the image `data` that was marked as AI-generated.
+
+        It must have a watermark exactly if this run adds watermarks. The code in that watermark does not
+        matter.
+        """
         code = self._marker.watermark_of(marked) if self._has_watermarks else None
         return (code is not None) == self._has_watermarks and self._marker.has_made(marked, data, code)

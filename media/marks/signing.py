@@ -73,7 +73,11 @@ def open_signer(
     command: Sequence[str] = (),
     time_stamp_url: str | None = None,
 ) -> Iterator[Signer]:
-    """Open a signer that uses `key` (PKCS#8 in PEM, from `read_key`) or, without a key, runs `command`."""
+    """Open a signer for C2PA manifests, which uses either a private key or an external program.
+
+    `key` is the private key as `read_key` returns it (PKCS#8 in PEM). If it is None, the program `command` is
+    run to make each signature.
+    """
     import c2pa
 
     if time_stamp_url is not None and not time_stamp_url.startswith(("http://", "https://")):
@@ -98,7 +102,10 @@ class CommandKey:
         self._command = tuple(command)
         self._certificates = certificates
         self.failure: MarkError | None = None
-        """The error of the last call, if it failed. It is kept here because the C2PA library discards exceptions."""
+        """Why the last attempt to sign failed, or None if it did not.
+
+        The error is kept here because the C2PA library discards the exceptions of its callbacks.
+        """
 
     def __call__(self, data: bytes) -> bytes:
         """Return the signature of `data`, or empty bytes if signing failed."""

@@ -40,11 +40,12 @@ def changed_areas(changed: Array, placement: Placement) -> Iterator[tuple[Array,
 
 
 def added_areas(image: WorkingCopy, placement: Placement) -> Iterator[tuple[Array, Array]]:
-    """Yield the margins in which `image` has content beyond the edges of the original that it contains.
+    """Yield the margins of `image` that show extra content around a copy of a registered original.
 
-    Each result is a pair: the margin's corners in the coordinates of `image`, and the same corners in those
-    of the original. A plain frame or page around the original is ignored. Reporting these margins keeps a
-    photograph from counting as identical to a registered image that is only a part of it.
+    `placement` says where the original lies in `image`. Each result is a pair: the margin's corners in the
+    coordinates of `image`, and the same corners in those of the original. A plain frame or page around the
+    original is ignored. Reporting these margins keeps a photograph from counting as identical to a registered
+    image that is only a part of it.
     """
     luma = image.luma
     placed = placement @ _corners(0, 0, 1, 1)

@@ -19,7 +19,7 @@ ENTRY_BYTES: Final = 16
 
 
 def find_index(data: bytes) -> Chunk | None:
-    """Return a JPEG's MPF index segment, or None if the file has none."""
+    """Return the JPEG segment that lists the file's further images (the MPF index), or None if there is none."""
     if format_of(data) is not JPEG:
         return None
     return next((item for item in jpeg_segments(data) if item.name == APP2 and item.begins(NAME)), None)

@@ -48,14 +48,14 @@ unedited image alone (tests/bench/bench_readings.py).
 CUT_SHARES: Final = (0.015, 0.04)
 """The crops that a search tries to undo, as the fraction of the width or height that was cut off one edge.
 
-Any crop of up to 5% is within 1.25% of one that is tried.
+If up to 5% was really cut off, one of the tried amounts is wrong by at most 1.25 percentage points.
 """
 
 ROUNDING: Final = 2.0**20
 """A DCT coefficient must exceed the median by this much to set its hash bit; less is rounding noise."""
 
 SIDE_PIXELS: Final = 512
-"""Larger images are first averaged down to about this many pixels a side."""
+"""Before it is hashed, a large query image is shrunk by averaging to roughly this many pixels per side."""
 
 
 class QueryTransform(StrEnum):
@@ -141,7 +141,10 @@ def _hashes(spectra: NDArray[np.float32]) -> list[bytes]:
 
 
 def _luma(samples: NDArray[np.uint8]) -> NDArray[np.float32]:
-    """Return the luma plane minus its mean. A large image is first averaged over blocks of pixels."""
+    """Return an image's brightness (luma) at each pixel, minus the mean brightness.
+
+    A large image is first shrunk by averaging blocks of pixels.
+    """
     import numpy as np
 
     rows, columns = (max(1, side // SIDE_PIXELS) for side in samples.shape[:2])
@@ -158,9 +161,10 @@ def _luma(samples: NDArray[np.uint8]) -> NDArray[np.float32]:
 
 
 def _spectra(luma: NDArray[np.float32], shares: tuple[float, ...]) -> NDArray[np.float32]:
-    """Return an image's low DCT frequencies under each way of undoing a crop.
+    """Return an image's 16 x 16 lowest DCT coefficients, once for each guess at how the image was cropped.
 
-    Each of the four edges is padded, independently, by each fraction of the side length in `shares`.
+    A guess picks a value from `shares` for each of the four edges: the fraction of the side length that was
+    cut off there. The image is padded by those amounts. All combinations are tried.
     """
     rows, columns = _padded_dct(luma.shape[0], shares), _padded_dct(luma.shape[1], shares)
     count = len(shares) ** 2

@@ -185,7 +185,7 @@ def _of_another_image(named: Candidate, *, is_alone: bool) -> SignalResult:
 def _about_match(
     found: SignalResult, lookup: Lookup, match: Candidate, provenance: Provenance
 ) -> SignalResult:
-    """Add the sentences for the user to `found`, the result of a check that matched a registered image.
+    """Return the check result `found` with sentences for the user about `match`, the registered image it found.
 
     The sentences say who registered that image, and whether comparing the pixels confirmed that the checked
     image is a copy.
@@ -225,7 +225,10 @@ def _describe_copy(lookup: Lookup, match: Candidate, provenance: Provenance) -> 
 
 
 def _doubt(lookup: Lookup, match: Candidate) -> str:
-    """Return the clause that explains why a match is not confirmed."""
+    """Return the end of a sentence that tells the user why the image is not confirmed as a copy of `match`.
+
+    `match` is a registered image that looks similar.
+    """
     if match.comparison is None:
         doubt = " and carries its watermark" if match.has_watermark else ""
         doubt += ", but that image is not available for comparison"
@@ -267,8 +270,9 @@ def _caveats(lookup: Lookup) -> str:
 def _objections(lookup: Lookup) -> str:
     """Return, as text for the user, the problems that the audit found with an image's registration.
 
-    Three that are not faults of the registration are left out: an incomplete search, a watermark of another
-    image, and a missing trust anchor.
+    Three problems are left out, because they are not faults of the registration: the search was incomplete,
+    the watermark belongs to another image, or the user has no trusted data against which to confirm the
+    chain.
     """
     return objections([reason for reason in lookup.judgement.reasons if reason.cause not in _OF_THE_SEARCH])
 

@@ -32,7 +32,7 @@ The values (encoder options) are empty, because each file is re-encoded with its
 """
 
 COLOURED: Final = frozenset({"RGB", "RGBA"})
-"""Pillow's RGB modes. Unused here, and kept because the name was released."""
+"""Pillow's RGB modes. facechain no longer uses this constant, but other programs may import it."""
 
 GAINS: Final = (1.0, 1.5, 2.0)
 """Watermark strength multipliers that are tried in turn on an image with alpha.
@@ -43,7 +43,7 @@ ALPHA_GAIN_MAX: Final = 4
 """Maximum factor by which the watermark is amplified in translucent pixels, which show only part of it."""
 
 TRIAL_QUALITY: Final = 50
-"""A watermark counts as sturdy if it can still be read from a JPEG copy of this quality."""
+"""The JPEG quality of the test copy from which a watermark must still be readable to count as robust."""
 TRIAL_SCALE: Final = 0.9
 """The factor by which an image is scaled before it is saved as a JPEG to test its watermark's robustness.
 
@@ -60,9 +60,10 @@ def watermark_file(data: bytes, code: bytes, watermarks: Watermarks = BUILT_IN_W
 
 
 def add_watermark(data: bytes, code: bytes, watermarks: Watermarks = BUILT_IN_WATERMARKS) -> EditedFile:
-    """Watermark an image file, verify that the code can be read back, and note what could not be preserved.
+    """Return a watermarked copy of an image file, with notes on what the copy could not preserve.
 
-    `decode_image` must have accepted the file.
+    The function verifies that `code` can be read back from the copy. The caller must already have checked the
+    file with `decode_image`.
 
     Raises:
         MarkError: the image cannot carry a watermark, or already has one.
@@ -81,7 +82,7 @@ def add_watermark(data: bytes, code: bytes, watermarks: Watermarks = BUILT_IN_WA
 
 
 class _Watermarking:
-    """Adds a watermark to each frame of one file while `reencode` rewrites it. Implements the `Edit` protocol."""
+    """Adds a watermark to the frames of one image file. `reencode` calls it for each frame that it rewrites."""
 
     def __init__(self, code: bytes, watermarks: Watermarks) -> None:
         self._code = code
@@ -104,7 +105,7 @@ class _Watermarking:
             return samples
 
     def survival(self, samples: Samples) -> Survival:
-        """Report whether the watermark is readable, and whether it would survive another lossy copy."""
+        """Return whether the watermark in a frame is lost, is readable, or would even survive another lossy copy."""
         pixels = _pixels_of(samples)
         if self._watermarks.read(pixels) != self._code:
             return Survival.LOST

@@ -28,10 +28,13 @@ class Watermarks(Protocol):
         """Raise MarkError if an image of this size cannot carry the watermark."""
 
     def embed(self, pixels: Pixels, code: bytes) -> Pixels:
-        """Embed `code` and verify it. Raise MarkError if the image cannot carry a watermark or already has one."""
+        """Return the pixels with a watermark that carries `code`, after verifying that the code can be read back.
+
+        Raise MarkError if the image cannot carry a watermark or already has one.
+        """
 
     def read(self, pixels: Pixels) -> bytes | None:
-        """Return the code in a watermarked image that was not cropped or rotated, or None."""
+        """Return the code in an image's watermark, or None if none is found. The image must not be cropped or rotated."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +50,7 @@ class BuiltInWatermarks:
         return embed(pixels, code)
 
     def read(self, pixels: Pixels) -> bytes | None:
-        """Return the code in an image that was not cropped or rotated, or None."""
+        """Return the code in an image's watermark, or None if none is found. The image must not be cropped or rotated."""
         found = read_whole(pixels) if min(pixels.width, pixels.height) >= LEAST_SIDE else None
         return None if found is None else found.code
 

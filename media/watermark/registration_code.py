@@ -63,7 +63,10 @@ class Numbering:
 
     seed: bytes
     numbers: Mapping[str, int]
-    """Each image's number, keyed by its path relative to the folder, with `/` as the separator."""
+    """The serial number in each image's watermark code, keyed by the image's path.
+
+    The paths are relative to the folder, with `/` as the separator.
+    """
 
     def including(self, names: Iterable[str]) -> Self:
         """Return a copy in which each image path in `names` has a watermark number. Existing numbers are kept."""

@@ -66,7 +66,7 @@ GROUP_BYTES_MAX = 16 * 2**20
 """Maximum total size of the block bodies that one store transaction connects while the node catches up."""
 
 HEADERS_WAITING_MAX = 200_000
-"""Limit on headers that wait for their body. Beyond it, those with less work than the tip are dropped."""
+"""Maximum number of headers without a body. Beyond it, such headers on chains with less work are dropped."""
 
 _log = logging.getLogger(__name__)
 
@@ -117,15 +117,15 @@ class ChainState(ChainReading):
         self.erasures = ErasureIndex()
         self.headers_limit = HEADERS_WAITING_MAX
         self.passed_over: StoreError | None = None
-        """A store error that did not interrupt the operation. `ChainRunner` reports and clears it."""
+        """The error if recording a block as invalid in the store failed. `ChainRunner` reports and clears it."""
         self.old_headers = HeaderEviction()
         self.clock_watch = ClockWatch(genesis.params)
         self.votes = CheckpointVotes(self.params.quorum, self.network_id)
         self._switch = CheckpointSwitch(self.tree, policy.max_reorg)
         self.checkpoint_height = 0
-        """Height of the highest checkpoint that was ever in force here; nothing is reorganised below it."""
+        """Height of the highest block that this node has ever accepted as final. It never undoes that block."""
         self.pruned_below = 0
-        """Bodies of blocks below this height were dropped."""
+        """The height below which this node has deleted (pruned) the block bodies, or 0 if it has them all."""
         self.base_height = 0
         """Height of the snapshot that the store was imported from, or 0. Blocks up to it cannot be disconnected."""
 
@@ -202,12 +202,12 @@ class ChainState(ChainReading):
 
     @property
     def call(self) -> PendingCheckpoint | None:
-        """The branch switch that the administrators' newest checkpoint requires. None if unneeded or refused."""
+        """The block declared final that this node must still switch to. None if there is none, or it forks too deep."""
         call = self._switch.look(self.votes.final, self.lowest_fork)
         return None if call is None or call.is_refused else call
 
     def take_votes(self, votes: Iterable[Statement]) -> None:
-        """Count verified checkpoint votes. If they call for another branch, the next :meth:`advance` switches to it."""
+        """Count administrators' verified votes to make blocks final. :meth:`advance` then follows their choice."""
         self.votes.add(votes)
         self.checkpoint_height = max(self.checkpoint_height, self._switch.held(self.votes.final))
 
@@ -271,7 +271,7 @@ class ChainState(ChainReading):
         return node
 
     def _check_origin(self, sealed: SealedHeader, *, seal_checked: bool) -> None:
-        """Check a header's proof of work, then its signature and signer's role. Junk thus costs only one hash."""
+        """Check a header's proof of work, signature and signer's role. The work comes first, as it costs one hash."""
         self.tree.check_header(sealed)
         if not seal_checked:
             check_seal(sealed, self.network_id)
@@ -280,7 +280,7 @@ class ChainState(ChainReading):
             check_producer_eligible(self.tree, self.store, parent, sealed.header.producer)
 
     def _forget_headers(self, newest: HeaderNode) -> None:
-        """Free memory by dropping bodiless headers on branches with less work than the tip."""
+        """Free memory by dropping bodiless headers on branches with less work than the tip, except `newest`."""
         keep = {newest.hash} | {node.hash for node in self.tree.without_body(self.tree.best_header)}
         gone = self.tree.forget_waiting(keep, below=self.tree.tip.chainwork)
         for block_hash in gone:
@@ -298,7 +298,7 @@ class ChainState(ChainReading):
         check_body(block.header, block.body, self.params, parent_time_ms=parent.time_ms)
 
     def accept_body(self, block: Block) -> HeaderNode:
-        """Keep a checked body until its block is connected. The header must be in the tree."""
+        """Keep a checked body until it is connected, and return the block's entry, which must be in the header tree."""
         node = self.tree.nodes[block.hash]
         if not node.has_body:
             self.waiting.add_block(block)
@@ -333,10 +333,10 @@ class ChainState(ChainReading):
         verified: VerifiedCache = NOTHING_VERIFIED,
         on_settled: Callable[[ExecutedPlan], None] = lambda _done: None,
     ) -> ChainUpdate:
-        """Move to the best tip, marking blocks that turn out invalid on the way.
+        """Move the tip to the best valid branch, marking the blocks that turn out to be invalid.
 
-        `run` executes the steps that use only the store. `on_settled` is called after each committed
-        transaction, even if a later one fails.
+        `run` is an async function that runs the slow store operations, for example in a thread. `on_settled`
+        is called after each committed transaction, even if a later one fails.
         """
         moves = UpdateAccumulator(self.stored)
         while (plan := self.next_plan()) is not None:
@@ -430,7 +430,7 @@ class ChainState(ChainReading):
         return self.store.transact(lambda writer: execution.write(writer, plan))
 
     def settle(self, done: ExecutedPlan) -> None:
-        """Update the tip, upgrade schedule and checkpoint votes in memory, after :meth:`execute` has committed."""
+        """Update the tip, upgrade schedule and checkpoint votes in memory to match blocks just written to the store."""
         self.tree.set_tip(done.target)
         self.checkpoint_height = done.checkpoint_height
         self.schedule = done.schedule
@@ -460,7 +460,7 @@ class ChainState(ChainReading):
         return None if block is None else block.sealed
 
     def keep_refusal(self, block_hash: bytes, sealed: SealedHeader | None) -> None:
-        """Record in the store that a block is invalid. `sealed` is the result of :meth:`mark_refused`."""
+        """Record in the store that a block is invalid. `sealed` is its signed header, or None if already stored."""
         self.store.transact(lambda writer: write_refused(writer, block_hash, sealed))
 
     @property

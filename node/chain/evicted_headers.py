@@ -30,11 +30,14 @@ When twice as many have accumulated, the older half is dropped and is read from 
 WORK_BYTES: Final = 32
 
 ChainworkMark: TypeAlias = tuple[bytes, bytes]
-"""Key and value of a `Table.META` row that records the hash and cumulative chainwork of one block."""
+"""A database row, as (key, value), that records one block's hash and the chain's total work up to that block."""
 
 
 class StoredPast:
-    """Implements `consensus.header_node.StoredHeaders` by reading evicted headers from the store."""
+    """Reads old block headers from the store, after they were dropped from memory to save space.
+
+    It implements `consensus.header_node.StoredHeaders`.
+    """
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -131,13 +134,14 @@ class HeaderEviction:
         self._evicted_at = 0
 
     def are_due(self, tree: BlockTree) -> bool:
-        """Return whether enough headers have accumulated to evict the old ones."""
+        """Return whether so many block headers are in memory that the old ones should be dropped."""
         return tree.tip.height >= max(tree.active.first + self.keep, self._evicted_at) + self.keep
 
     def marks(self, tree: BlockTree) -> list[ChainworkMark]:
-        """Return the cumulative-work rows that must be stored before :meth:`forget` evicts old headers.
+        """Return the database rows that preserve the chain's total work at headers that are about to leave memory.
 
-        The caller must also store any unwritten side-branch blocks before that eviction.
+        The caller must store these rows, and any unwritten side-branch blocks, before it calls :meth:`forget`
+        to drop the headers.
         """
         return due_marks(tree, self.keep) if self.are_due(tree) else []
 

@@ -48,9 +48,9 @@ class ChainReading:
     def template_base(
         self, parent: HeaderNode, reader: Reader, *, state: StateReader | None = None
     ) -> TemplateBase:
-        """Return the inputs for building a child of `parent`.
+        """Return what a miner needs to build a block on top of `parent`, such as the state and the network's rules.
 
-        `state` is the state after `parent`, and defaults to the state in the store.
+        `state` is the ledger state after `parent`, and defaults to the state in the store.
         """
         return TemplateBase(
             reader=reader if state is None else state,

@@ -39,11 +39,17 @@ class VersionWatch:
         self.on_tip()
 
     def on_blocks(self) -> None:
-        """Record that block bodies arrived, so that the node does not stop while a better branch is downloading."""
+        """Record that block bodies have arrived, which may mean that a better branch is being downloaded.
+
+        The node then waits longer before it stops at a protocol version that it does not support.
+        """
         self._bodies += 1
 
     def on_tip(self) -> None:
-        """Log changes to the version schedule, and check that the next block's version is supported."""
+        """After the tip has changed, check that this software supports the next block's protocol version.
+
+        Also log any change to the upcoming protocol upgrade.
+        """
         pending = self._chain.scheduled
         if pending != self._logged:
             self._log_schedule(pending)

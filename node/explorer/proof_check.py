@@ -1,6 +1,6 @@
-"""Checks a proof file that a visitor uploaded, and builds the template values for the result.
+"""Checks a proof file that a visitor uploaded, and builds the values that the result page shows.
 
-The checks are those of `facechain verify`. The node's own chain serves as the trust anchor.
+The checks are those of `facechain verify`. The node's own chain is taken to be the genuine one.
 """
 
 from __future__ import annotations
@@ -28,7 +28,10 @@ def is_proof(data: bytes) -> bool:
 
 
 def check_proof(snapshot: ChainSnapshot, data: bytes, upload: Upload | None) -> dict[str, Any]:
-    """Verify a proof file, against the uploaded image if there is one, and return the template values."""
+    """Verify the proof file `data`, and return the variables for the HTML template of the result page.
+
+    If the visitor also uploaded an image, the proof is checked against that image.
+    """
     try:
         evidence = Evidence.decode(data)
         record = Record.decode(evidence.record.record)

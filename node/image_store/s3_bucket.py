@@ -31,14 +31,17 @@ class StorageUnavailable(OSError):
 
 
 class _NoSuchKey(Exception):
-    """The bucket exists and does not have the object."""
+    """The S3 bucket exists, but does not have the requested file."""
 
 
 class S3Bucket:
-    """Objects under one S3 prefix. Endpoint and credentials come from the usual `AWS_*` variables and files."""
+    """The image files stored under one path prefix in an S3 bucket.
+
+    The server's address and the credentials come from the usual `AWS_*` variables and files.
+    """
 
     def __init__(self, url: str) -> None:
-        """`url` is `s3://BUCKET` or `s3://BUCKET/PREFIX`."""
+        """Use the bucket at `url`, which is `s3://BUCKET` or `s3://BUCKET/PREFIX`. No connection is made yet."""
         self.url = url.rstrip("/")
         self._name, _, prefix = self.url.removeprefix("s3://").partition("/")
         self._prefix = f"{prefix}/" if prefix else ""
@@ -70,7 +73,7 @@ class S3Bucket:
             _log.info("the image store %s is available again", self.url)
 
     def read(self, digest: bytes, *, size: int = -1) -> bytes | None:
-        """Return an object, or its first `size` bytes; None if the bucket does not have it."""
+        """Return the file whose SHA-256 is `digest`, or its first `size` bytes. Return None if the bucket lacks it."""
         with suppress(_NoSuchKey), self._request() as client:
             # Always request a range. Otherwise s3fs first asks for the size, and that error does not
             # distinguish a missing key from a missing bucket.
@@ -78,12 +81,12 @@ class S3Bucket:
         return None
 
     def write(self, digest: bytes, data: bytes) -> None:
-        """Store an object. It appears whole or not at all."""
+        """Store the file `data` under its SHA-256, `digest`. Readers never see a partly written file."""
         with self._request() as client:
             client.pipe_file(self._path(digest), data)
 
     def delete(self, digest: bytes) -> None:
-        """Delete an object, if it exists."""
+        """Delete the file whose SHA-256 is `digest`, if the bucket has it."""
         with suppress(_NoSuchKey), self._request() as client:
             client.rm_file(self._path(digest))
 

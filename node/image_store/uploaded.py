@@ -23,7 +23,7 @@ class UploadedFiles(HashedFiles):
     """The files that were uploaded to this node. Call `open` before reading `count` or `size_bytes`."""
 
     def __init__(self, root: Path, remote: BucketFiles | None = None) -> None:
-        """`remote` is the S3 bucket for new uploads, if any. Nothing is opened until `open` is called."""
+        """Keep uploads in the folder `root`, or in the S3 bucket `remote` if one is given. Call `open` before use."""
         super().__init__(root)
         self.remote = remote
         self._local = HashedFiles(root)
@@ -32,7 +32,7 @@ class UploadedFiles(HashedFiles):
         self._local_bytes = 0
 
     def open(self) -> None:
-        """Make the folder, remove unfinished files and count the rest. The bucket need not be reachable."""
+        """Create the folder, delete partly written files and count the complete ones. S3 need not be reachable."""
         self.root.mkdir(mode=FOLDER_MODE, parents=True, exist_ok=True)
         with self._lock:
             self._local_count = self._local_bytes = 0
@@ -101,10 +101,10 @@ class UploadedFiles(HashedFiles):
                 self._local_bytes += len(data)
 
     def remove(self, digests: Iterable[bytes]) -> int:
-        """Delete files and return how many existed.
+        """Delete the files with the hashes `digests`, and return how many of them existed.
 
-        Deletions from the S3 bucket are only queued for `maintain`, so this works while the bucket is
-        unavailable.
+        Deletions from the S3 bucket are only queued, and the method `maintain` carries them out later. This
+        call therefore works while the bucket is unavailable.
         """
         digests = list(digests)
         removed = sum(map(self._remove_local, digests))

@@ -21,7 +21,7 @@ KEYS_PER_WORD: Final = 3
 TABLES: Final = 4 * KEYS_PER_WORD
 KEY_BITS_MAX: Final = 21
 KEY_RADIUS_MAX: Final = 5
-"""Most bits in which a piece of a hash may differ from the query's when it is looked up in a table.
+"""Maximum number of bits by which a look-up table's key may differ from the matching part of the query hash.
 
 A search that must tolerate more is done by comparing every hash, which is then cheaper.
 """
@@ -48,7 +48,10 @@ class MultiIndex:
         self._rows = np.empty((TABLES, count), np.uint32)
         """For each look-up table, the row numbers of all hashes, sorted by the bits that the table uses as its key."""
         self._starts = np.zeros((TABLES, (1 << self._bits) + 1), np.uint32)
-        """For each look-up table and key, where the hashes with that key begin in the flattened array `_rows`."""
+        """For each look-up table and key, the position at which the list of hashes with that key begins.
+
+        The positions refer to `_rows`, which has these lists for all tables, read as one flat array.
+        """
         for table in range(TABLES):
             self._fill(table)
 

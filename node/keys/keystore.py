@@ -140,7 +140,7 @@ def read_key_file(path: Path, key_type: type[AnyKey], ask: Ask) -> AnyKey:
 
 
 class Keystore:
-    """The ledger keys in one folder, by name."""
+    """A folder of named private keys that sign statements and blocks ("ledger keys")."""
 
     def __init__(self, folder: Path) -> None:
         """Use `folder`, which is neither read nor created until it is needed."""

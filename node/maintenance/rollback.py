@@ -62,11 +62,12 @@ def roll_back(
     drop: Collection[bytes] = (),
     progress: Progress = silent,
 ) -> Rollback:
-    """Make block `height` the tip of the store in `folder`.
+    """Remove the blocks above `height` from the store in `folder`, so that block `height` becomes the tip.
 
-    `refuse` marks the next block as invalid, so that the node does not connect it again, and discards the
-    administrators' decisions in it. `force` allows going below an accepted checkpoint. `drop` lists the ids
-    of statements to discard from the removed blocks or the mempool. Raises MaintenanceRefused or StoreError.
+    `refuse` marks the first removed block as invalid, so that the node does not connect it again. It also
+    discards that block's statements that change roles or protocol rules. `force` allows removing blocks that
+    were accepted as final. `drop` lists the ids of statements to discard from the removed blocks or the
+    mempool. Raises MaintenanceRefused or StoreError.
     """
     require_store(folder)
     with LmdbStore.open(folder) as store:

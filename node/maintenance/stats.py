@@ -39,7 +39,7 @@ class StoreStats:
     """Number of separately sorted parts (runs) of the image index. A look-up may have to search each one."""
     file_bytes: int
     used_bytes: int
-    """Size of the pages in use, including meta pages."""
+    """Bytes of the LMDB database file that are in use, including LMDB's own bookkeeping pages."""
     free_bytes: int
     """Size of the free pages, which later transactions reuse."""
     map_bytes: int

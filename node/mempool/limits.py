@@ -29,7 +29,10 @@ class MempoolLimits:
     author_statements: int = 4_096
     """Maximum number of statements of one author in the pool."""
     returned_bytes: int = 64 * MIB
-    """Bytes by which the pool may exceed its limit to take back statements after a reorganisation or restart."""
+    """Bytes by which the pool may exceed its size limit to readmit statements that it accepted earlier.
+
+    Such statements come from disconnected blocks after a reorganisation, or from disk after a restart.
+    """
     returned_statements: int = 20_000
     """Number of statements by which the pool may exceed its limit, to take back statements that it once accepted.
 

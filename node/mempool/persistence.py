@@ -52,9 +52,9 @@ from .throttle import SubmissionLimits
 PARKED: Final = FIXABLE | {"mempool-full", "sequence-gap", "follows-dropped"}
 """Error codes for which a statement leaves the mempool only for now. It stays on disk and is retried later."""
 CONFIRMED: Final = "bad-sequence"
-"""The code used for a stored statement that left the mempool with no reported reason, and so was confirmed.
+"""The error code that is assumed if a statement left the mempool without a reported reason.
 
-A confirmed statement would be refused with this error, because its sequence number is used up.
+Such a statement was mined. Submitting it again would give this error, because its sequence number is used up.
 """
 EXPIRED: Final = "expired-statement"
 """The error code of an expired statement, which is deleted from disk at once and never retried.
@@ -72,7 +72,7 @@ class Submission:
     """The outcome of submitting one statement."""
 
     statement: Statement
-    """The mempool's copy of the statement if `queued`, otherwise the statement as it was submitted."""
+    """The mempool's copy of the statement if the node accepted it, otherwise the statement as it was submitted."""
     queued: bool
     """Whether the node accepted the statement, which is then both in the mempool and on disk."""
     known: bool = False
@@ -80,14 +80,14 @@ class Submission:
 
 
 class DurableMempool:
-    """A mempool that writes acknowledged statements to the store, so that they survive a restart."""
+    """A mempool that saves the statements accepted from clients to disk, so that they survive a restart."""
 
     def __init__(self, pool: Mempool, store: Store, open_tip: OpenTip) -> None:
         self.pool = pool
         self._store = store
         self.open_tip = open_tip
         self._rows: set[bytes] = set()
-        """Leaf hashes of all statements that have a stored row."""
+        """The hashes of all mempool statements that have a copy on disk."""
         self._live: set[bytes] = set()
         """Leaf hashes of the statements on disk that were also in the in-memory pool at the last update."""
         self._buried: dict[bytes, int] = {}
@@ -145,12 +145,15 @@ class DurableMempool:
             )
 
     def next_sequence(self, author: bytes) -> int:
-        """Return the sequence that the author's next statement must carry."""
+        """Return the sequence number for the author's next statement, counting those that wait in the mempool."""
         with self.open_tip() as tip:
             return self.pool.next_sequence(author, tip)
 
     def on_update(self, *, connected: Iterable[Block], disconnected: Iterable[Block]) -> tuple[Drop, ...]:
-        """Update the pool (see `Mempool.on_update`) and the stored rows after a change of the tip."""
+        """Update the mempool and its copy on disk after blocks were connected or disconnected.
+
+        Return a record for each statement that was dropped from the pool. See `Mempool.on_update`.
+        """
         gone = tuple(disconnected)
         # Statements that the old branch confirmed or rejected may be valid on the new one.
         buried = set(self._buried) if gone else set()
@@ -250,10 +253,11 @@ class DurableMempool:
         self._delete(gone | self._due_for_deletion(height))
 
     def _due_for_deletion(self, height: int) -> set[bytes]:
-        """Return the leaf hashes of stored statements that left the pool long enough ago to be deleted.
+        """Return the hashes of the statements that left the pool so long ago that their disk copies can be deleted.
 
-        Nothing is returned until the oldest is several blocks overdue, so that one transaction deletes many.
-        The search relies on the entries being ordered by height, which holds except after a reorganisation.
+        So that one transaction deletes many copies, the result stays empty until the oldest has waited
+        `SPARE_ROWS_BLOCKS` blocks longer than necessary. The search relies on the entries being ordered by
+        height, which holds except after a reorganisation.
         """
         tables = [table for table in (self._buried, self._parked) if table]
         if all(
@@ -308,7 +312,11 @@ class DurableMempool:
         self._forget_left_tip()
 
     def _forget_left_tip(self) -> None:
-        """Delete the store's note that a deep reorganisation has left statements for the mempool to recover."""
+        """Delete the database entry that names the old tip of a deep reorganisation.
+
+        The entry lets the mempool recover the disconnected blocks' statements after a crash. It is not needed
+        once those statements are saved.
+        """
         with self._store.read() as reader:
             marked = reader.get(Table.META, LEFT_TIP_KEY) is not None
         if marked:

@@ -126,11 +126,11 @@ class PeerAdmission:
     # Eviction.
 
     def is_protected(self, host: str, node_key: bytes, dialed: Endpoint | None = None) -> bool:
-        """Return whether a peer is exempt from eviction because it is a manual peer or on the allow list."""
+        """Return whether a peer must never be evicted, because the operator added it or put it on the allow list."""
         return self.is_named(dialed, node_key) or self._is_allowed(host, node_key)
 
     def choose_victim(self, links: Iterable[PeerLink]) -> PeerLink | None:
-        """Return the inbound connection to evict for a new peer, or None if all are protected."""
+        """Return the inbound connection to close to make room for a new peer, or None if none may be closed."""
         now_ms = self._clock_ms()
         candidates = {link.id: link for link in links if link.dialed is None and not link.is_ended}
         peers = [

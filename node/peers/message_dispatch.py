@@ -1,6 +1,7 @@
-"""Dispatches each message from a peer to the state machine that handles its type, and returns the actions.
+"""Passes each message from a peer to the component that handles its type, such as block download.
 
-Slow steps, such as reading the store or verifying many signatures, are kept off the event loop.
+The components return actions for the caller to carry out, such as sending a reply. Slow steps, such as
+reading the store or verifying many signatures, are kept off the event loop.
 """
 
 from __future__ import annotations
@@ -66,7 +67,7 @@ _log = logging.getLogger(__name__)
 
 
 class Inbox:
-    """Dispatches each message from a peer to the state machine that handles its type."""
+    """Passes each message from a peer to the component that handles its type, such as block download or relay."""
 
     def __init__(
         self,
@@ -92,10 +93,10 @@ class Inbox:
         self._links = links
         self._clock_ms = clock_ms
         self._reading = asyncio.Lock()
-        """Lock that allows only one large read of headers at a time."""
+        """A lock that lets only one peer's request for many block headers read from the store at a time."""
 
     async def take(self, link: PeerLink, message: Message) -> Sequence[Action]:
-        """Dispatch one message from a peer, and return the resulting actions."""
+        """Handle one message from a peer, and return the actions for the caller to carry out, such as replying."""
         if link.id not in self._links:
             return ()
         if isinstance(message, Headers):
@@ -255,4 +256,7 @@ _HANDLERS: Mapping[type[Message], Callable[[Inbox, PeerLink, Any], Sequence[Acti
         Clock: Inbox.on_clock,
     }
 )
-"""The synchronous handler for each message type. `Inbox.take` itself handles the types that may be slow."""
+"""The handler for each message type that is quick to handle.
+
+The types that may be slow are not listed here. `Inbox.take` calls their async handlers directly.
+"""

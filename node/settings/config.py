@@ -61,7 +61,7 @@ WORKERS_MAX: Final = 1024
 CONNECTIONS_MAX: Final = 10_000
 HEIGHT_MAX: Final = 2**63 - 1
 IMAGE_MIB_MAX: Final = 64
-"""Upper limit of the setting `max_image_mib`, since clients refuse larger responses."""
+"""The highest allowed value of the setting `max_image_mib`. Clients refuse to download larger images."""
 UPLOADED_IMAGES_MIB: Final = 2**20
 """The default quota for uploaded images, 1 TiB. Most disks fill up before it is reached."""
 
@@ -240,13 +240,13 @@ def load_config(
     environment: Mapping[str, str] | None = None,
     config_file: Path | None = None,
 ) -> NodeConfig:
-    """Load the settings from overrides, environment variables and the configuration file, in that precedence.
+    """Load the node's settings. Overrides win over environment variables, which win over the configuration file.
 
     Args:
         overrides: values by setting name, as text or as TOML types. A value of None is ignored.
         environment: the environment variables.
-        config_file: a file that must exist. Default: the one that `CONFIG_VARIABLE` names, else `config.toml`
-            in the data directory, if present.
+        config_file: a file that must exist. Default: the one that the variable `FACECHAIN_NODE_CONFIG` names,
+            else `config.toml` in the data directory, if present.
 
     Raises:
         SettingsError: a setting is unknown or invalid, or the file cannot be read.

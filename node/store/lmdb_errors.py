@@ -30,7 +30,7 @@ _DAMAGE: Final = (
 
 
 def store_error(error: lmdb.Error, folder: Path) -> StoreError:
-    """Return the store's error for an LMDB failure on the environment in `folder`."""
+    """Convert an exception from the LMDB database in `folder` into a `StoreError` that the operator can act on."""
     if isinstance(error, _DAMAGE):
         return StoreCorrupt(folder / DATA_NAME, expected=INTACT, got=_text(error))
     if isinstance(error, lmdb.ReadersFullError):

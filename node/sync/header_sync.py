@@ -52,9 +52,10 @@ class HeaderSync:
         rules: HeaderRules | None,
         equivocations: Equivocations,
     ) -> None:
-        """`rules` configures the check that a header chain has enough work before it is stored.
+        """Set up the download of block headers from `peers` into `chain`.
 
-        With None, every header that `chain` accepts is stored, however little work its chain has.
+        `rules` configures the check that a header chain has enough work before it is stored. If `rules` is
+        None, every header that `chain` accepts is stored, however little work its chain has.
         """
         self._equivocations = equivocations
         self._chain = chain
@@ -158,7 +159,10 @@ class HeaderSync:
     def sift(
         self, peer: PeerId, headers: Sequence[SealedHeader], *, now: float, now_ms: int
     ) -> ScreenedHeaders:
-        """Check the proof of work of received headers, and select those whose chain has enough work to store."""
+        """Check the proof of work of a peer's headers, and return those whose chain has enough work to be stored.
+
+        The result may instead contain actions to carry out, such as punishing the peer.
+        """
         state = self._peers[peer]
         if state.headers_deadline is not None:
             state.clock.on_answer(self._asked(state), now)

@@ -64,9 +64,10 @@ class ChainPort(Protocol):
 
     @property
     def call(self) -> PendingCheckpoint | None:
-        """The block that administrators have signed as final but that this node's chain does not contain yet, or None.
+        """The block that this node is called on to switch to, because administrators have signed it as final.
 
-        The node downloads that block's branch even if it has less work than its own.
+        None if no such block is missing from this node's chain. The node downloads that block's branch even
+        if it has less work than its own.
         """
         ...
 
@@ -104,7 +105,8 @@ class SyncLimits:
     assemblies: int = 512
     """Maximum number of partly downloaded block bodies at one time.
 
-    Beyond this, a newly announced block waits for the regular block download.
+    Beyond this, a newly announced block is not fetched at once. It is downloaded later, like any other
+    missing block.
     """
     minimum_chainwork: int = 0
     """Chains with less work than this are not downloaded."""
@@ -122,7 +124,10 @@ class SyncLimits:
     announcers: int = MAX_ANNOUNCERS
     """Number of peers that are asked to include the hashes of a block's statements when they announce the block."""
     announcer_swap: float = 10.0
-    """Minimum seconds between changes to the choice of `announcers` (the "high-bandwidth" peers of BIP 152)."""
+    """Minimum seconds between changes to the set of "high-bandwidth" peers (BIP 152).
+
+    These peers are asked to list the hashes of a block's statements when they announce the block.
+    """
     headers_timeout: float = 20.0
     body_timeout: float = 20.0
     """Seconds that a peer may stay silent after being asked for a block body, before the request times out.
@@ -157,7 +162,7 @@ class SyncLimits:
     status_seconds: float = 10.0
     """Minimum interval between the `Status` messages that report a new tip to peers."""
     announce_known: int = 512
-    """Maximum number of blocks that this node remembers a peer to have, so as not to announce them to that peer."""
+    """Maximum number of block hashes remembered per peer, to avoid announcing blocks that the peer already has."""
     stalls_until_drop: int = 3
     """Number of timeouts, with no complete body in between, after which a peer is disconnected."""
 
@@ -225,9 +230,9 @@ class SyncPeer:
     best: HeaderNode | None = None
     """The block with the most chainwork that the peer is known to have."""
     vouched: HeaderNode | None = None
-    """The best block that the peer has claimed to have accepted into its own chain, judged by total proof of work.
+    """Of the blocks that the peer has claimed as part of its own chain, the one with the most total work.
 
-    A block that the peer has only announced does not count.
+    A block that the peer has only announced does not count. None if the peer has claimed no known block.
     """
     shown: HeaderNode | None = None
     """The block that the peer last reported as the end of its chain, even if an earlier report had more work."""
@@ -245,7 +250,7 @@ class SyncPeer:
     """Whether header requests to this peer are paused until the body download catches up."""
     headers_deadline: float | None = None
     ask_again: float | None = None
-    """Time at which to request again the headers that had future timestamps."""
+    """When to ask the peer again for headers that were rejected as dated in the future. None if there are none."""
     headers_end: HeaderNode | None = None
     """The last header of the peer's latest reply that had the maximum number of headers.
 
@@ -271,16 +276,16 @@ class SyncPeer:
     def has_work(self, chainwork: int) -> bool:
         """Return whether the peer is known to have a valid chain with at least this much work.
 
-        A best block that has since proved invalid does not count, because an honest peer has abandoned it
-        too.
+        The result is False if the peer's best known chain has since proved invalid, because an honest peer
+        has abandoned that chain too.
         """
         return self.best is not None and not self.best.invalid and self.best.chainwork >= chainwork
 
     def on_answer(self, now: float, limits: SyncLimits, *, whole: bool = False, asked: float = 0.0) -> None:
-        """Record a reply to the request sent at time `asked`, and shorten the peer's timeout.
+        """Record that the peer answered a request for a block body, and shorten the peer's timeout.
 
-        `asked` defaults to a time before all pending requests. `whole` means that the reply completed a body,
-        which resets the peer's count of timeouts.
+        `asked` is the time at which that request was sent. Its default, 0, lies before all pending requests.
+        `whole` means that the reply completed a body, which resets the peer's count of timeouts.
         """
         self.timeout = max(limits.body_timeout, self.timeout / 2)
         self.clock.on_answer(asked, now)

@@ -56,9 +56,10 @@ from .status_throttle import StatusThrottle
 from .sync_progress import SyncLag, how_far_behind
 
 UNKNOWN_TO_ANNOUNCERS = frozenset({"bad-prevblk", "unauthorized-producer"})
-"""Codes of the rule violations for which a peer that announces a block is not blamed.
+"""The error codes for which a peer is not blamed if it has only announced the offending block.
 
-These rules depend on chain state, and an honest peer may announce a block before it has checked them.
+Finding these errors requires the chain's state, and an honest peer may announce a block before it has checked
+the block against that state.
 """
 
 __all__ = ["DEFAULT_LIMITS", "ChainPort", "HeaderRules", "SyncLimits", "Synchronizer"]
@@ -169,8 +170,8 @@ class Synchronizer:
     def vouches(self, peer: PeerId, block_hash: bytes) -> bool:
         """Return whether a peer has claimed a block as part of its active chain, rather than only announcing it.
 
-        Blocks are announced before they are connected, so an honest peer may relay one that breaks a state
-        rule. Only a peer that claims such a block is to blame for it.
+        Peers announce blocks before they check them against the ledger's state, so an honest peer may relay a
+        block that fails that check. Only a peer that claims such a block is to blame for it.
         """
         state, node = self._peers.get(peer), self._chain.tree.get(block_hash)
         return (
@@ -345,7 +346,7 @@ class Synchronizer:
         return state.has_work(work) and not (state.best and self._bodies.paths.is_refused(state.best))
 
     def on_refused(self, block_hash: bytes, now: float) -> list[Action]:
-        """Download a rejected block's body again, unless the block has been marked invalid."""
+        """After the chain has rejected a block, download its body again, unless the block is marked invalid."""
         self._bodies.on_refused(block_hash)
         return self._bodies.schedule(now)
 

@@ -262,7 +262,7 @@ class Statements:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NotFound:
-    """The reply when the sender has none of the requested objects."""
+    """The reply when the sender has none of the requested data, such as a block body or statements."""
 
     missing: Annotated[Missing, Choice(Missing)]
     hashes: Annotated[tuple[bytes, ...], Packed(limits.HASH_BYTES, limits.MAX_INVENTORY)]
@@ -388,12 +388,12 @@ class Phase(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MessageSpec:
-    """The number, limits and valid replies of one message type."""
+    """The definition of one message type: the number that identifies it on the wire, its limits and its replies."""
 
     number: int
     message: type[Message]
     max_bytes: int
-    """Size limit of the whole frame, including the type byte."""
+    """Maximum size in bytes of an encoded message of this type, including the byte that gives its type."""
     per_minute: int
     """Maximum number of messages of this type that a peer may send per minute. It may send them all at once."""
     replies: tuple[type[Message], ...]

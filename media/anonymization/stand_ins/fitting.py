@@ -1,7 +1,8 @@
-"""Fits the face of a portrait into the gap that an erased face has left in a photograph.
+"""Fits the face of a synthetic portrait into the gap that an erased face has left in a photograph.
 
-The portrait's face is cut out along its outline, so it brings its own sharp jaw. Between that outline and the edge of the
-gap, the photograph's surroundings are continued inwards. Pose, skin tone and light come from the steering values.
+The portrait's face is cut out along its outline, so it keeps its own sharp jaw. The space between that
+outline and the edge of the gap is filled by extending the photograph inwards. The new face gets the pose,
+skin tone and lighting that were measured on the erased face (its *steering values*).
 """
 
 from __future__ import annotations
@@ -16,9 +17,9 @@ from ..face_crop import PADDED_SIDE, POSE, SKIN, TONE, YAW
 from .outline import ANGLES, CENTRE, DARK_OFFSET, depth_in, points_of, sample, skin_zone, smoothed, towards
 
 GAP_MARGIN: Final = 1.1
-"""Pixels of the crop around the model's mask that may have been erased with it."""
+"""How far the erased area may extend beyond the mask that marks the face, in pixels of the face crop."""
 FLATTENING: Final = 0.5
-"""Share of a portrait's own broad shading that is removed, because it belongs to another light."""
+"""Fraction of a portrait's large-scale shading that is removed, because the photograph is lit differently."""
 CONTRAST_MAX: Final = 0.3
 """Highest standard deviation of a face's log brightness. Generated portraits are often glossier than photographs."""
 STRETCH_MAX: Final = 1.22
@@ -26,21 +27,26 @@ STRETCH_MAX: Final = 1.22
 _CLEARANCE: Final = np.interp(
     np.degrees(np.arcsin(np.sin(ANGLES))), (-35, -10, 15, 45, 90), (-0.5, 1.4, 2.9, 5, 2.3)
 )
-"""The distance that a widened outline keeps from the edge of the gap: none at the forehead, and most beside the jaw."""
+"""For each direction, the distance that the new face's outline keeps from the edge of the erased area.
+
+There is none at the forehead, and it is greatest beside the jaw.
+"""
 
 
 def fit_face(
     face: Array, outline: Array, own: Array, wanted: Array, *, surroundings: Array, mask: Array
 ) -> Array:
-    """Return `surroundings` with a portrait's face in it. Both images are padded crops of the same size.
+    """Return a crop of a photograph with a portrait's face in place of the erased one.
+
+    Both images are face crops with a margin, and have the same size.
 
     Args:
         face: the portrait.
         outline: the edge of the portrait's face.
-        own: the portrait's steering values.
-        wanted: the steering values of the face that is replaced.
+        own: the attributes of the portrait's face, such as pose, skin tone and lighting.
+        wanted: the same attributes of the face that is replaced.
         surroundings: the photograph. Its pixels inside the mask are not used.
-        mask: the pixels of a padded crop that were erased.
+        mask: marks the pixels of `surroundings` that were erased.
     """
     points, gap = points_of(len(face)), _outline_of(mask) + GAP_MARGIN
     inside_gap = depth_in(gap, points)
@@ -69,7 +75,11 @@ def _outline_of(mask: Array) -> Array:
 
 
 def _continued(surroundings: Array, inside_gap: Array) -> Array:
-    """Fill the gap with the colours at its edge, softened, and with the fine texture beside it mirrored inwards."""
+    """Return the photograph with its erased area filled in from the pixels around that area.
+
+    The colours at the edge are extended inwards and blurred. The fine texture just outside is mirrored
+    inwards.
+    """
     points, detail = points_of(len(surroundings)), len(surroundings) / PADDED_SIDE
     down, right = np.gradient(-inside_gap)
     normal = (right + 1j * down) / (np.hypot(right, down) + 1e-6)
@@ -83,7 +93,11 @@ def _continued(surroundings: Array, inside_gap: Array) -> Array:
 
 
 def _narrowed(points: Array, outline: Array, gap: Array) -> Array:
-    """Return the points of a portrait that make its face fill the gap. The rim is stretched more than the features."""
+    """For each output point, return the point of the portrait to sample so that its face fills the erased area.
+
+    `outline` is the edge of the portrait's face, and `gap` is the edge of the erased area. The rim of the
+    face is stretched more than the eyes, nose and mouth.
+    """
     stretch = smoothed(np.minimum((gap - _CLEARANCE) / outline, STRETCH_MAX), 5)
     rim = np.minimum(np.abs(points - CENTRE) / towards(outline * stretch, points), 1) ** 4.5
     inner = float(1 + (stretch.mean() - 1) / 4)
@@ -97,21 +111,30 @@ def _narrowed(points: Array, outline: Array, gap: Array) -> Array:
 
 
 def _turned(points: Array, yaw: float, pitch: float) -> Array:
-    """Return where each point was before the head turned a little: the nose moves with it, and the outline against it."""
+    """For each output point, return the point to sample so that the head seems turned by a small `yaw` and `pitch`.
+
+    The nose shifts in the direction of the turn, and the face's outline shifts the opposite way.
+    """
     distance = np.abs(points - CENTRE)
     height = 0.6 * np.exp(-np.square(distance / 6)) - 0.7 * np.minimum(np.square(distance / 19), 1)
     return np.asarray(points - height * complex(yaw, pitch / 2))
 
 
 def _with_clean_rim(colours: Array, depth: Array) -> Array:
-    """Pull the rim of a face towards the skin beside it, which removes slivers of the portrait's hair and background."""
+    """Return a face's colours with those at its edge limited to be close to the nearby skin colour.
+
+    This removes slivers of the portrait's hair and background.
+    """
     skin = _local_mean(colours, np.clip(depth - 2, 0, 1), 2.5, prior=1e-9)
     limit = (0.22 + 0.4 * np.square(np.maximum(depth - 2, 0)))[..., None]
     return np.asarray(skin + np.clip(colours - skin, -limit, limit))
 
 
 def _relit(colours: Array, depth: Array, wanted: Array) -> Array:
-    """Give a face, in logarithms of its colours, the skin tone and the side light of the steering values."""
+    """Return a face recoloured to the skin tone and sideways lighting in `wanted`, the replaced face's attributes.
+
+    `colours` and the result are logarithms of RGB values.
+    """
     points = points_of(len(colours))
     shading = _local_mean(colours, np.clip(depth, 0, 1), 3)
     across = np.clip((points.real - CENTRE.real) / 7, -2, 2)[..., None]
@@ -129,7 +152,10 @@ def _relit(colours: Array, depth: Array, wanted: Array) -> Array:
 
 
 def _seam_correction(colours: Array, background: Array, seam: Array) -> Array:
-    """Return the change of colour that continues the photograph's forehead, where that is skin and not hair."""
+    """Return the colour offset that blends the new face into the photograph's forehead.
+
+    Only places where the photograph shows skin are matched, and not those where it shows hair.
+    """
     difference = background - colours
     tint = np.linalg.norm(difference - difference.mean(axis=2, keepdims=True), axis=2)
     is_skin = np.exp(-np.square(difference.mean(axis=2) / 0.35) - np.square(tint / 0.15))

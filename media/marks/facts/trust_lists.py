@@ -18,14 +18,16 @@ class TrustLists:
     signers: bytes = b""
     """The certificate authorities, in PEM, that are trusted both for manifest signers and for time stamps."""
     time_stamps: bytes = b""
-    """Authorities trusted for time stamps only."""
+    """The certificate authorities, in PEM, that are trusted for time stamps but not for manifest signers."""
 
 
 NO_TRUST: Final = TrustLists()
 
 
 def load_trust_lists(signers: Path | None, time_stamps: Path | None) -> TrustLists:
-    """Read the trust lists for signers and for time stamps from PEM files. None gives an empty list.
+    """Read the certificate authorities that are trusted for signers and for time stamps, from two PEM files.
+
+    If a path is None, its list of authorities is empty.
 
     Raises:
         CertificateError: a file cannot be read, is too large or holds no certificate.

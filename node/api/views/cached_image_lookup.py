@@ -20,8 +20,8 @@ def image_json(
 ) -> str:
     """Return the JSON text that describes the registrations of the image with the hash `digest`.
 
-    The content is that of `image_view`. This function is faster, because it reuses the text that is the same
-    for all images of a batch.
+    The result equals `json.dumps(image_view(...))`. This function is faster, because it reuses the text that
+    is the same for all images of a batch.
 
     Raises:
         ApiProblem: 404 `not-registered`.

@@ -44,7 +44,8 @@ def revocation_status_view(
 def claims_replaced_faces(claim: JsonObject) -> bool:
     """Return whether an image is registered as a real photograph in which the faces were replaced.
 
-    `claim` is the JSON of the registration. The fact is stated in the details of the model that it names.
+    `claim` is the JSON of the registration. The answer is read from its field `model`, which describes the
+    model that made the image.
     """
     model = claim.get("model")
     return isinstance(model, dict) and has_replaced_faces(model.get("details", {}).items())

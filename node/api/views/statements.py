@@ -46,7 +46,11 @@ class ReceiptLevel(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MempoolStatus:
-    """A statement's status in the mempool: the statement, how many peers have it, or why it was dropped."""
+    """What the mempool knows about one statement.
+
+    If the statement is pending, that is the statement itself and the number of peers that have it. If it was
+    dropped, that is the reason.
+    """
 
     statement: Statement | None = None
     holders: int = 0
@@ -92,7 +96,9 @@ def receipt_of(place: Place | None, confirmations: int, pooled: MempoolStatus) -
 
 
 def statement_view(snapshot: ChainSnapshot, statement_id: bytes, pooled: MempoolStatus) -> JsonObject:
-    """Return the JSON for a statement that is on the chain, in the mempool, or recently dropped.
+    """Return the JSON for a statement that is on the chain, in the mempool, or recently dropped from the mempool.
+
+    `pooled` is what the mempool knows about the statement.
 
     Raises:
         ApiProblem: 404 `statement-not-found`.

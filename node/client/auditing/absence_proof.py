@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 async def fetch_absence(
     client: NodeApi, pixel_hash: bytes, *, trusted: bytes | None, keeper: TrustStore | None
 ) -> tuple[bytes, JudgedAbsence]:
-    """Fetch and verify a proof that a pixel hash is not registered. Return the proof file and the result.
+    """Fetch and verify a proof that a pixel hash is not registered. Return the proof's bytes and the verdict on it.
 
     Raises:
         RefusedError: the image is registered, or the network's protocol version does not support such proofs.
@@ -45,8 +45,9 @@ def judge_absence_file(
 ) -> JudgedAbsence:
     """Verify a proof that no image with this pixel hash is registered, and return the verdict.
 
-    `data` is the proof file. It is checked against the block headers in `headers`. The default is the headers
-    that `keeper`, the trust store, saved during earlier audits. Raise DecodeError if the file is malformed.
+    `data` is the proof file. It is checked against the block headers in `headers`. If that is None, the
+    headers come from `keeper`, which stores those that earlier audits verified. Raise DecodeError if the file
+    is malformed.
     """
     from dataclasses import replace
 

@@ -34,13 +34,19 @@ class Proof:
     absence: JudgedAbsence | None = None
     """The verified result if this is a proof that the image is not registered; otherwise None."""
     awaits_checkpoint: bool = False
-    """True if no checkpoint covers the registration yet. Verifying this proof then requires the block headers."""
+    """True if the administrators have not yet declared the block with the registration final.
+
+    Verifying this proof then requires the chain's block headers.
+    """
 
 
 async def fetch_proof(
     client: NodeApi, found: Audit, *, trusted: bytes | None, keeper: TrustStore | None
 ) -> Proof:
-    """Fetch the proof file for an audit's result; see `AsyncNodeClient.proof`."""
+    """Fetch a proof that the image audited in `found` is registered, or that it is not.
+
+    The proof can be verified later without a node. Raises NoProof if none is available.
+    """
     if found.claims:
         content = await portable_proof(client, found)
         if content is None:

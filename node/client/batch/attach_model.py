@@ -1,4 +1,7 @@
-"""Records the model given with `--model` as a batch's generator, unless the images' C2PA manifests name another."""
+"""Records which model generated a batch of images, as the user states it with `--model`.
+
+The batch is rejected if the images' C2PA manifests name a different model.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,8 @@ if TYPE_CHECKING:
 def with_model(folder: BatchFolder, model: Model | None) -> BatchFolder:
     """Return the batch with an added provenance record, which says that `model` generated the images.
 
-    If `model` lacks a version or a weights hash, it is taken from the images' C2PA manifests.
+    If `model` lacks a version or a weights hash, the missing value is taken from the images' C2PA manifests.
+    If `model` is None, the batch is returned unchanged.
 
     Raises:
         BatchRejected: the manifests name another model, or the batch has provenance records of its own.

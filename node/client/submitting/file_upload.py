@@ -45,7 +45,7 @@ REFUSED_NAMED_MAX: Final = 3
 WHOLE_UPLOAD_CODES: Final = frozenset(
     {"object-quota", "object-folder", "not-registered", "not-published", "request-timeout", "internal"}
 )
-"""The refusal codes that would apply to all remaining files, and therefore end the upload."""
+"""Error codes with which a node rejects the upload as a whole, rather than one file. They end the upload."""
 
 Progress = Callable[[str, int, int], None]
 _File: TypeAlias = tuple[bytes, bytes]
@@ -129,7 +129,10 @@ class _Upload:
         self._max_bytes: int | None = None
 
     async def run(self, groups: Iterator[list[_File]], at_once: int) -> None:
-        """Upload all groups, with `at_once` concurrent requests. Errors from reading the files propagate."""
+        """Upload each list of files in `groups`, with `at_once` concurrent requests.
+
+        Errors from reading the files are raised to the caller.
+        """
         reading = asyncio.Lock()
         workers = [asyncio.create_task(self._work(groups, reading)) for _ in range(at_once)]
         try:
@@ -178,7 +181,10 @@ class _Upload:
                 self.stop(error)
 
     async def _fits(self, digest: bytes, data: bytes) -> bool:
-        """Return whether a file is within the node's size limit. A larger one may make the node drop the connection."""
+        """Return whether the file `data` is within the node's size limit. If not, record it as refused.
+
+        `digest` is the file's hash. Sending a larger file may make the node drop the connection.
+        """
         if len(data) <= SMALLEST_LIMIT_BYTES:
             return True
         if self._max_bytes is None:

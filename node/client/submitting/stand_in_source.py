@@ -1,7 +1,9 @@
-"""Links anonymised photographs to the registered batches from which their stand-in portraits came.
+"""Records where the synthetic portraits ("stand-ins") that replaced the faces in photographs came from.
 
-The folder's record lists the portraits' file hashes. A batch is named only after its signed statement has been fetched and
-found to contain them. It becomes an input of the photographs' model stage, so every node checks that it is on the chain.
+The folder of anonymised photographs lists the portraits' file hashes. This module looks for the registered
+batches that contain those hashes, and fetches each batch's signed statement to confirm that it does. The
+batches are then listed as inputs in the statement that describes how the photographs were made. Every node
+therefore checks that those batches are on the chain.
 """
 
 from __future__ import annotations
@@ -21,7 +23,11 @@ if TYPE_CHECKING:
 
 
 async def with_stand_in_source(client: NodeApi, folder: BatchFolder) -> BatchFolder:
-    """Return the batch with its stand-ins' batches named in its stage; unchanged unless all stand-ins are registered."""
+    """Return the batch of anonymised photographs with a record of where its replacement faces came from.
+
+    The record names the registered batches that contain those synthetic portraits ("stand-ins"). If any
+    portrait is not registered, `folder` is returned unchanged. If the lookup fails, only a warning is added.
+    """
     try:
         batches = await _find_batches(client, set(folder.stand_in_files))
         sources = [await _describe(client, batch) for batch in batches]
@@ -39,7 +45,10 @@ async def with_stand_in_source(client: NodeApi, folder: BatchFolder) -> BatchFol
 
 
 async def _find_batches(client: NodeApi, missing: set[bytes]) -> list[Statement]:
-    """Return batches that together contain all the file hashes, or none. Withdrawn and disputed ones do not count."""
+    """Return the statements of registered batches that together contain all the file hashes in `missing`.
+
+    The list is empty unless every hash is found. Withdrawn and disputed batches do not count.
+    """
     batches: list[Statement] = []
     while missing and len(batches) < MAX_STAGE_INPUTS:
         wanted = min(missing)
@@ -62,7 +71,7 @@ async def _find_batches(client: NodeApi, missing: set[bytes]) -> list[Statement]
 
 
 async def _describe(client: NodeApi, batch: Statement) -> str:
-    """Return who registered a batch and, if its model stage is available, the name of that model."""
+    """Return a phrase that says who registered a batch and, if the node knows it, which model made the images."""
     text, header = f"registered by {batch.author.hex()}", batch.header.batch
     try:
         model = Statement.decode(await client.statement_bytes(header.model)) if header else None

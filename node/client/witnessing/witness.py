@@ -29,10 +29,13 @@ HASH_DIGITS: Final = 16
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WitnessReport:
-    """A status message of the witness: the block that it voted for, or why it is waiting or refusing."""
+    """A status message from the process that casts an administrator's votes to make blocks final.
+
+    It names the block that was voted for, or says why the process is waiting or refuses to vote.
+    """
 
     state: str
-    """What the witness did: `vouched` (it signed a vote), `waiting` or `refused` (it declined to vote)."""
+    """`vouched` if a vote to make a block final was signed, `refused` if it was declined, or else `waiting`."""
     text: str
     height: int | None = None
     hash: str | None = None
@@ -67,7 +70,7 @@ class Witness:
         self._last_report: WitnessReport | None = None
 
     async def run(self) -> None:
-        """Check for due checkpoints at every new tip, until cancelled."""
+        """At every new tip, vote to make the blocks final that are now deep enough. Run until cancelled."""
         while True:
             try:
                 async with aclosing(self._client.events()) as events:
@@ -79,7 +82,7 @@ class Witness:
             await asyncio.sleep(RETRY_SECONDS)
 
     async def look(self) -> None:
-        """Sign and submit the checkpoint votes that are due now, and report the status."""
+        """Sign and submit a checkpoint vote for each scheduled block that is now deep enough, and report the status."""
         status, key = await self._author.greet(self._client), self._author.key.public
         checkpoint_status = await self._client.checkpoints()
         if status.syncing:
@@ -97,7 +100,7 @@ class Witness:
         return self._report_progress(checkpoint_status, key)
 
     def _report_progress(self, checkpoint_status: Checkpoints, key: bytes) -> None:
-        """Report the key's latest vote, and the next block that is due."""
+        """Report the block that the administrator `key` last voted to make final, and the block to vote for next."""
         following, tip = checkpoint_status.next_due(every=self._every, depth=self._depth)
         plan = f"block {following} is next, when the tip is at {tip}"
         mine = next((block for block in checkpoint_status.blocks.values() if key in block.approvals), None)

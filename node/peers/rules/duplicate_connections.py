@@ -19,7 +19,7 @@ another node is probably using this node's key.
 """
 REPLACED_KEPT = 64
 CLONE_WARNING_SECONDS = 600.0
-"""Minimum interval between log warnings about a cloned node key."""
+"""Minimum interval between log warnings that another node seems to be using this node's key."""
 
 
 def newer_stays(*, older_seconds: float, same_way: bool, opener: bytes, other: bytes) -> bool:
@@ -37,8 +37,8 @@ def newer_stays(*, older_seconds: float, same_way: bool, opener: bytes, other: b
 class CloneWatch:
     """Detects that another node is using the same key as this node.
 
-    A peer keeps only one connection per key. It therefore keeps dropping each of the two nodes in favour of
-    the other.
+    A peer keeps only one connection per key. If two nodes share a key, the peer therefore closes the
+    connection to one whenever the other connects.
     """
 
     def __init__(self) -> None:
@@ -46,7 +46,10 @@ class CloneWatch:
         self._warned_at: float | None = None
 
     def on_replaced(self, peer: bytes, now: float) -> str | None:
-        """Record that a peer closed this node's connection as a duplicate. Return a warning to log, if one is due."""
+        """Record that a peer closed this node's connection because another connection uses the same key.
+
+        If that keeps happening, return a warning to log, at most once in ten minutes. Otherwise return None.
+        """
         self._replaced.append((peer, now))
         times = sum(key == peer and now - at <= REPLACED_SECONDS for key, at in self._replaced)
         if times < REPLACED_MANY or (
