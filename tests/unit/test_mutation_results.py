@@ -5,7 +5,7 @@ import re
 from mutation.mutate import ROOT, kept_results, suite_of, with_reasons
 
 MODULES = kept_results()
-PROMISED = [f"consensus/{name}.py" for name in ("validation", "work", "base/merkle", "chain")]
+PROMISED = [f"consensus/{name}.py" for name in ("validation", "proof_of_work", "base/merkle", "chain")]
 
 
 def test_promised_modules_were_examined() -> None:

@@ -6,6 +6,8 @@ import re
 import tomllib
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).parents[2]
 TESTS = ROOT / "tests"
 PAGE = (ROOT / "docs" / "testing.md").read_text(encoding="utf-8")
@@ -17,6 +19,7 @@ def holds(path: Path, test: str) -> bool:
     return re.search(rf"^(async )?def {test}\(", path.read_text(encoding="utf-8"), re.MULTILINE) is not None
 
 
+@pytest.mark.slow
 def test_every_case_names_a_test_that_is_there() -> None:
     cases = [line for line in CASES.splitlines() if line.startswith("| ") and line != "| case | test |"]
     assert len(cases) >= 40

@@ -62,6 +62,7 @@ def test_a_commit_is_named_by_its_time_and_hash(checkout: Path) -> None:
     assert str(version(checkout)) == f"0.1.0.post20260921141320+{name}"
 
 
+@pytest.mark.slow
 def test_later_commits_sort_higher_also_within_a_second(checkout: Path) -> None:
     versions = [Version("0.1.0")]
     for at in (NOON, NOON, NOON, NOON + 1, NOON + 1, NOON + 86_400):
@@ -70,6 +71,7 @@ def test_later_commits_sort_higher_also_within_a_second(checkout: Path) -> None:
     assert versions == sorted(set(versions))
 
 
+@pytest.mark.slow
 def test_a_shallow_clone_and_an_archive_have_the_version_of_the_commit(
     checkout: Path, tmp_path: Path
 ) -> None:
@@ -104,6 +106,7 @@ def test_a_repository_around_a_copy_of_the_source_is_not_its_own(checkout: Path,
     assert version(checkout / "vendor").local == "unknown.commit"
 
 
+@pytest.mark.slow
 def test_a_tagged_commit_is_a_release(checkout: Path) -> None:
     commit(checkout)
     before = version(checkout)

@@ -16,6 +16,7 @@ from ..conftest import ALICE, BOB
 pytestmark = pytest.mark.usefixtures("data_dir")
 
 
+@pytest.mark.slow
 def test_two_administrators_vouch_for_the_block_below_the_margin(
     node: ApiThread, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -31,6 +32,7 @@ def test_two_administrators_vouch_for_the_block_below_the_margin(
     assert output(capsys, "checkpoint", "show") == expected
 
 
+@pytest.mark.slow
 def test_show_says_whose_votes_are_missing(node: ApiThread, capsys: pytest.CaptureFixture[str]) -> None:
     node.seal(2)
     node.node.blocks_after_submit = 1
@@ -58,6 +60,7 @@ def test_a_key_that_vouched_for_another_chain_is_refused(
     assert node.waiting() == []
 
 
+@pytest.mark.slow
 def test_same_administrator_twice_is_refused(node: ApiThread, capsys: pytest.CaptureFixture[str]) -> None:
     node.seal()
     assert run(["checkpoint", "create", "0", "--key", "alice"]) == 0

@@ -40,6 +40,7 @@ def test_key_without_passphrase_is_warned_about_on_stderr(capsys: Capture) -> No
     assert err.startswith("warning: key trial has no passphrase")
 
 
+@pytest.mark.slow
 def test_no_output_ever_holds_the_private_key(keystore: Keystore, tmp_path: Path, capsys: Capture) -> None:
     keystore.add("alice", LedgerKey.from_seed(SEED), b"x")
     for command in (["show", "alice"], ["list"], ["export", "alice", "--out", str(tmp_path / "copy.pem")]):
@@ -132,6 +133,7 @@ def test_export_under_a_new_passphrase(
     output(capsys, "key", "import", "bob", str(target))
 
 
+@pytest.mark.slow
 def test_export_of_an_unencrypted_key_is_encrypted(
     keystore: Keystore, tmp_path: Path, capsys: Capture, monkeypatch: pytest.MonkeyPatch
 ) -> None:

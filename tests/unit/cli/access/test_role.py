@@ -31,6 +31,7 @@ def held(capsys: Capture, key: bytes, role: str, at: int) -> bool:
     return any(item["held"] for item in entries if (item["key"], item["role"]) == (key.hex(), role))
 
 
+@pytest.mark.slow
 def test_two_administrators_grant_a_role(node: ApiThread, capsys: Capture) -> None:
     node.node.blocks_after_submit = 1
     proposal = output(capsys, *propose("--note", "new site", "--wait", "1"))
@@ -53,6 +54,7 @@ def test_two_administrators_grant_a_role(node: ApiThread, capsys: Capture) -> No
     assert "of 2" not in page
 
 
+@pytest.mark.slow
 def test_revocation_disputes_and_list_at_a_height_remembers(node: ApiThread, capsys: Capture) -> None:
     command = ["role", "propose", "--revoke", "producer", "carol", "--suspect-since", "1", "--key", "alice"]
     output(capsys, *propose("--note", "another, so that a producer is left"))

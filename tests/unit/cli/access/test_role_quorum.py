@@ -21,6 +21,7 @@ def genesis() -> Genesis:
     return make_genesis(administrators=(ALICE, BOB, PRODUCER), quorum=3, heartbeat_ms=0, version=2)
 
 
+@pytest.mark.slow
 def test_three_administrators_make_two_enough(node: ApiThread, capsys: Capture) -> None:
     node.node.blocks_after_submit = 1
     proposal = output(capsys, "role", "quorum", "2", "--key", "alice", "--note", "one is away")

@@ -108,6 +108,7 @@ def test_behind_the_flag_for_watermarks_may_be_a_kind_or_a_picture(words, variab
     assert given["pictures"] == (Path(),)
 
 
+@pytest.mark.slow
 def test_without_adobes_package_it_is_named(folder, root, capsys, monkeypatch):
     monkeypatch.setitem(sys.modules, "trustmark", None)
     out = folder / "out"

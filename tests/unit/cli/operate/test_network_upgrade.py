@@ -56,6 +56,7 @@ def test_two_administrators_schedule_a_version_and_take_it_back(capsys: pytest.C
     assert shown(capsys)["scheduled"] is None
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("sealing")
 def test_what_cannot_be_asked_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
     assert ask("cancel", "alice") == 5

@@ -135,6 +135,7 @@ def test_a_headers_file_holds_a_chain() -> None:
     assert list(empty) == []
 
 
+@pytest.mark.slow
 def test_a_cut_or_changed_headers_file_is_noticed() -> None:
     items = proven(story(), active_blocks(story())[:2])
     data = encode_headers_file(story().genesis, items)

@@ -128,6 +128,7 @@ def test_nesting_has_a_limit() -> None:
         unpack(b"\x91" * 1_000_000, max_bytes=10**6)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "data",
     [

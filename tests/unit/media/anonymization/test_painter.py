@@ -48,6 +48,7 @@ def swapped(request, painter, crops):
     return np.where(MASK[..., None], other, crops)
 
 
+@pytest.mark.slow
 def test_the_face_reaches_the_output_only_through_the_steering_values(painter, crops, swapped):
     replaced = painter.replace(crops, rng=rng())
     assert np.array_equal(replaced, painter.paint(swapped, painter.describe(crops), rng=rng()))

@@ -39,6 +39,7 @@ def on_a_page(picture: Image.Image, size: tuple[int, int] = (640, 900), ground: 
     return page
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "change, expected",
     [
@@ -86,11 +87,13 @@ def test_pictures_without_structure_have_no_readings(size: tuple[int, int]) -> N
     assert query_hashes(pixels(Image.new("RGB", size, "#305070"))) == ()
 
 
+@pytest.mark.slow
 def test_a_page_without_a_picture_has_no_framed_reading_that_counts() -> None:
     page = on_a_page(Image.new("RGB", (SIDE, SIDE), "white"))
     assert all(is_distinctive(reading.look) for reading in query_hashes(pixels(page)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [(640, 900), (1_700, 1_100)])
 def test_the_place_on_a_page_is_found_to_the_pixel(size: tuple[int, int]) -> None:
     page = np.asarray(on_a_page(enlarged(0), size))

@@ -182,6 +182,7 @@ def test_an_invalid_block_in_a_better_chain_is_refused_and_the_tip_stays(
     assert caught.value.code == "bad-prevblk"
 
 
+@pytest.mark.slow
 def test_a_refused_block_stays_refused_after_a_restart(tmp_path: Path, builder: ChainBuilder) -> None:
     bad = builder.forge(state_root=bytes(32))
     with LmdbStore.open(tmp_path / "store") as store:
@@ -192,6 +193,7 @@ def test_a_refused_block_stays_refused_after_a_restart(tmp_path: Path, builder: 
         assert chain.tree.tip.height == 0
 
 
+@pytest.mark.slow
 def test_a_body_of_another_block_says_nothing_about_the_header(builder: ChainBuilder) -> None:
     chain = ChainState.open(MemoryStore.open(), builder.genesis)
     block = builder.forge([builder.statement(SUBMITTER, Cancel(note="right"))])
@@ -202,6 +204,7 @@ def test_a_body_of_another_block_says_nothing_about_the_header(builder: ChainBui
     assert chain.accept_block(block, now_ms=NOW_MS).connected == (block,)
 
 
+@pytest.mark.slow
 def test_restarts_where_it_was(tmp_path: Path, builder: ChainBuilder) -> None:
     blocks = busy_blocks(builder, 6)
     side = builder.mine(parent=blocks[2], time_ms=blocks[2].header.time_ms + 12_000)

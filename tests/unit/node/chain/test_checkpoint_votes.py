@@ -83,6 +83,7 @@ def test_a_quorum_calls_a_node_to_the_lighter_chain(heavy_first: bool) -> None:
     assert chain.checkpoint_height == parted.light[0].header.height
 
 
+@pytest.mark.slow
 def test_it_goes_there_once_the_blocks_are_here() -> None:
     parted = part(ADMINISTRATORS[:2])
     chain = chain_with(parted.trunk, parted.heavy)

@@ -90,6 +90,7 @@ def test_a_node_merges_as_the_rules_say_and_goes_on_after_a_restart() -> None:
     assert len(runs) < len(COUNTS)
 
 
+@pytest.mark.slow
 def test_a_reorganisation_leaves_what_the_straight_way_leaves() -> None:
     builder, chain = start()
     blocks = extend(builder, chain, COUNTS)
@@ -104,6 +105,7 @@ def test_a_reorganisation_leaves_what_the_straight_way_leaves() -> None:
     assert stored(chain) == stored(straight) != before
 
 
+@pytest.mark.slow
 def test_what_is_not_registered_is_proven_absent_and_what_is_has_no_proof() -> None:
     builder, chain = start()
     extend(builder, chain, COUNTS)
@@ -144,6 +146,7 @@ def test_the_newest_link_is_proven_when_its_runs_were_merged_since() -> None:
     assert prove(chain, later).anchor.hash == blocks[-1].hash
 
 
+@pytest.mark.slow
 def test_the_first_block_of_version_2_commits_to_all_records_before_it() -> None:
     builder, chain = start(version=1)
     blocks = extend(builder, chain, COUNTS)

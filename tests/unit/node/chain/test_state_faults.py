@@ -139,6 +139,7 @@ def test_headers_that_nobody_gives_bodies_for_are_forgotten(
     assert known <= set(chain.tree.nodes)
 
 
+@pytest.mark.slow
 def test_a_heavier_chain_of_headers_is_kept_while_others_are_forgotten(
     builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -77,6 +77,7 @@ def test_ports_in_use_and_peers_that_do_not_answer_are_found(config: NodeConfig)
     )
 
 
+@pytest.mark.slow
 def test_a_clock_behind_the_newest_block_is_found(config: NodeConfig) -> None:
     fill_store(config.layout.store)
     assert "clock" not in bad(config)

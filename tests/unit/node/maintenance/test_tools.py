@@ -47,6 +47,7 @@ def tip_of(folder: Path, stored: StoredChain) -> bytes:
         return ChainState.open(store, stored.builder.genesis).tree.tip.hash
 
 
+@pytest.mark.slow
 def test_stats_count_rows_and_bytes(folder: Path, stored: StoredChain) -> None:
     found = read_stats(folder)
     tables = {table.name: table for table in found.tables}
@@ -59,6 +60,7 @@ def test_stats_count_rows_and_bytes(folder: Path, stored: StoredChain) -> None:
     assert found.map_bytes >= found.file_bytes
 
 
+@pytest.mark.slow
 def test_rollback_keeps_statements_and_the_node_takes_the_blocks_again(
     folder: Path, stored: StoredChain
 ) -> None:
@@ -223,6 +225,7 @@ def test_backup_beside_a_writer_is_one_moment(tmp_path: Path, folder: Path, stor
         back_up(DataDir(root=tmp_path), tmp_path / "copy")
 
 
+@pytest.mark.slow
 def test_a_backup_holds_everything_but_private_keys(tmp_path: Path, stored: StoredChain) -> None:
     saved = (
         "config.toml",

@@ -45,6 +45,7 @@ def change(folder: Path, work: Callable[[Writer], None]) -> None:
         store.transact(work)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level", Level)
 def test_a_sound_store_passes_and_the_report_says_what_was_checked(
     tmp_path: Path, stored: StoredChain, level: Level
@@ -104,6 +105,7 @@ CHANGED = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("table", CHANGED)
 @pytest.mark.parametrize("how", ["value", "lost", "added"])
 def test_one_changed_row_of_any_table_is_found_by_level_3(

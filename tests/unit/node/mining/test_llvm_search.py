@@ -20,6 +20,7 @@ PLAIN = CompiledSearch(vector_form(4))
 PREFIXES = st.binary(min_size=PREFIX_BYTES, max_size=PREFIX_BYTES)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("find", [BEST, PLAIN], ids=lambda find: find.form.name)
 @settings(max_examples=60, deadline=None)
 @given(
@@ -34,6 +35,7 @@ def test_it_finds_what_the_plain_search_finds(find, prefix, start, count, target
     assert find(prefix, target, start, count) == search(prefix, target, start, count)
 
 
+@pytest.mark.slow
 @given(prefix=PREFIXES)
 def test_it_starts_from_the_state_that_python_computes(prefix) -> None:
     assert tuple(BEST.words(prefix)) == words_of(prefix)
@@ -83,6 +85,7 @@ def test_each_processor_gets_its_form(triple, features, name) -> None:
     assert best_form(triple, features).name == name
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", [arm_form(), vector_form(16)], ids=lambda form: form.name)
 def test_forms_for_other_processors_are_sound(form: Form) -> None:
     llvm.initialize_native_target()

@@ -18,6 +18,7 @@ from support.peer import gone, peer_of
 from support.wire import listening
 
 
+@pytest.mark.slow
 async def test_a_connection_in_the_way_of_its_peers_other_one_is_probed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -66,6 +66,7 @@ class Reading:
             counting.cancel()
 
 
+@pytest.mark.slow
 async def test_everybody_else_has_a_turn_after_every_few_statements(
     encoded: tuple[bytes, ...], monkeypatch: pytest.MonkeyPatch
 ) -> None:

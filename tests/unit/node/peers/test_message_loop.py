@@ -94,6 +94,7 @@ async def test_a_fault_in_dealing_with_a_peer_ends_that_connection_alone(
     await is_well(node, genesis)
 
 
+@pytest.mark.slow
 async def test_a_fault_of_a_machine_at_a_tick_or_in_the_work_does_not_end_the_node(
     node: LiveNode, genesis: Genesis, builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -117,6 +118,7 @@ async def test_a_fault_of_a_machine_at_a_tick_or_in_the_work_does_not_end_the_no
     assert node.height == 0
 
 
+@pytest.mark.slow
 async def test_of_blocks_that_come_together_the_last_is_announced_when_all_are_connected(
     node: LiveNode, builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -214,6 +216,7 @@ async def test_an_invalid_block_of_a_peers_own_chain_bans_it(
         assert (await gone(again)).reason == "banned"
 
 
+@pytest.mark.slow
 async def test_a_peer_of_the_operators_is_disconnected_but_never_banned(
     node: LiveNode, genesis: Genesis, tmp_path: Path
 ) -> None:

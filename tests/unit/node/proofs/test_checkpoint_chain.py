@@ -193,6 +193,7 @@ def test_votes_are_gathered_from_several_blocks() -> None:
     assert {vote.author for vote in found[1][0].votes} == {GOVERNORS[n].public for n in (4, 0, 2)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_what_is_kept_between_questions_changes_no_answer(seed: int) -> None:
     """The chain grows and is reorganised, and administrators vouch now and then."""
@@ -236,6 +237,7 @@ def test_without_what_leads_back_a_registration_is_proven_under_the_tip(
     assert prove(registered).links == ()
 
 
+@pytest.mark.slow
 def test_old_links_outlive_a_restart_and_the_way_back_to_them(tmp_path: Path) -> None:
     builder, chain = governed_chain()
     file = tmp_path / "links"

@@ -91,6 +91,7 @@ def crowded() -> tuple[Registered, Provenance]:
     return registered, story(registered)
 
 
+@pytest.mark.slow
 def test_strangers_crowd_neither_the_origin_nor_what_its_author_measured() -> None:
     registered, told = crowded()
     shown = {fact.id for fact in told.stages}

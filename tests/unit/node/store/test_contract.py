@@ -115,6 +115,7 @@ def test_scan_bounds(store: Store, bounds: dict[str, object], expected: str) -> 
     assert store.transact(scan) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reverse", [False, True])
 @pytest.mark.parametrize("rows", [0, 1, 15, 16, 17, 47, 48, 49, 3000])
 def test_scan_of_any_length_gives_every_row_once(store: Store, rows: int, *, reverse: bool) -> None:
@@ -198,6 +199,7 @@ def test_uncommitted_changes_are_invisible(store: Store) -> None:
         assert reader.get(T, b"a") == b""
 
 
+@pytest.mark.slow
 def test_one_writer_at_a_time(store: Store) -> None:
     def count_up(writer: Writer) -> None:
         value = writer.get(T, b"counter") or bytes(4)

@@ -57,6 +57,7 @@ with LmdbStore.open(Path(sys.argv[1])) as store:
         assert (done.stdout.strip(), done.stderr) == (expected, "")
 
 
+@pytest.mark.slow
 def test_a_store_that_lmdb_1_began_opens_and_is_checked(tmp_path: Path) -> None:
     lmdb.Environment(str(tmp_path), lib_version=1).close()
     for key in (b"a", b"b"):
@@ -100,6 +101,7 @@ def test_value_larger_than_the_map_makes_it_grow(tmp_path: Path) -> None:
         assert reader.get(T, b"big") == value
 
 
+@pytest.mark.slow
 def test_map_grows_over_several_sizes_and_nothing_is_lost(tmp_path: Path) -> None:
     sizes = set()
     with LmdbStore.open(tmp_path, map_bytes=MIB) as store:
@@ -129,6 +131,7 @@ def test_retry_starts_from_the_same_state(tmp_path: Path) -> None:
     assert set(runs) == {b"first"}
 
 
+@pytest.mark.slow
 def test_full_map_counts_even_where_the_change_hides_it(tmp_path: Path) -> None:
     def swallow(writer: Writer) -> None:
         try:
@@ -149,6 +152,7 @@ def test_full_map_counts_even_where_the_change_hides_it(tmp_path: Path) -> None:
             assert [key for key, _ in reader.scan(T)] == [b"replaced", b"swallowed"]
 
 
+@pytest.mark.slow
 def test_growth_waits_for_reads_of_other_threads(tmp_path: Path) -> None:
     opened, leave = Event(), Event()
 
@@ -282,6 +286,7 @@ def test_cut_last_page_is_found(tmp_path: Path) -> None:
         LmdbStore.open(tmp_path)
 
 
+@pytest.mark.slow
 def test_sound_file_has_no_damage(tmp_path: Path) -> None:
     filled(tmp_path)
     assert find_damage(tmp_path) is None

@@ -33,6 +33,7 @@ def branches(light: int, heavy: int) -> tuple[ChainBuilder, list[Block], list[Bl
     return builder, first, second
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "light, heavy, margin",
     [(6, 12, DEFAULT_LIMITS.margin_blocks), (6, 24, 4)],

@@ -84,6 +84,7 @@ def test_files_come_from_whoever_has_them():
     assert not fetch.searches
 
 
+@pytest.mark.slow
 @settings(max_examples=25)
 @given(
     st.lists(

@@ -143,6 +143,7 @@ def test_a_branch_with_no_more_work_than_the_tip_is_not_asked_for() -> None:
     assert node.sync.on_announce_block(FIRST, message, now=0.0, now_ms=FAR_FUTURE_MS) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", [1, 2, 3])
 def test_no_statement_travels_twice_in_a_mesh_from_version_3_on(version: int) -> None:
     builder = ChainBuilder(make_genesis())

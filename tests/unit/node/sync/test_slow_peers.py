@@ -27,6 +27,7 @@ def busy(builder: ChainBuilder, count: int, statements: int) -> list[Block]:
     return [builder.mine([builder.statement(SUBMITTER, note) for note in notes]) for _ in range(count)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("chunk_bytes", [1_200, 2_400, 1_000_000])
 @pytest.mark.parametrize("seed", range(3))
 def test_a_slow_peer_brings_bodies_of_any_number_of_chunks(
@@ -39,6 +40,7 @@ def test_a_slow_peer_brings_bodies_of_any_number_of_chunks(
     assert not node.ended
 
 
+@pytest.mark.slow
 def test_a_slow_peer_may_take_longer_over_a_large_body_and_others_bring_the_rest(
     builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -55,6 +57,7 @@ def test_a_slow_peer_may_take_longer_over_a_large_body_and_others_bring_the_rest
     assert node.is_done
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_a_slow_peer_brings_headers_and_waiting_statements_between_bodies(
     builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch, seed: int
@@ -97,6 +100,7 @@ def test_a_peer_that_brings_no_body_is_dropped_and_holds_nobody_up(builder: Chai
     assert list(node.ended) == [1]
 
 
+@pytest.mark.slow
 def test_a_body_that_is_left_out_gains_no_time_from_the_answers_for_others(builder: ChainBuilder) -> None:
     blocks = busy(builder, 200, 1)
 

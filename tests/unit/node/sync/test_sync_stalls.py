@@ -172,6 +172,7 @@ def test_what_a_stalled_peer_owed_is_asked_of_prompt_ones(builder: ChainBuilder)
     assert download.dropped == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_a_node_catches_up_while_blocks_are_mined_there_and_here(builder: ChainBuilder, seed: int) -> None:
     blocks = busy(builder, 60)

@@ -19,6 +19,7 @@ def builder() -> ChainBuilder:
     return ChainBuilder(make_genesis())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_catches_up_headers_first_from_several_peers(builder: ChainBuilder, seed: int) -> None:
     blocks = builder.mine_notes(60)
@@ -35,6 +36,7 @@ def test_catches_up_headers_first_from_several_peers(builder: ChainBuilder, seed
     assert not any(node.punished or node.dropped for node in net.nodes)
 
 
+@pytest.mark.slow
 def test_only_bodies_with_statements_are_asked_for(builder: ChainBuilder) -> None:
     blocks = [*builder.mine_many(20), *builder.mine_notes(2), *builder.mine_many(20), *builder.mine_notes(1)]
     net = Gossip(builder.genesis, 2, limits=SyncLimits(window_blocks=8))
@@ -48,6 +50,7 @@ def test_only_bodies_with_statements_are_asked_for(builder: ChainBuilder) -> Non
     assert late.sync.counts.blocks == len(blocks)
 
 
+@pytest.mark.slow
 def test_a_long_chain_takes_several_header_messages(
     builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -64,6 +64,7 @@ def packed(message: Any) -> bytes:
     return bytes([spec.number]) + bytes(msgpack.packb(items))
 
 
+@pytest.mark.slow
 @ALL
 @settings(max_examples=30)  # of each of the types
 @given(data=st.data())
@@ -173,6 +174,7 @@ def test_a_field_too_many_or_too_few_is_refused(spec: MessageSpec) -> None:
             decode(bytes([spec.number]) + bytes(msgpack.packb(wrong)))
 
 
+@pytest.mark.slow
 @ALL
 @given(data=st.data())
 def test_truncated_and_changed_frames_only_raise_typed_errors(spec: MessageSpec, data: st.DataObject) -> None:

@@ -254,6 +254,7 @@ def test_the_first_event_shows_an_unproven_hello() -> None:
     assert event.hello.user_agent == "/test:1/"
 
 
+@pytest.mark.slow
 @given(frames=st.lists(st.binary(max_size=200), min_size=1, max_size=3), starts=st.booleans())
 def test_garbage_only_raises_typed_errors(frames: list[bytes], starts: bool) -> None:
     outcome = feed(initiator() if starts else responder(), frames)

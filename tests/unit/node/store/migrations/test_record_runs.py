@@ -101,6 +101,7 @@ def check_migrated(old: Rows, new: Rows) -> None:
     assert new[Table.RUNS] == dict(directory_of(leaves))
 
 
+@pytest.mark.slow
 def test_a_store_of_schema_1_opens_with_every_claim(
     tmp_path: Path, old_rows: Rows, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -179,6 +180,7 @@ def test_runs_that_were_begun_for_another_tip_are_made_anew(old_rows: Rows) -> N
     assert number > 60
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", ["lost", "high", "short"])
 def test_old_rows_that_contradict_each_other_are_told_and_reindex_mends_them(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, damage: str
@@ -205,6 +207,7 @@ def test_old_rows_that_contradict_each_other_are_told_and_reindex_mends_them(
     assert verify_store(folder, Level.STATE).height == 8
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keep", [None, 3])
 def test_a_migrated_store_is_the_store_that_a_new_node_writes(tmp_path: Path, keep: int | None) -> None:
     folder = tmp_path / "store"
@@ -225,6 +228,7 @@ def test_a_migrated_store_is_the_store_that_a_new_node_writes(tmp_path: Path, ke
     assert verify_store(folder, Level.INDEXES).height == 9
 
 
+@pytest.mark.slow
 def test_rows_that_a_finished_migration_left_are_named_and_then_removed(tmp_path: Path) -> None:
     folder = tmp_path / "store"
     fill_store(folder)
@@ -244,6 +248,7 @@ def test_a_store_that_was_never_begun_is_migrated_too(tmp_path: Path) -> None:
         verify_store(tmp_path, Level.OPEN)
 
 
+@pytest.mark.slow
 def test_a_map_too_small_for_the_migration_grows(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     folder = unpack_stored(tmp_path / "store")
     monkeypatch.setattr(lmdb_store, "OPEN_ROOM_BYTES", 64 << 10)
