@@ -191,7 +191,7 @@ def test_a_numbering_beyond_its_limit_is_refused(folder, root, capsys):
     with (out / "facechain-watermarks.json").open("wb") as file:
         file.truncate(2**28 + 1)
     assert run(["mark", str(folder), "--out", str(out), "--watermark"]) == 3
-    assert f"at most {2**28} bytes" in capsys.readouterr().err
+    assert f"larger than the limit of {2**28:,} bytes" in capsys.readouterr().err
 
 
 def test_options_reach_the_marker_and_what_is_not_kept_is_reported(

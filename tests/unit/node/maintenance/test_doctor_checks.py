@@ -70,11 +70,11 @@ def test_ports_in_use_and_peers_that_do_not_answer_are_found(config: NodeConfig)
         there = Endpoint(host="127.0.0.1", port=taken.getsockname()[1])
         assert "Address already in use" in bad(replace(config, api=there))["port for the API"][1]
         assert "peer" not in bad(replace(config, peers=(there,)))
-    # The socket was the test's own, and nobody listens there any more.
-    assert bad(replace(config, peers=(there,)))["peer"][:2] == (
-        CheckSeverity.WARNING,
-        f"{there}: Connection refused",
-    )
+    with socket.socket() as silent:
+        silent.bind(("127.0.0.1", 0))  # held without listening, so that no other test gets the port
+        there = Endpoint(host="127.0.0.1", port=silent.getsockname()[1])
+        finding = bad(replace(config, peers=(there,)))["peer"]
+    assert finding[:2] == (CheckSeverity.WARNING, f"{there}: Connection refused")
 
 
 @pytest.mark.slow

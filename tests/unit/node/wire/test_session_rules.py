@@ -64,6 +64,7 @@ def test_a_wait_ends_however_sums_of_times_are_rounded() -> None:
         assert bucket.take(now)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("spec", SESSION_MESSAGES, ids=lambda spec: spec.name)
 def test_every_row_accepts_its_rate_and_refuses_one_more(spec: MessageSpec) -> None:
     session = Session(0.0)
