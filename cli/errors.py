@@ -1,6 +1,7 @@
 """Turns any exception that ends a command into one line on stderr and an exit code.
 
-facechain's own errors declare their `exit_code`. Those of the operating system are listed in `EXIT_CODES_BY_CLASS`.
+facechain's own exceptions have an attribute `exit_code`. For Python's built-in exceptions, the code is looked
+up in `EXIT_CODES_BY_CLASS`.
 """
 
 import errno

@@ -232,7 +232,10 @@ class LazyGroup(click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """Replace an alternative spelling with the command's name, so that both read the same environment variables."""
+        """Look up a subcommand, after replacing an alternative spelling such as `anonymise` by its main name.
+
+        click derives environment variables from the name, so every spelling then reads the same variables.
+        """
         return super().resolve_command(ctx, [SPELLINGS.get(args[0], args[0]), *args[1:]])
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:

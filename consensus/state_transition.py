@@ -74,10 +74,10 @@ class Transition(RoleChanges):
         sealer: bytes | None = None,
         records: RunSource | None = None,
     ) -> None:
-        """Start block ``height`` on top of the parent's state, which ``reader`` provides.
+        """Prepare to apply the statements of the block at ``height``. ``reader`` reads its parent's state.
 
-        ``sealer`` is the producer key that will sign the block, or None if it is not known yet, as in the
-        mempool. ``records`` provides the image records of earlier blocks; it is needed only to compute the
+        ``sealer`` is the key that will sign the block, or None if it is not known yet, as in the mempool.
+        ``records`` provides the pixel hashes that earlier blocks registered; it is needed only to compute the
         state root.
         """
         super().__init__(reader, params, height=height, sealer=sealer)
@@ -416,5 +416,5 @@ def genesis_block(genesis: Genesis) -> tuple[Block, Delta]:
 
 
 def first_bits(params: Params) -> int:
-    """Return the compact proof-of-work target of blocks 0 and 1."""
+    """Return the proof-of-work target of blocks 0 and 1, in the compact form of Bitcoin's `nBits`."""
     return fixed_bits(params.fixed_digits) if params.retarget is Retarget.FIXED else params.pow_limit_bits

@@ -1,4 +1,6 @@
-"""Stage records describe the steps of the pipeline. Once signed and submitted, they are an image's provenance.
+"""Defines the records of the steps ("stages") in making images, such as training, generating and filtering.
+
+Once signed and submitted to the chain, these records are an image's provenance.
 
 Each step writes `stage.json` next to its output, with the records of all earlier steps followed by its own,
 so that any output can be submitted by itself. docs/batch-folder.md describes the format.
@@ -68,7 +70,7 @@ class StageRecord:
             _check(fits, "length of a detail", key)
 
     def to_json(self) -> dict[str, object]:
-        """Return the record as docs/batch-folder.md describes it."""
+        """Return this provenance record as a JSON object for `stage.json` (see docs/batch-folder.md)."""
         return {
             "label": self.label,
             "stage_type": self.stage_type.label,
@@ -128,7 +130,10 @@ def extend(stages: Sequence[StageRecord], *added: StageRecord) -> tuple[StageRec
 
 
 def find_label(stages: Iterable[StageRecord], kind: StageType) -> str | None:
-    """Return the label of the last record of a type, if there is one."""
+    """Return the label of the last provenance record of type `kind`, or None if `stages` has no such record.
+
+    A label is the name by which later records refer to a record.
+    """
     labels = [record.label for record in stages if record.stage_type is kind]
     return labels[-1] if labels else None
 

@@ -1,4 +1,7 @@
-"""The errors of reading and marking image files, and the base class that they share with the errors of `gan`."""
+"""Defines the errors raised while reading image files or marking them as AI-generated.
+
+Their base class, `ExplainedError`, is also used by the package that trains generators (`gan`).
+"""
 
 from __future__ import annotations
 
@@ -39,7 +42,7 @@ class ConfigError(ExplainedError):
 
 
 class MissingPackageError(ConfigError):
-    """An optional package is not installed; the hint says which extra installs it."""
+    """An optional Python package is not installed. The error's `hint` says how to install it."""
 
     exit_code = REFUSED
 
@@ -50,12 +53,12 @@ class FileRejected(ExplainedError):
     def __init__(
         self, what: str, *, expected: str | None = None, got: str | None = None, advice: str | None = None
     ) -> None:
-        """Create the error. `what` names the folder, archive or file; `advice` becomes the hint."""
+        """Create the error. `what` names the folder, archive or file, and `advice` tells the user what to do."""
         super().__init__(what, expected=expected or "", got=got or "", hint=advice or "")
 
 
 class MarkError(ExplainedError):
-    """An image cannot be marked, or its marks cannot be read."""
+    """A mark of an image's origin, such as a C2PA manifest or a watermark, cannot be added or read."""
 
 
 class SigningError(MarkError):

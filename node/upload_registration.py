@@ -1,11 +1,11 @@
-"""Marks and registers images that are uploaded to a node's API, by calling the client library.
+"""Registers images that are uploaded to a node's API, and can first mark them as AI-generated.
 
-The client talks to this same node, so an image is treated as if a program had submitted it. This module
-limits uploaded archives, decides how long the signing key attached to an API token stays in memory, and
-converts the client's errors to HTTP responses.
+The work is done by the client library. It talks to this same node, so an image is treated as if a program had
+submitted it. This module limits uploaded archives, decides how long the signing key attached to an API token
+stays in memory, and converts the client's errors to HTTP responses.
 
 It is the only part of the node that imports the client library. The API does not import this module either:
-the code that starts a node hands it `register` and a `MarkingClients`.
+the code that starts a node passes the API the function `register` and a `MarkingClients`.
 """
 
 from __future__ import annotations
@@ -58,15 +58,20 @@ _ADVICE_OVER_HTTP: Final = (
     ("mark it without a watermark", "add watermark=false"),
     ("mark it without another one", "add watermark=false"),
 )
-"""Pairs of (old, new) text that adapt error advice for HTTP callers, who use query parameters and not options."""
+"""Pairs of (old, new) text with which the advice in error messages is reworded for HTTP callers.
+
+For example, the option `--source-type` becomes the query parameter `source_type`.
+"""
 _STOPPING: Final = "this node is stopping; try again"
 
 
 async def register(content: bytes, *, key: LedgerKey, api: str, token: str) -> dict[str, Any]:
-    """Register an image, or those of a zip archive, at the node at `api`; return the receipt as JSON.
+    """Register an uploaded image, or all images in an uploaded zip archive, and return the receipt as JSON.
+
+    `key` signs the registration. `api` is the URL of the node's API, and `token` gives access to it.
 
     Raises:
-        ApiProblem: the upload is invalid or refused, or should be retried later.
+        ApiProblem: the upload is invalid, the node refuses it, or the caller should retry later.
     """
     with temporary_folder() as folder:
         file = folder / f"images{ARCHIVE_SUFFIX}"
@@ -85,7 +90,10 @@ async def register(content: bytes, *, key: LedgerKey, api: str, token: str) -> d
 
 @dataclass(slots=True, kw_only=True)
 class _OpenClient:
-    """An open client that marks and registers images with one key, and the counters that tell when it is idle."""
+    """The client that marks uploads as AI-generated and registers them under one key, with counters of its use.
+
+    The counters show when the client is idle and can be closed.
+    """
 
     client: AsyncMarkingClient
     requests: int = 0
@@ -131,7 +139,10 @@ class MarkingClients:
             )
 
     async def mark(self, content: bytes, choices: MarkChoices, sender: Sender) -> MarkedUpload:
-        """Mark an image with the sender's key, and return the file once its registration is queued on disk."""
+        """Mark an uploaded image as AI-generated, and queue its registration under the sender's key.
+
+        Return the marked file once the registration is safely queued on disk.
+        """
         async with self._client_of(sender) as client:
             return await client.mark(
                 content,
@@ -143,7 +154,7 @@ class MarkingClients:
             )
 
     async def receipt(self, file_hash: bytes, sender: Sender, *, wait: int) -> dict[str, Any]:
-        """Return as JSON how far a marked file's registration has got.
+        """Return as JSON the registration status of a file that the method `mark` returned.
 
         First wait until the registration has `wait` confirmations, but for at most `RECEIPT_WAIT_SECONDS`.
         """
@@ -155,7 +166,10 @@ class MarkingClients:
             return found.to_json()
 
     async def close(self) -> None:
-        """Close all clients and drop their keys from memory. Each first tries to submit its queued registrations."""
+        """Close the client of every signing key, and drop the keys from memory.
+
+        Each client first tries to submit its queued registrations.
+        """
         async with self._opening:
             self._closing.set()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -224,7 +238,7 @@ class MarkingClients:
 
 
 def _why_unavailable(error: Exception) -> str:
-    """Explain why the node cannot mark images, in words that are safe to send to the HTTP caller."""
+    """Explain why the node cannot mark images as AI-generated, in words that are safe to send to the HTTP caller."""
     if isinstance(error, ModuleNotFoundError):
         return "this node cannot mark images; its operator must install facechain-node[c2pa]"
     if isinstance(error, FileNotFoundError):

@@ -171,7 +171,7 @@ def _release(
 
 
 def _print(report: AnonymizationReport, *, as_json: bool) -> None:
-    """Print what was written, and end with the error of the first file that failed."""
+    """Print which files were written. If any photograph failed, then raise the error of the first one."""
     from ...media.anonymization.contact_sheet import LIMITS
 
     content = {

@@ -14,7 +14,10 @@ if TYPE_CHECKING:
 
 
 def trusted_network(text: str | None, data_dir: DataDir) -> bytes | None:
-    """Return the id of the network that `text` names, else of the data directory's genesis file, else None."""
+    """Return the id of the network that the user trusts. `text` is that id in hex, or a genesis file's path.
+
+    If `text` is None, the data directory's genesis file is used. Return None if that is missing too.
+    """
     named = None if text is None else hash_unless_file(text) or Path(text)
     return trust_store.trusted_network(named, data_dir)
 

@@ -30,7 +30,10 @@ class ReadResult:
 
 
 def read_many(path: Path, answer: Callable[[bytes], ReadResult], *, as_json: bool) -> int:
-    """Print the result for each image in a folder or archive, and return the most severe exit code."""
+    """Run `facechain read` on each image in a folder or archive, and return the most severe exit code.
+
+    `answer` computes the result for one image file's bytes. This function prints the results.
+    """
     from ...media.files.image_finder import each_image
     from ..reports.audit_rows import ResultRow, summary
 

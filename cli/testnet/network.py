@@ -52,8 +52,8 @@ Until = Callable[[tuple[NodeSnapshot, ...]], bool | Awaitable[bool]]
 class TrialNetwork:
     """Starts, stops and queries the node processes of a local test network.
 
-    Create a new network with the method `found`, or load an existing one with `open`. Neither starts any
-    node.
+    `TrialNetwork.found()` creates a new network, and `TrialNetwork.open()` loads an existing one. Neither
+    starts any node.
     """
 
     def __init__(self, record: NetworkRecord) -> None:
@@ -66,10 +66,10 @@ class TrialNetwork:
     def found(
         cls, root: Path, *, count: int, mines: bool, namespaces: bool = False, **shape: Any
     ) -> TrialNetwork:
-        """Create a network in a new or empty folder. `shape` is passed on to `create_testnet`.
+        """Create the files of a new test network with `count` nodes in `root`, a new or empty folder.
 
-        With `namespaces`, each node gets its own network namespace. Raises RefusedError if that is not
-        possible.
+        Further keyword arguments go to `create_testnet`. With `namespaces`, each node gets its own Linux
+        network namespace; RefusedError is raised if this machine does not allow that.
         """
         if not namespaces:
             return cls(create_testnet(root.absolute(), count=count, mines=mines, **shape))
@@ -197,7 +197,10 @@ class TrialNetwork:
             self.record.save()
 
     def reload(self) -> None:
-        """Read testnet.json again under the lock. Raises NotFoundError if the network was taken down or replaced."""
+        """Read the network's description, testnet.json, again, because another command may have changed it.
+
+        Raises NotFoundError if the network was deleted or replaced by another one.
+        """
         with self._lock.held():
             record = NetworkRecord.load(self.record.root)
         if record.network_id != self.record.network_id:
@@ -273,7 +276,7 @@ class TrialNetwork:
             await asyncio.sleep(min(POLL_SECONDS_MAX, max(POLL_SECONDS, waited / 10)))
 
     def wait_connected(self) -> tuple[NodeSnapshot, ...]:
-        """Wait until every node has a peer and all nodes agree on a recent block (see `Agreement`)."""
+        """Wait until every node has a peer, and has the block that was the best tip at the first poll."""
         agreement, is_single_node = Agreement(), len(self.nodes) == 1
 
         async def are_connected(views: Sequence[NodeSnapshot]) -> bool:
@@ -284,7 +287,7 @@ class TrialNetwork:
         )
 
     def wait_agreed(self, *, seconds: float) -> tuple[NodeSnapshot, ...]:
-        """Wait until all running nodes agree on a recent block (see `Agreement`)."""
+        """Wait until every running node has the block that was the best tip at the first poll."""
         agreement = Agreement()
 
         async def agree(views: Sequence[NodeSnapshot]) -> bool:
@@ -309,7 +312,11 @@ class TrialNetwork:
         self._signal(name, signal.SIGSTOP)
 
     def thaw(self, name: str) -> None:
-        """Resume a suspended node with SIGCONT, and apply any partition that changed in the meantime."""
+        """Resume a suspended node with SIGCONT.
+
+        The network may have been split or rejoined meanwhile, so the node is also told which peers are cut
+        off.
+        """
         self._signal(name, signal.SIGCONT)
         if self.runs(name):
             self._site.divide(self.record, [name])
@@ -361,9 +368,11 @@ class TrialNetwork:
         self._change(name, process=None)
 
     def take_down(self) -> tuple[tuple[str, ...], bool] | None:
-        """Stop all nodes and delete their files. Return the killed nodes' names and whether the folder is gone.
+        """Stop all nodes and delete their files.
 
-        Return None if another process has already done this. Concurrent calls wait for each other.
+        Return the names of the nodes that needed SIGKILL, and whether the network's folder was deleted.
+        Return None if another process has already taken the network down. Concurrent calls wait for each
+        other.
         """
         try:
             with self._lock.held():
@@ -402,7 +411,7 @@ def _describe_node(view: NodeSnapshot) -> str:
 
 
 def _run_file(path: Path) -> dict[str, Any]:
-    """Parse a node's node.json. Return {} if it is missing or invalid."""
+    """Parse node.json, in which a running node announces its addresses. Return {} if it is missing or invalid."""
     try:
         content = json.loads(path.read_bytes())
     except (FileNotFoundError, ValueError, RecursionError):

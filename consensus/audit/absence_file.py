@@ -41,14 +41,17 @@ class AbsenceFile:
     anchor: SealedHeader
     """Header of the block up to which the pixel hash is not registered."""
     sub_roots: tuple[bytes, ...]
-    """The six Merkle roots (of roles, block hashes and so on) that are hashed into the `anchor` block's state root."""
+    """The six Merkle roots (of roles, block hashes and so on) that are hashed into a block's state root.
+
+    They belong to the block up to which this file proves that the image is not registered.
+    """
     genesis_path: tuple[bytes, ...]
     """Merkle proof that the block `anchor` descends from block 0.
 
     `anchor` is the block as of which the file proves that the image is not registered.
     """
     anchor_role: EntryProof
-    """Proof that the key that signed the header `anchor` was allowed to mine blocks (had the producer role)."""
+    """Proof that the key that signed the newest block in this file (`anchor`) was allowed to mine blocks."""
     pixel_hash: bytes
     proof: AbsenceProof
     links: tuple[CheckpointLink, ...] = ()

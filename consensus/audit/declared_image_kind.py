@@ -12,14 +12,22 @@ from typing import Final
 REPLACED_FACES: Final = "photograph with replaced faces"
 REPLACED_FACES_DETAIL: Final = ("content", REPLACED_FACES)
 STAND_INS: Final = "stand_ins"
-"""The key, in a stage or a manifest, for the digests of the sets of generated portraits that supplied new faces."""
+"""Name of the field that says which "stand-ins" were used to anonymise photographs.
+
+Stand-ins are generated portraits whose faces replace the real ones. The field lists the hash of each set of
+portraits. It appears in provenance records and in manifests.
+"""
 STAND_INS_SOURCE: Final = "stand_ins_source"
-"""The key of the stage detail that says where those portraits came from."""
+"""Name of the provenance field that says where the portraits came from whose faces replaced real ones."""
 DECLARED_SYNTHETIC: Final = "declared synthetic by the author"
 
 
 def stand_in_details(digests: Iterable[str | None]) -> dict[str, str]:
-    """Return the stage details for images with these sets of stand-ins. They are empty if no image has one."""
+    """Return the provenance fields that name the sets of generated portraits used to replace real faces.
+
+    `digests` has, for each image, the hash of its set, or None if it used none. The result is empty if no
+    image used one.
+    """
     used = ", ".join(sorted(set(filter(None, digests))))
     return {STAND_INS: used, STAND_INS_SOURCE: DECLARED_SYNTHETIC} if used else {}
 

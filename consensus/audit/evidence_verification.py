@@ -2,8 +2,8 @@
 
 The code and the JSON output call each check a *layer*. Nothing in the evidence is trusted: every part is
 recomputed or checked against a hash or a signature. The evidence contains only a few headers, so passing all
-checks does not show that this is the real chain. :mod:`.judgement` decides that, with the auditor's trust
-anchors.
+checks does not show that this is the real chain. :mod:`.judgement` decides that from what the auditor already
+trusts, such as its own block headers.
 
 Source: ``docs/trust.md``, section "The checks".
 """
@@ -126,11 +126,11 @@ def verify_evidence(
     headers: LightClient | None = None,
     seen: SeenLink | None = None,
 ) -> Verdict:
-    """Run all checks on the evidence in order, stopping at the first failure.
+    """Run all checks on the evidence that an image is registered, stopping at the first failure.
 
     ``network_id`` is the network that the caller trusts. Without it, the network named in the evidence is
-    used, and the chain check says so. If ``headers`` is given, the evidence's newest block must be on that
-    light client's best chain. Bad evidence gives a failed check, not an exception.
+    used, and the result says so. ``headers`` is the caller's own chain of block headers; if it is given, the
+    evidence's newest block must be on it. Bad evidence gives a failed check, not an exception.
     """
     return walk_layers(_EvidenceChecks(evidence, network_id, subject or Subject(), headers, seen), _LAYERS)
 
@@ -272,8 +272,8 @@ class _EvidenceChecks:
         """Check the block headers in the proof.
 
         All must be newer than the genesis. The block that registered the image and the proof's newest block
-        must be signed by authorised producers. The older headers in the proof must lead up to the registering
-        block.
+        must be signed by keys that may mine. The proof also has the headers just before the registering
+        block; they must form an unbroken chain to it.
         """
         height, network_id = self.block.height, self.genesis.network_id
         for header in self._headers():

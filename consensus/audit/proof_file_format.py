@@ -33,13 +33,14 @@ MAGIC: Final = b"FCPROOF\x00"
 VERSION: Final = 3
 """Newest version of the proof file format (big-endian u16).
 
-It adds proofs of how many keys withdrew or attested the image.
+It adds proofs of how many keys withdrew the image, and how many claim to have reproduced it.
 """
 
 VERSION_WITHOUT_COUNTS: Final = 2
 """Format version of proof files for chains that still run protocol version 1.
 
-Such chains do not count how many keys withdrew or attested an image, so these files have no such counts.
+Such chains do not count the keys that withdrew an image or claim to have reproduced it, so these files have
+no such counts.
 """
 
 VERSION_WITHOUT_LINKS: Final = 1
@@ -59,7 +60,10 @@ The statement that registers the image's batch does not count.
 
 MAX_BLOCKS: Final = MAX_STATEMENTS + 1
 MAX_STATEMENT_PAYLOAD_BYTES: Final = 131_072
-"""Size limit of a statement's payload in a proof file. The largest provenance stage takes about 73,000 bytes."""
+"""Size limit of a statement's payload in a proof file.
+
+The largest payload that describes a step in making images, such as training, has about 73,000 bytes.
+"""
 
 MAX_AUTHOR_ROLES: Final = 4
 MAX_LATER: Final = 16
@@ -156,10 +160,10 @@ class StatementProof:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RecordProof:
-    """One image record, with the Merkle proof that it belongs to its batch."""
+    """One image's entry in a registered batch, with the Merkle proof that the batch contains it."""
 
     record: bytes
-    """The encoded image record (70 bytes)."""
+    """The image's entry in its batch (70 bytes): pixel hash, file hash, generator index and cluster."""
     index: int
     path: tuple[bytes, ...]
 
@@ -239,7 +243,7 @@ class Evidence:
     """The encoded genesis, which defines the network. It includes the founding administrators' signatures."""
     anchor: SealedHeader
     sub_roots: tuple[bytes, ...]
-    """The six Merkle roots (of roles, block hashes and so on) that make up the state root of block `anchor`."""
+    """The six Merkle roots (of roles, block hashes and so on) that make up the newest block's state root."""
     genesis_path: tuple[bytes, ...]
     """Merkle proof that block 0 is an ancestor of the evidence's newest block (`anchor`)."""
     anchor_role: EntryProof

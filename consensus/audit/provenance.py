@@ -81,7 +81,7 @@ class Provenance:
     disputed_since: int | None
     """Block height from which the administrators consider the author's key compromised.
 
-    None if the key is not compromised, or only from a block after this image's registration.
+    None if the key is not compromised, or if the compromise began after this image was registered.
     """
     attestations: tuple[bytes, ...]
     """Distinct keys, other than the author's, that attest that they generated the same pixels again."""
@@ -99,7 +99,10 @@ class Provenance:
     block_time_ms: int = 0
     """Timestamp of the registration's block, which messages show as the date of registration."""
     erasure_requests: tuple[bytes, ...] = ()
-    """Keys that asked nodes to erase this image's file. `erased_by` decides whether a request counts."""
+    """Keys that asked nodes to erase this image's file.
+
+    Not every request is valid. The function `erased_by` picks the one that counts.
+    """
 
     def stage(self, reference: bytes) -> StageFact | None:
         """Return the provenance stage with the statement id `reference`, or None if the image has no such stage."""
@@ -124,8 +127,10 @@ class Provenance:
     def publication(self) -> Publication:
         """How much of the image's batch its author chose to make public.
 
-        The choices are the files and all hashes (published), the hashes including perceptual ones
-        (unpublished), or the exact hashes alone (private).
+        - published: the image files and all their hashes are public.
+        - unpublished: the files are withheld, but perceptual hashes are public, so edited copies can be
+          found.
+        - private: only exact hashes are public, so only identical images can be found.
         """
         details = () if self.model is None else self.model.stage.details
         return Publication.of(public=self.header.public, model_details=details)

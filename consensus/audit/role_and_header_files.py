@@ -144,7 +144,10 @@ def encode_frames(items: Iterable[ProvenHeader]) -> bytes:
 
 
 def decode_frames(data: bytes) -> Iterator[ProvenHeader]:
-    """Yield the headers that :func:`encode_frames` encoded. Raises DecodeError if the data is malformed."""
+    """Yield the block headers, each with its role proof, from a sequence of length-prefixed items.
+
+    Raises DecodeError if the data is malformed.
+    """
     position = 0
     while position < len(data):
         item, position = _frame(data, position, MAX_PROVEN_HEADER_BYTES)

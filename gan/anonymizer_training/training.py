@@ -1,6 +1,10 @@
-"""Runs the three stages of the anonymizer's training, with checkpoints and sample sheets.
+"""Trains the face anonymizer's three networks in turn, saving checkpoints and sheets of sample faces.
 
-The random numbers of a step depend only on the seed and the step's number, so a resumed run ends like an unbroken one.
+The *probe* estimates a real face's attributes, such as pose and age. The *painter* draws a small new face
+with those attributes, and the *enlarger* adds detail.
+
+The random numbers of a step depend only on the seed and the step's number, so a resumed run gives the same
+result as an uninterrupted one.
 """
 
 from __future__ import annotations
@@ -43,7 +47,10 @@ from .training_steps import EnlargerTrainer, PainterTrainer, ProbeTrainer
 
 CHECKPOINT_STEPS: Final = 500
 ENLARGER_SHARPNESS_MIN: Final = 0.0
-"""The enlarger learns from the sharper half of the faces."""
+"""The network that upscales new faces learns from real faces that are sharper than this.
+
+Sharpness is a face's rank in the data set, scaled from -1 to 1, so 0 selects the sharper half.
+"""
 
 Progress = Callable[[int, Mapping[str, float]], None]
 """Called at each checkpoint with the number of steps done and the mean losses since the previous checkpoint."""
@@ -51,7 +58,7 @@ Progress = Callable[[int, Mapping[str, float]], None]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """The options and data that decide the result of a run."""
+    """The step counts, seed and data set hash that determine the result of training the face anonymizer."""
 
     probe_steps: int
     painter_steps: int
@@ -61,10 +68,12 @@ class Plan:
 
 
 class Training:
-    """The networks of a run and the number of steps done. `state` is a checkpoint to continue from.
+    """One training run of the face anonymizer: its networks, and the number of steps done so far.
+
+    `state` is the path of a checkpoint to continue from, or None to start afresh.
 
     Raises:
-        ConfigError: the checkpoint belongs to another plan.
+        ConfigError: the checkpoint was made with other step counts, seed or data than `plan` has.
     """
 
     def __init__(self, plan: Plan, folder: Path, state: Path | None = None) -> None:
@@ -82,7 +91,9 @@ class Training:
             self._restore(load_state(state))
 
     def train_probe(self, examples: Examples, progress: Progress) -> Examples:
-        """Take the remaining steps of the first stage. Return the examples with the probe's estimates filled in.
+        """Finish training the probe, the network that estimates a face's attributes, such as pose and age.
+
+        Return `examples` with their labels completed by the probe's estimates.
 
         Raises:
             TrainingDivergedError: a loss is no longer finite.
@@ -93,7 +104,9 @@ class Training:
         return replace(examples, values=complete(self.probe, examples.crops, examples.values))
 
     def train_painter(self, examples: Examples, progress: Progress) -> None:
-        """Take the remaining steps of the painter and the enlarger, on the examples that `train_probe` returned.
+        """Finish training the network that draws small faces (painter), then the one that upscales them.
+
+        `examples` must be the labelled faces that `train_probe` returned.
 
         Raises:
             TrainingDivergedError: a loss is no longer finite.
@@ -118,7 +131,10 @@ class Training:
         start: int,
         steps: int,
     ) -> Iterator[dict[str, float]]:
-        """Take the remaining steps of a stage, and yield the mean losses after each checkpoint."""
+        """Train one network until the whole run has done `start + steps` steps.
+
+        Checkpoints are saved at intervals. After each, yield the mean losses since the previous one.
+        """
         while self.done < start + steps:
             started, history = time.process_time(), []
             for _ in range(min(CHECKPOINT_STEPS, start + steps - self.done)):
@@ -153,16 +169,20 @@ class Training:
 
 @torch.no_grad()
 def estimate(probe: Probe, crops: Crops) -> Floats:
-    """Return the probe's steering values (N, 10) for padded crops, not rounded."""
+    """Estimate ten attributes, such as pose and smile, of N padded face crops with the network `probe`.
+
+    The result has the shape (N, 10). Yes-or-no attributes are left as probabilities.
+    """
     parts = (to_planes(crops[start : start + 64, *FACE]) for start in range(0, len(crops), 64))
     return read_estimates(np.concatenate([probe(as_tensor(part)).numpy() for part in parts]))
 
 
 def complete(probe: Probe, crops: Crops, values: Floats) -> Floats:
-    """Return the values that the painter learns from.
+    """Return the face attributes on which the face-drawing network is trained.
 
-    Pose, sex and age are the mean of the label and the probe's estimate, which grades them and evens out noise. Smile and
-    glasses are the probe's estimate alone.
+    They combine the data set's labels, `values`, with the estimates of the network `probe`. Pose, sex and age
+    are the mean of both, which makes coarse labels gradual and evens out noise. Smile and glasses come from
+    the network alone, and skin tone from `values` alone.
     """
     result: Floats = np.mean([estimate(probe, crops), mirrored(estimate(probe, crops[:, :, ::-1]))], axis=0)
     columns = np.r_[POSE, MALE, AGE]

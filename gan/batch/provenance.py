@@ -1,4 +1,4 @@
-"""Build the provenance of a batch: one stage record for each step, such as generating, filtering or clustering."""
+"""Build the provenance of a batch of images: a record of each step, such as generating or filtering them."""
 
 from __future__ import annotations
 

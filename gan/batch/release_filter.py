@@ -1,9 +1,12 @@
 """The release filter rejects generated images that are too close to a real face of the training set.
 
-This module has the interface, the calibration and the pixel-based filter, which is built in memory from the
-training faces and never written to disk. It recognises copies and near copies of a photograph. It is a safety
-net, not a proof: at 32x32 it seldom recognises *another* photograph of the same person (its stage record has
-the measured rate, and `face_recognition_filter` does better). Only aggregates are published, never the decision for a
+This module defines the interface of such filters, and sets their threshold from faces that were not trained
+on. It also has a filter that compares pixels, which is built in memory from the training faces and never
+written to disk.
+
+That filter recognises copies and near copies of a photograph. It is a safety net, not a proof: at 32x32 it
+seldom recognises *another* photograph of the same person. The batch's provenance states the measured rate,
+and the module `face_recognition_filter` does better. Only aggregates are published, never the decision for a
 single image.
 """
 
@@ -33,7 +36,10 @@ Floats = NDArray[np.float32]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FilterDecision:
-    """A release filter's decision on N images: `accepted` (N,) is true for those that may be released."""
+    """Which of N generated images differ enough from every training face to be released.
+
+    `accepted` (N,) is true for those images.
+    """
 
     accepted: NDArray[np.bool_]
 
@@ -56,10 +62,10 @@ class ReleaseFilter(Protocol):
 
 
 class ImageEmbedder(Protocol):
-    """Maps images to the feature space in which a `ReferenceFilter` compares them."""
+    """Maps images to feature vectors, by which generated faces are compared with training faces."""
 
     def embed(self, images: Pixels) -> Floats:
-        """Map uint8 images (N, H, W, 3) to unit vectors (N, C)."""
+        """Map N uint8 images (N, H, W, 3) to N feature vectors of length 1, one per row."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,7 +81,10 @@ class PixelEmbedder:
 
     @classmethod
     def fit(cls, faces: FaceSet) -> Self:
-        """Fit the projection to real faces. People with two or more images provide the within-person variation."""
+        """Learn from real faces how to map pixels to feature vectors.
+
+        People with two or more images show how photographs of the same person vary.
+        """
         flat = _flatten(faces.images).astype(np.float64)
         mean = flat.mean(axis=0)
         centred = flat - mean
@@ -86,7 +95,7 @@ class PixelEmbedder:
         return cls(mean=mean.astype(np.float32), matrix=(basis @ whitening).astype(np.float32))
 
     def embed(self, images: Pixels) -> Floats:
-        """Map uint8 images (N, H, W, 3) to unit vectors (N, C)."""
+        """Map N uint8 images (N, H, W, 3) to N feature vectors of length 1, one per row."""
         points = (_flatten(images) - self.mean) @ self.matrix
         lengths = np.linalg.norm(points, axis=1, keepdims=True)
         unit: Floats = (points / np.maximum(lengths, 1e-12)).astype(np.float32)
@@ -95,7 +104,10 @@ class PixelEmbedder:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FilterCalibration:
-    """A release filter's threshold, and its error rates as measured on held-out people."""
+    """The similarity at which a generated face is rejected as too like a training face, and its error rates.
+
+    The rates are measured on people who were left out of training.
+    """
 
     threshold: float
     """Cosine similarity from which two faces count as a match."""
@@ -106,21 +118,22 @@ class FilterCalibration:
     """Share of pairs of photographs of the same person whose similarity reaches the threshold."""
     genuine_pairs: int
     unrelated_rejected: float
-    """Share of real faces of people outside the training set that the release filter would reject."""
+    """Share of real faces of people outside the training set that are wrongly matched with a training face."""
 
 
 class ReferenceFilter:
-    """A release filter that rejects an image whose cosine similarity to any training face reaches a threshold.
+    """Rejects a generated image if its cosine similarity to any training face reaches a threshold.
 
     Mirrored training faces count too.
 
     Args:
-        training: faces the generator saw.
-        held_out: faces of other people, for calibration.
-        false_match_rate: target share of different-person pairs that match; at most `MAX_FALSE_MATCH_RATE`.
+        training: the faces on which the generator was trained.
+        held_out: faces of other people, from which the threshold is chosen.
+        false_match_rate: the share of pairs of different people that may reach the threshold; at most
+            `MAX_FALSE_MATCH_RATE`.
 
     Raises:
-        FilterError: too few people to calibrate with, or a target out of range.
+        FilterError: there are too few people to choose a threshold, or `false_match_rate` is out of range.
     """
 
     def __init__(

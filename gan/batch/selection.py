@@ -17,7 +17,7 @@ from ..errors import FilterError
 from .engine import Engine
 
 MAX_CANDIDATES_PER_IMAGE = 10
-"""Production fails if it has to render more than this many images for each one that it keeps."""
+"""Selecting a batch fails if more than this many images must be generated for each image requested."""
 
 
 Progress = Callable[[str, int, int], None]
@@ -34,10 +34,13 @@ class Selection:
     rejected: int
     duplicates: int
     withheld: int = 0
-    """Number of images that were dropped because their clusters were too small."""
+    """Number of images that were dropped after k-means clustering, because their cluster had too few members."""
 
     def without(self, gone: NDArray[np.bool_]) -> Selection:
-        """Return a copy without the images that the mask `gone` (N,) marks, adding their number to `withheld`."""
+        """Return a copy without the images for which `gone` (N,) is true.
+
+        They are counted in `withheld`, the number of images dropped because their cluster was too small.
+        """
         return replace(
             self,
             indices=tuple(np.asarray(self.indices, dtype=np.int64)[~gone].tolist()),
@@ -54,12 +57,12 @@ def select_images(
     duplicate_rms: float = DEFAULT_RMS_LEVELS,
     on_progress: Progress = lambda *_: None,
 ) -> Selection:
-    """Generate images until `count` of them are fit for a batch.
+    """Generate the seed's images number 0, 1, 2 and so on, until `count` of them are fit for a batch.
 
-    Images that resemble a training face or repeat an earlier image are dropped. Generation starts at index 0.
+    Images that resemble a training face or repeat an earlier image are dropped.
 
     Raises:
-        FilterError: so few images pass that something must be wrong.
+        FilterError: so few images pass that the generator may have memorised its training set.
     """
     images: Pixels | None = None
     indices = np.empty(0, dtype=np.int64)

@@ -31,7 +31,10 @@ MEDOID_COLUMNS = 16
 
 
 def write_clustering(clustering: Clustering, names: Sequence[str], images: Pixels, folder: Path) -> bytes:
-    """Write a clustering's model, labels, charts and medoid images into `folder`. Return the model's SHA-256."""
+    """Write a k-means clustering into `folder`, and return the SHA-256 of its model file.
+
+    The other files are a table of each image's cluster, charts, and the most central image of each cluster.
+    """
     folder.mkdir(parents=True, exist_ok=True)
     model = clustering.encode()
     labels = ["" if label == WITHHELD else str(label) for label in clustering.labels.tolist()]

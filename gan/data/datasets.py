@@ -1,7 +1,7 @@
 """Load a data set of faces into one uint8 array, from a folder, a zip archive or torchvision's CelebA layout.
 
-A `FaceSet` has each distinct image once, in a fixed order, with the person in it. Its digest identifies the
-exact data. `split_by_identity` holds out people for evaluation.
+A `FaceSet` has each distinct image once, in a fixed order, and records whom each image shows. Its hash
+(`digest`) identifies the exact data. `split_by_identity` sets some people aside for evaluation.
 """
 
 from __future__ import annotations
@@ -56,16 +56,16 @@ HALF_RANGE = 127.5
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FaceSet:
-    """A decoded data set.
+    """A data set of face images, decoded into memory.
 
     Attributes:
-        images: (N, R, R, 3) uint8.
-        names: path of each image inside its source, sorted.
-        identities: person of each image, or "" where unknown.
-        digest: SHA-256 over every name and file, hex; names the exact data.
-        source: where it came from, the last path component only.
+        images: N square RGB images of side R, as uint8 (N, R, R, 3).
+        names: the path of each image inside the data set, sorted.
+        identities: the person that each image shows, or "" where unknown.
+        digest: the SHA-256 of all file names and contents, in hex. It identifies the exact data.
+        source: the name of the folder or archive that was read, without its parent folders.
         census: counts of the files that were used and left out.
-        former_digest: the digest as release 0.1.0 computed it, with duplicates included.
+        former_digest: `digest` as facechain 0.1.0 computed it, with duplicate images included.
     """
 
     images: Pixels

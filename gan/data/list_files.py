@@ -29,7 +29,7 @@ MAX_ENTRY_BYTES: Final = 128 * 2**20
 
 
 class _FileError(FileRejected, DatasetError):
-    """The `DatasetError` that `walk_container` raises for an unreadable folder, archive or file."""
+    """A folder, archive or file of a data set cannot be read while its files are listed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,12 +40,15 @@ class File:
     """
 
     name: str
-    """The file's path in the data set, as the standard library decodes it.
+    """The file's path in the data set, exactly as Python's `os` or `zipfile` reports it, even if garbled.
 
     The order of the files and the hash of the whole data set depend on this path.
     """
     path: str
-    """The file's path for messages and label tables, with legacy encodings and backslashes corrected."""
+    """The file's path in readable form, for messages and for matching it with rows of label tables.
+
+    Names in old encodings are decoded properly, and backslashes are replaced by slashes.
+    """
     inside: str
     """The file's path within its innermost archive, or within the data set if it is not in an archive."""
     size_bytes: int
@@ -67,7 +70,7 @@ def list_files(root: Path, census: IngestStatistics) -> Iterator[File]:
     """Yield the files of a folder or zip archive in a fixed order. Skipped files are counted in `census`.
 
     Raises:
-        DatasetError: `root` is neither, cannot be read, or exceeds a limit.
+        DatasetError: `root` is not a folder or zip archive, cannot be read, or exceeds a limit.
     """
     if not (root.is_dir() or zipfile.is_zipfile(root)):
         raise DatasetError(f"{root} is not a data set", hint="name a folder or a zip archive")
@@ -109,7 +112,11 @@ def _count_skipped(census: IngestStatistics, source: FolderSource | ZipSource) -
 
 
 def _readable(name: str) -> str:
-    """Decode a file name that is not valid UTF-8 as Windows-1252, which old systems and archives often used."""
+    """Return a file name as readable text.
+
+    If its bytes are not valid UTF-8, they are decoded as Windows-1252, which old systems and archives often
+    used.
+    """
     try:
         name.encode()
     except UnicodeEncodeError:

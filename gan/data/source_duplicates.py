@@ -1,7 +1,7 @@
-"""Detect images that repeat an earlier image of a data set after conversion, resizing or a change of metadata.
+"""Detect duplicate images in a data set, even if a copy was converted, resized or given other metadata.
 
-Identical pixels are detected under any file name. Merely similar pixels are compared only among files of the
-same name, because comparing all pairs of a large set takes longer than decoding it.
+Images with identical pixels are detected under any file name. Images with merely similar pixels are detected
+only if their file names are equal, because comparing all pairs of a large set takes longer than decoding it.
 """
 
 from __future__ import annotations

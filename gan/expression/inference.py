@@ -78,8 +78,8 @@ def _mean_over_views(network: ExpressionClassifier, images: Tensor) -> Tensor:
 def views(images: Tensor, config: ClassifierConfig) -> list[Tensor]:
     """Return the test-time augmentations of images (N, 1, R, R): three central crops, each plain and mirrored.
 
-    The crops are smaller than, equal to and larger than the configured one, all within the scales seen in
-    training. Each is resized to the network's input.
+    One crop has the side `config.crop`, one is smaller, and one is the whole image. All are within the scales
+    seen in training. Each is resized to the network's input.
     """
     crop, margin = config.crop, config.resolution - config.crop
     shown = []

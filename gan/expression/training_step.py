@@ -1,7 +1,7 @@
-"""The training step of the expression classifier.
+"""The training step of the facial expression classifier.
 
-Every random choice of step *k* is drawn from (seed, k), so a run that was killed and resumed takes exactly the
-steps an uninterrupted one takes.
+A step's random choices depend only on the seed and the step's number. A run that was killed and resumed
+therefore takes exactly the same steps as an uninterrupted one.
 """
 
 from __future__ import annotations
@@ -73,7 +73,10 @@ class ExpressionTrainer:
         self._counted = 0
 
     def start_trunk(self, weights: Path | None) -> None:
-        """Load the ImageNet weights before the first step if the backbone is ResNet-18. See `open_resnet_weights`."""
+        """If the classifier is based on ResNet-18, load its ImageNet weights. Call this before the first step.
+
+        `weights` is the file to load. With None, the weights come from huggingface.co or its local cache.
+        """
         trunk = self.network.trunk[0]
         if isinstance(trunk, ResNetTrunk):
             trunk.take(open_resnet_weights(weights))
@@ -116,7 +119,7 @@ class ExpressionTrainer:
         return self.step * self.config.batch
 
     def run_step(self) -> None:
-        """Run one update of the weights and of their average."""
+        """Train the classifier on one batch, and update the moving average of its weights."""
         config = self.config
         for group in self._optimizer.param_groups:
             group["lr"] = config.rate_at(self.images_seen)
@@ -184,8 +187,9 @@ class ExpressionTrainer:
     def restore(self, state: Mapping[str, object]) -> None:
         """Resume training from a saved training state.
 
-        The run's length and `decay_share` may differ from the saved ones, as long as the learning rate has
-        not started to fall under either configuration. Up to that point both take the same steps.
+        The learning rate falls to 0 during a final part of the run. The length of the run and of that part
+        (`decay_share`) may differ from the saved ones, as long as the fall has not begun under either
+        configuration. Up to that point both take the same steps.
 
         Raises:
             CheckpointError: the state belongs to another configuration.

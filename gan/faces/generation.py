@@ -36,7 +36,10 @@ from ..model.matrix_convolutions import use_fast_cpu_layers
 DEFAULT_MICRO_BATCH = 64
 MAX_MICRO_BATCH = 4096
 GENERATION_THREADS = 1
-"""Threads per micro-batch. With more, CPU kernels split their sums, and the pixels depend on the core count."""
+"""Number of CPU threads for one call of the generator.
+
+With more, PyTorch splits its sums among them, and the pixels would depend on the number of cores.
+"""
 PNG_COMPRESSION = 6
 PNG_MEDIA_TYPE = "image/png"
 NAME_DIGITS = 8
@@ -46,7 +49,7 @@ MANIFEST_FORMAT = "facechain-manifest-1"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImageObject:
-    """A manifest's entry for one image file."""
+    """The hash, size and media type of one image file, for the batch's list of files (its manifest)."""
 
     file_hash: bytes
     size_bytes: int
@@ -64,15 +67,17 @@ class WrittenImages:
 
 
 class Renderer:
-    """Renders images of one generator and one seed.
+    """Generates images reproducibly from one generator and one seed. Each image is identified by its index.
 
     Args:
         loaded: the generator.
-        seed: 32-byte batch seed.
-        device: where to compute; its bf16 setting is ignored.
-        micro_batch: images per generator call; part of what must be recorded.
-        workers: micro-batches at a time; by default one per processor, and one on a GPU.
-        first_way: use the CPU convolutions of release 0.1.0. They are a third slower, and a few images in a hundred differ by a grey level.
+        seed: 32 bytes that, with an image's index, determine its latent vector.
+        device: where to compute. float32 is used even if the device is set to bfloat16.
+        micro_batch: the number of images per generator call. It must be recorded, because it can affect the
+            pixels.
+        workers: the number of parallel generator calls; by default one per processor, and one on a GPU.
+        first_way: compute CPU convolutions as facechain 0.1.0 did, to reproduce its images. That is a third
+            slower, and a few images in a hundred differ by a grey level.
     """
 
     def __init__(
@@ -98,7 +103,7 @@ class Renderer:
         self._workers = workers or (len(os.sched_getaffinity(0)) if on_cpu else 1)
 
     def render(self, indices: Sequence[int]) -> Iterator[tuple[int, Pixels]]:
-        """Yield (index, (H, W, 3) uint8) for ascending indices."""
+        """Generate the images with these indices, which must ascend. Yield each index with its uint8 image (H, W, 3)."""
         if list(indices) != sorted(set(indices)) or not all(0 <= i <= MAX_INDEX for i in indices):
             raise ConfigError(
                 f"generator indices must ascend between 0 and {MAX_INDEX}, but go from {indices[0]} to "
@@ -131,7 +136,11 @@ class Renderer:
                 pool.shutdown(wait=True, cancel_futures=True)
 
     def render_micro_batch(self, block: int) -> Pixels:
-        """Call the generator once, and return its m images (m, H, W, 3), those from index `block` * m on."""
+        """Generate group number `block` of the seed's images, in one call of the generator.
+
+        Each group has m = `self.micro_batch` images, so this one starts at index `block` * m. The result has
+        the shape (m, H, W, 3).
+        """
         start = block * self.micro_batch
         latents = latent_batch(self.seed, range(start, start + self.micro_batch), self._dimension)
         with torch.inference_mode(), _fixed_threads():
@@ -154,7 +163,7 @@ def encode_png(pixels: Pixels) -> bytes:
 
 
 def image_name(index: int) -> str:
-    """Return the file name of the image with this generator index."""
+    """Return the file name of a seed's image number `index`: the zero-padded number, then `.png`."""
     return f"{index:0{NAME_DIGITS}d}.png"
 
 
@@ -164,7 +173,10 @@ def describe_object(data: bytes) -> ImageObject:
 
 
 def manifest_bytes(objects: Sequence[ImageObject]) -> bytes:
-    """Serialise a batch's manifest to the exact bytes that are hashed (docs/batch-folder.md)."""
+    """Serialise a batch's list of image files (its manifest) as canonical JSON, ready to be hashed.
+
+    docs/batch-folder.md describes the format.
+    """
     entries = [
         {"media_type": item.media_type, "name": item.file_hash.hex(), "size": item.size_bytes}
         for item in objects
@@ -180,9 +192,10 @@ def write_images(
     first: int = 0,
     on_image: Callable[[], object] = lambda: None,
 ) -> WrittenImages:
-    """Render `count` images, starting at index `first`, and write them into `out` as PNG files with a manifest.
+    """Generate `count` images, starting at index `first`, and save them as PNG files in the folder `out`.
 
-    Raises `ConfigError` if `out` already contains PNG files.
+    A list of the files' hashes and sizes (the manifest) is saved too. Raises `ConfigError` if `out` already
+    contains PNG files.
     """
     out.mkdir(parents=True, exist_ok=True)
     if any(out.glob("*.png")):

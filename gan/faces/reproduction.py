@@ -36,13 +36,13 @@ def reproduces(
     device: str = "auto",
     trustmarks: TrustMarkReader | None = None,
 ) -> bool:
-    """Render image `index` of a batch again, and return whether it has the pixel hash `registered`.
+    """Generate image `index` of a batch again, and return whether it has the pixel hash `registered`.
 
-    A match with or without a watermark counts. `model` is the SHA-256 of the generator, and `checkpoint` is
-    its file or run folder. None stands for facechain's built-in generator.
+    A match with or without a watermark counts. `model` is the SHA-256 of the generator. `checkpoint` is the
+    generator's file or training folder; if it is None, facechain's built-in generator is used.
 
     Raises:
-        OtherModelError: the checkpoint has another hash.
+        OtherModelError: the generator's hash is not `model`.
     """
     code, reader = watermark_code(seed, index), trustmarks or TrustMarkReader(None)
     for first_way in (False, True):

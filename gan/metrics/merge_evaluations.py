@@ -25,7 +25,8 @@ def join_earlier(found: Evaluation, earlier: Mapping[str, Any]) -> Evaluation:
     """Return the new evaluation `found`, extended with the metrics that only the evaluation `earlier` has.
 
     Raises:
-        ReportError: `earlier` is damaged, or is of another generator, data set, split or seed.
+        ReportError: `earlier` is damaged, or was made with a different generator, data set, split, resizing
+            method or seed.
     """
     for name in MATCHING_FIELDS:
         if earlier.get(name) != found.facts[name]:
@@ -47,10 +48,10 @@ def join_earlier(found: Evaluation, earlier: Mapping[str, Any]) -> Evaluation:
 
 
 def read_earlier(folder: Path) -> dict[str, Any]:
-    """Return the document that `evaluate --out` wrote into a folder.
+    """Return the JSON results that an earlier `facechain evaluate --out` saved in `folder`.
 
     Raises:
-        ReportError: there is none, or it is damaged.
+        ReportError: the file with the results is missing or damaged.
     """
     document = read_document(folder / REPORT_FILE)
     if document is None:

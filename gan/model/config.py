@@ -1,4 +1,7 @@
-"""The configuration of a GAN training run, with its validation and JSON conversion. Named ones are in `presets`."""
+"""The configuration of a GAN training run, with its validation and JSON conversion.
+
+Ready-made configurations are in the module `presets`.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +44,7 @@ class Family(StrEnum):
 
 
 class Norm(StrEnum):
-    """Normalisation layer of a DCGAN generator; residual ones have none."""
+    """The kind of normalisation layer in a DCGAN generator. Residual generators do not use normalisation."""
 
     BATCH = "batch"
     GROUP = "group"
@@ -78,7 +81,10 @@ class GeneratorConfig:
     """Side length of the generated square images, in pixels. It must be 4 times a power of two."""
     latent_dimension: int
     widths: tuple[int, ...]
-    """Channels at 4x4, 8x8 and so on. A DCGAN has none for the full resolution, since its last layer outputs RGB."""
+    """The generator's number of channels at each resolution: 4x4, 8x8 and so on.
+
+    For a DCGAN, the full resolution has no entry, since the last layer outputs RGB.
+    """
     attention: tuple[int, ...]
     """Resolutions that are followed by a self-attention layer."""
     norm: Norm
@@ -108,7 +114,8 @@ class DiscriminatorConfig:
     """The discriminator's number of channels at each resolution, from the largest down to 4x4.
 
     The first entry is for half the image resolution, or for the full resolution in a residual discriminator.
-    A perceptual discriminator uses these widths for its pixel branch.
+    A discriminator built on a pretrained network uses these widths only for the part that looks directly at
+    pixels.
     """
     leak: float
     init: Init
@@ -116,7 +123,7 @@ class DiscriminatorConfig:
     depth: int = 1
     """Number of residual blocks at each resolution. A DCGAN ignores it."""
     attention: tuple[int, ...] = ()
-    """Resolutions that are followed by a self-attention layer; residual family only."""
+    """Feature map sizes at which a self-attention layer is added. Only residual discriminators support this."""
 
     def __post_init__(self) -> None:
         _check_resolution(self.resolution, _doublings(self.family, self.widths))
@@ -138,7 +145,10 @@ class LossConfig:
     """Initial weight of the R1 and R2 gradient penalties. They are off if this and `penalty_end` are 0."""
     penalty_end: float = 0.0
     penalty_interval: int = 1
-    """Lazy regularisation: the penalties are computed every this many steps, and multiplied by this number."""
+    """To save time, the R1 and R2 gradient penalties are computed only once in this many steps.
+
+    They are multiplied by this number to make up for it (lazy regularisation).
+    """
     single_pass: bool = False
     """Update both networks from one discriminator pass, which saves a fifth of the work. Needs the relativistic loss."""
 
@@ -161,7 +171,7 @@ class OptimizerConfig:
     beta1: float
     beta2: float
     beta2_end: float = 0.0
-    """Adam's β₂ at the end of the schedule. With 0, it stays at `beta2`."""
+    """The final value to which Adam's β₂ moves during training. 0 keeps β₂ constant at `beta2`."""
     generator_share: float = 1.0
     """The generator's learning rate as a share of the discriminator's."""
 
@@ -189,15 +199,16 @@ class PrivacyConfig:
 
     unit: PrivacyUnit = PrivacyUnit.NONE
     epsilon: float = 0.0
-    """The privacy budget ε. Training stops before it is exceeded."""
+    """The budget ε of differential privacy; smaller is more private. Training stops before it is exceeded."""
     delta: float = 1e-5
     clip: float = 1.0
-    """The Euclidean norm to which DP-SGD clips the gradient of each image or person.
+    """In differentially private training, the gradient of each image or person is clipped to this L2 norm.
 
-    Runs with `TrainingConfig.adapt` ignore this value. They limit each face's contribution by a fixed bound.
+    Runs that learn only from feature statistics (`TrainingConfig.adapt`) ignore this value. They limit each
+    face's contribution by a fixed bound.
     """
     noise_multiplier: float = 0.0
-    """Standard deviation of the privacy noise, in units of `clip`.
+    """Standard deviation of the noise added to gradients for privacy, as a multiple of the clipping norm `clip`.
 
     0 selects the least noise that keeps the run within the privacy budget.
     """
@@ -241,18 +252,25 @@ class TrainingConfig:
     ema_half_life_images: int
     """Half-life of the moving average of the generator's weights, in training images. 0 disables averaging."""
     ema_ramp: float
-    """Early in training, the weight average's half-life is at most this share of the images seen."""
+    """Makes the moving average of the generator's weights follow them faster early in training.
+
+    The average's half-life is at most this share of the number of images trained on so far.
+    """
     bf16: bool
     seed: int
     schedule_images: int = 0
-    """Number of images after which learning rate, penalty and β₂ reach their final values. 0 means the whole run."""
+    """Number of training images after which the scheduled settings reach their final values.
+
+    Those are the learning rate, the gradient penalty's weight and Adam's β₂. With 0, they reach them at the
+    end of the run.
+    """
     privacy: PrivacyConfig = PrivacyConfig()
     start_sha256: str = ""
     """Hash of the generator file whose weights the run starts from. Empty if it starts from random weights."""
     start_parts: str = ""
     """Space-separated hashes of several generator files, if the run starts from the mean of their weights.
 
-    `start_sha256` is then the hash of these hashes.
+    The field `start_sha256`, which identifies the starting weights, is then computed from these hashes.
     """
     discriminator_lead_images: int = 0
     """Number of images for which only the discriminator is trained, before the generator starts to learn."""
@@ -265,12 +283,16 @@ class TrainingConfig:
     networks compute for real faces.
     """
     adapt: bool = False
-    """Whether to train on feature statistics that are computed once from all faces, without a discriminator.
+    """Whether to train without a discriminator, by matching statistics of the real faces' feature vectors.
 
-    Each face's contribution to the statistics is bounded, so such a run can be differentially private.
+    The statistics are computed once from all faces. Each face's contribution to them is bounded, so such a
+    run can be differentially private.
     """
     grey: bool = False
-    """Whether the generator is forced to draw greyscale images, for data without colour. It applies only with `adapt`."""
+    """Whether the generator is forced to draw greyscale images, for data without colour.
+
+    This is allowed only in runs that train without a discriminator (`adapt=True`).
+    """
 
     def __post_init__(self) -> None:
         self._check_start()

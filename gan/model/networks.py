@@ -45,7 +45,7 @@ class Generator(nn.Module):
         initialize(self, config.init, leak=0.0)
 
     def forward(self, latents: Tensor) -> Tensor:
-        """Return the images in float32, also under autocast."""
+        """Generate one image for each latent vector. The result is float32, even under mixed precision."""
         start = self.project(latents).view(-1, self.config.widths[0], BASE_RESOLUTION, BASE_RESOLUTION)
         start = start.contiguous(memory_format=torch.channels_last)
         start = functional.relu(self.project_norm(start))
@@ -75,7 +75,7 @@ class Discriminator(nn.Module):
         return cast("Tensor", self.body(images)).flatten(1)
 
     def forward(self, images: Tensor) -> Tensor:
-        """Return the scores in float32, also under autocast."""
+        """Return one score per image; positive means real. The result is float32, even under mixed precision."""
         return cast("Tensor", self.score(self.features(images))).float().flatten()
 
 

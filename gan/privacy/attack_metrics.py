@@ -19,7 +19,10 @@ FALSE_POSITIVE_RATES = (0.001, 0.01)
 RESAMPLINGS = 500
 CONFIDENCE = 0.95
 COARSE_FALSE_POSITIVES = 10
-"""A true positive rate is flagged as imprecise if its false positive rate allows fewer false positives than this."""
+"""An attack's true positive rate is flagged as imprecise if it rests on fewer false positives than this.
+
+That number is the chosen false positive rate times the number of unseen faces tested.
+"""
 MIN_PEOPLE = 10
 
 Floats = NDArray[np.float64]
@@ -167,7 +170,10 @@ def _weights(side: AttackScores, draw: np.random.Generator) -> Floats:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Ranks:
-    """The scores of members and non-members, sorted once so that each bootstrap resample needs only cumulative sums."""
+    """An attack's scores for training faces (members) and unseen faces (non-members), in sorted order.
+
+    They are sorted once, so that evaluating each bootstrap resample needs only cumulative sums.
+    """
 
     order: Ints
     """Indices that sort the concatenated member and non-member scores in descending order."""

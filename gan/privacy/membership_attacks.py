@@ -1,8 +1,11 @@
-"""Three membership inference attacks on a generator, each evaluated per image and per person.
+"""Three attacks that guess whether a face was in a generator's training set (membership inference).
 
 The first scores a face by its distance to the nearest generated image, which anyone can do. The second
-calibrates that distance with faces of strangers. The third uses the discriminator's score; it needs a
-checkpoint that is never published, and shows what an insider could learn. Non-members are held-out people.
+corrects that distance by how close the face is to photographs of strangers. The third uses the
+discriminator's score; it needs a checkpoint that is never published, and shows what an insider could learn.
+
+Each attack is evaluated per image and per person, on training faces (members) and on people who were left out
+of training (non-members).
 """
 
 from __future__ import annotations
@@ -33,7 +36,7 @@ Floats = NDArray[np.float64]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Nearest:
-    """The result of a nearest-neighbour search: for each image, the distance to its neighbour and that one's index."""
+    """The result of a nearest-neighbour search: the distance to each image's neighbour, and the neighbour's index."""
 
     rms: Floats
     """Each image's root mean square pixel difference from its nearest neighbour, on a scale of 0 to 255."""
@@ -55,10 +58,11 @@ class AttackCalibration:
 
 
 def calibrate(held_out: FaceSet, *, heldout_share: float, images: int) -> AttackCalibration:
-    """Split held-out people in two for the calibrated membership attack, in the same way on every call.
+    """Split the people left out of training into two groups, for an attack that guesses who was trained on.
 
-    One group serves as reference faces. About `images` images of the other group serve as non-members.
-    `heldout_share` is the share of all people that training held out.
+    The attack uses one group to learn how close strangers come to a face by chance. It is tested on about
+    `images` images of the other group. `heldout_share` is the share of all people who were left out of
+    training. The split is the same on every call.
 
     Raises:
         PrivacyError: one of the groups has too few people.

@@ -1,4 +1,4 @@
-"""Render the run report as one self-contained HTML file, for screen and print."""
+"""Render the report on a training run and its results as one self-contained HTML file, for screen and print."""
 
 from __future__ import annotations
 
@@ -48,12 +48,12 @@ SECTIONS = (
     ("mining", "Mining"),
     ("ledger", "On the ledger"),
 )
-"""Id and heading of each section, in order; the table of contents has all of them."""
+"""The id and heading of each section of the HTML report, in order. The table of contents lists them all."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClaimRow:
-    """One claim of the paper, with this run's corresponding results."""
+    """One claim of the PPSA-GAN paper that this project implements, with this run's results for comparison."""
 
     claim: PaperClaim
     ours: tuple[str, ...]

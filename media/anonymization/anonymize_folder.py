@@ -1,7 +1,8 @@
-"""Anonymises image files, folders and zip archives into a folder of results.
+"""Anonymises image files, folders and zip archives, and writes the results into an output folder.
 
-No file is replaced, and an image that fails is not written. Running again on the same folder skips the finished
-photographs and adds the others. `recorded_folder` keeps the folder's record and contact sheet complete.
+No file is replaced, and an image that fails is not written. Running again on the same folder skips the
+finished photographs and adds the others. The module `recorded_folder` maintains the folder's list of results,
+and an HTML page for checking them (the contact sheet).
 """
 
 from __future__ import annotations
@@ -41,7 +42,10 @@ class AnonymizedFile:
     is_marked: bool
     notes: tuple[str, ...]
     is_from_earlier_run: bool = False
-    """True if the result already existed. Its `notes` are then empty, because they are not stored."""
+    """True if an earlier run had already written the anonymised file.
+
+    `notes` is then empty, because messages to the user are not saved between runs.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,7 +63,7 @@ class AnonymizationReport:
     files: tuple[AnonymizedFile, ...]
     failed: tuple[RefusedFile, ...]
     contact_sheet: Path | None
-    """The path of the HTML page for checking the results; None if the folder has no result."""
+    """Path of the HTML page that shows the anonymised images for checking; None if the output folder has none."""
 
     @property
     def without_face(self) -> tuple[AnonymizedFile, ...]:
@@ -79,24 +83,24 @@ def anonymize_files(
     on_progress: Callable[[str, int, int], object] = lambda *_: None,
     on_left_out: Callable[[LeftOut], object] | None = None,
 ) -> AnonymizationReport:
-    """Write each image below `out` with its faces replaced. An image that fails does not stop the others.
+    """Replace the faces in photographs, and save the results in the folder `out`. One failure does not stop the rest.
 
     A photograph whose result is already in `out` counts as finished, so an interrupted call can be repeated.
 
     Args:
         paths: one or several images, folders and zip archives. Links to files in a folder are followed.
-        out: a new or empty folder, or one with earlier results of the same detector and steering. Results keep
-            their relative names.
-        detector: from `open_detector`, or `ALIGNED`.
+        out: a new or empty folder, or one with earlier results of the same `detector` and `steer`. Results
+            keep their relative names.
+        detector: finds the faces. Get one from `open_detector`, or pass `ALIGNED` for aligned face crops.
         steer: as in `anonymize_image`.
-        marker: signs each result that has a face as a composite; see `facechain.media.marks.open_marker`.
+        marker: signs each result with a face as partly generated; see `facechain.media.marks.open_marker`.
         painter: as in `anonymize_image`.
         stand_ins: as in `anonymize_image`.
         on_progress: called with the name of the step, the number of the image and the total.
-        on_left_out: called for each folder or archive that has other files as well. Those are never copied.
+        on_left_out: called for each folder or archive that also has non-image files. Those are never copied.
 
     Raises:
-        TargetExistsError: `out` holds other files or results of other options, or another process is writing to it.
+        TargetExistsError: `out` has other files or results of other options, or is in use by another process.
     """
     painter = painter or shipped_painter()
     method = AnonymizationMethod(
@@ -131,7 +135,10 @@ def anonymize_files(
 def _finished_earlier(
     folder: RecordedFolder, image: FoundImage, photograph: bytes, *, needs_mark: bool
 ) -> AnonymizedFile:
-    """Describe a photograph's existing result. Raise TargetExistsError if another file has that name."""
+    """Describe the anonymised file that an earlier run wrote for this photograph.
+
+    Raise TargetExistsError if the existing file of that name is not such a result.
+    """
     name = image.output_name
 
     def is_result(data: bytes) -> bool:

@@ -42,19 +42,21 @@ def anonymize_image(
 ) -> AnonymizedImage:
     """Replace every face of an image with a synthetic one, or cover it with a solid fill.
 
-    With the detector from `open_detector`, each new face is checked for shape, skin colour and sharpness. A face that
-    fails, or cannot be aligned, is covered, and its `fill_reason` says why.
+    With the detector from `open_detector`, each new face is checked for shape, skin colour and sharpness. A
+    face that fails, or cannot be aligned, is covered, and its `fill_reason` in the result says why.
 
     Args:
         data: the bytes of an image file.
-        detector: from `open_detector`, or `ALIGNED`.
-        steer: let pose, light, skin tone and a few attributes of each real face steer the new one.
-        painter: a `FacePainter` with another model than the built-in one.
-        stand_ins: from `open_stand_ins`. A face wider than 105 pixels is then taken from a random one that fits.
+        detector: finds the faces. Get one from `open_detector`, or pass `ALIGNED` for an image that is
+            already an aligned face crop.
+        steer: give each new face the pose, light, skin tone and a few attributes of the real one.
+        painter: the model that draws the new faces; by default the built-in one.
+        stand_ins: generated portraits, from `open_stand_ins`. A face wider than 105 pixels is then replaced
+            with that of a random portrait that fits.
         rng: for repeatable results; by default every call draws new faces.
 
     Raises:
-        ImageRejected: it is no image, is damaged, exceeds a limit, or has several frames or pages.
+        ImageRejected: `data` is not an image, is damaged, exceeds a limit, or has several frames or pages.
     """
     image = read_bare(data)
     faces, kept = replace_faces(
@@ -73,7 +75,11 @@ def anonymize_image(
 
 
 def _find_faces(image: BareImage, detector: Detector) -> list[Face]:
-    """Return the faces in an image's colour channels, and any that its transparency shows on a white or black page."""
+    """Return the faces in an image.
+
+    A face can be drawn with transparency alone. An image with an alpha channel is therefore also searched as
+    it appears on a white and on a black background.
+    """
     faces = list(detector.find(image.rgb))
     if image.alpha is not None:
         on_white = flatten(np.dstack((image.rgb, image.alpha)))

@@ -40,6 +40,9 @@ def acquire(path: Path, flags: int, *, wait: bool, mode: int = 0o600, forks_keep
 
 @contextmanager
 def file_lock(path: Path, *, wait: bool = False) -> Iterator[None]:
-    """Hold an exclusive lock on a file, which is created if needed. Forked children do not prolong the lock."""
+    """Hold an exclusive lock on a file inside a `with` block. The file is created if needed.
+
+    The lock ends with the block, even if a child process that was forked inside it is still running.
+    """
     with acquire(path, FILE_FLAGS, wait=wait, forks_keep=False):
         yield

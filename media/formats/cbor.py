@@ -35,7 +35,10 @@ def read_cbor(data: bytes) -> Any:
 
 
 def read_cose(data: bytes) -> Any:
-    """Decode the CBOR of a COSE signature. Unlike `read_cbor`, this keeps integer map keys, which COSE uses."""
+    """Decode a signature in COSE, the CBOR-based signature format that C2PA uses.
+
+    Unlike `read_cbor`, this keeps integer map keys, which COSE needs.
+    """
     return _decode(data, None)
 
 

@@ -75,19 +75,19 @@ class Region:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Comparison:
-    """The result of comparing an image with a reference."""
+    """The result of comparing an image with the original (the "reference") of which it may be a copy."""
 
     outcome: ComparisonOutcome
     image_size: tuple[int, int]
     reference_size: tuple[int, int]
-    """The reference's width and height in pixels."""
+    """The width and height, in pixels, of the original with which the image was compared."""
     regions: tuple[Region, ...] = ()
     """The areas that differ, largest first. Empty unless the outcome is `CHANGED`."""
     changed_share: float = 1.0
     """The fraction of the overlapping area that differs."""
     is_mirrored: bool = False
     rotation_degrees: float = 0.0
-    """The image's clockwise rotation from the reference, after any mirroring, from -180 to 180."""
+    """Degrees by which the image is turned clockwise from the original, after any mirroring; -180 to 180."""
 
     def as_json(self) -> dict[str, Any]:
         """Return the comparison as a JSON object."""
@@ -153,9 +153,9 @@ def open_reference(data: bytes, *, file_hash: bytes, pixel_hash: bytes) -> Pixel
 def compare_file(
     image: Pixels, data: bytes | None, *, file_hash: bytes, pixel_hash: bytes
 ) -> Comparison | None:
-    """Compare an image with the registered image whose file content is `data`.
+    """Compare `image` with a registered image, whose file content is `data`, and return how they differ.
 
-    Return None if `data` is None, or does not have the registered `file_hash` and `pixel_hash`.
+    Return None if `data` is None, or does not match the hashes on the ledger (`file_hash`, `pixel_hash`).
     """
     reference = None if data is None else open_reference(data, file_hash=file_hash, pixel_hash=pixel_hash)
     return None if reference is None else compare(image, reference)

@@ -1,9 +1,9 @@
-"""Reads, adds and removes the properties of an XMP packet, leaving all other bytes unchanged.
+"""Reads, adds and removes the properties in a block of XMP metadata (a "packet"), leaving other bytes unchanged.
 
-RDF can write a property as an attribute, an element, `rdf:resource` or a list. Generators write packets that
-no XML parser accepts, such as prompts with a bare `<` or `&`, so this module scans instead of parsing.
-Properties nested in a structure, such as an ingredient's history, describe something else and are not listed.
-Source: ISO 16684-1, section 7.
+XMP can write a property as an XML attribute, an element, `rdf:resource` or a list. Image generators write
+packets that no XML parser accepts, such as prompts with a bare `<` or `&`, so this module scans instead of
+parsing. Properties nested in a structure, such as the history of an input image, describe something else and
+are not listed. Source: ISO 16684-1, section 7.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ def read_property(packet: bytes, name: str) -> list[str]:
 
 
 def without(packet: bytes, removed: Iterable[Property]) -> bytes:
-    """Cut properties out of a packet. `removed` must be in the order in which they appear."""
+    """Return the XMP metadata `packet` without the properties in `removed`, which must be in document order."""
     kept, at = [], 0
     for item in removed:
         kept.append(packet[at : item.start])
@@ -70,7 +70,10 @@ def without(packet: bytes, removed: Iterable[Property]) -> bytes:
 
 
 def with_property(packet: bytes, namespace: str, name: str, value: str) -> bytes | None:
-    """Add a property, whose `name` includes its prefix, to a packet. Return None if the packet is damaged."""
+    """Return the XMP metadata `packet` with one property added, or None if the packet is damaged.
+
+    `name` includes the XML namespace prefix, as in `dcterms:provenance`.
+    """
     if b"Description" not in packet and _RDF_END.search(packet) is None and not any(properties(packet)):
         packet = EMPTY_PACKET
     ends = [found.start() for found in _RDF_END.finditer(packet)]

@@ -31,7 +31,7 @@ _KEY_SAMPLES: Final = {0: 1, 2: 3}
 Grey (type 0) needs one value, and RGB (type 2) three.
 """
 _CLEAR, _RESTORE = 1, 2
-"""The APNG dispose_op values that clear a frame's region and restore its previous content."""
+"""What an animated PNG does with a frame's area afterwards (dispose_op): 1 clears it, 2 restores what was there."""
 _END: Final = png_chunk(b"IEND", b"")
 
 
@@ -53,7 +53,7 @@ class _FrameData:
 
 
 def png_frames(data: bytes) -> Iterator[Frame]:
-    """Yield the decoded frames of a PNG whose size limits `check_container` has already checked.
+    """Yield the decoded frames of a PNG. The caller must first check the size limits with `check_container`.
 
     If an animated PNG has a separate still image for viewers that cannot animate, that image comes first.
     """

@@ -21,7 +21,7 @@ class AuditedImage:
     """The file's path, or a display name if the image was passed as bytes."""
     file_hash: bytes
     pixel_hash: bytes | None
-    """The hash of the decoded pixels; None for an image that cannot be registered."""
+    """The hash of the decoded pixels. None if the ledger does not accept such an image; `note` then says why."""
     look: bytes
     note: str | None
     """Why the image has no pixel hash; None if it has one."""
@@ -34,7 +34,10 @@ class AuditedImage:
     data: bytes = field(default=b"", repr=False, compare=False)
     """The image file's bytes. They are empty in the copy that `without_pixels` returns."""
     shown: bytes | None = None
-    """The perceptual hash of a PNG or WebP after the rotation that its EXIF asks for; otherwise None."""
+    """The perceptual hash of a PNG or WebP as it is displayed, after applying its EXIF orientation.
+
+    None for other formats, and for files that need no rotation or flip.
+    """
 
     @property
     def digest(self) -> bytes:
@@ -51,8 +54,9 @@ class AuditedImage:
     def readings(self) -> tuple[QueryHash, ...]:
         """Return the perceptual hashes with which to search for this image.
 
-        They are its own hash, and the hashes with common edits such as mirroring or cropping undone. An image
-        without structure, such as a flat colour, has none.
+        One is the image's own hash. The others reverse common edits, such as mirroring or cropping, so that
+        the original of an edited copy is found. The result is empty for a featureless image, such as a flat
+        colour.
         """
         from ..pixels.perceptual_hashing import is_distinctive
         from ..pixels.query_transforms import QueryHash, QueryTransform, query_hashes
@@ -93,8 +97,8 @@ class AuditedImage:
     def has_manifest_of(self, reference: bytes | None, registered_hash: bytes) -> bool:
         """Return whether this image file carries a registered file's C2PA manifest, as a copy of it would.
 
-        `reference` is the registered file's content. The labels of the manifests are compared. The result is
-        False if `reference` is None or its SHA-256 is not `registered_hash`.
+        `reference` is the registered file's content. Manifests are compared only by their unique ids
+        (labels). The result is False if `reference` is None or its SHA-256 is not `registered_hash`.
         """
         from ..pixels.pixel_hashing import file_hash
 
@@ -145,7 +149,7 @@ def hash_image(data: bytes, name: str, pixels: Pixels, *, look: bytes, note: str
 
 
 def _manifests(data: bytes) -> list[str]:
-    """Return the labels of a file's manifests, the newest last."""
+    """Return the unique ids (labels) of the C2PA manifests in an image file, oldest first."""
     from ...consensus.base.errors import DecodeError
     from ..marks.manifest_parser import find_store, split_store
 

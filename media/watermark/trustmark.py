@@ -38,7 +38,10 @@ STRENGTHS: Final = (1.0, 1.5)
 
 
 class TrustMarks:
-    """The implementation of `media.watermark.interface.Watermarks` for Adobe's TrustMark. Create it with `open_trustmarks`."""
+    """Embeds and reads Adobe's invisible watermark, TrustMark. Create it with `open_trustmarks`.
+
+    It implements the interface `media.watermark.interface.Watermarks`.
+    """
 
     field: Final = TRUSTMARKED
 

@@ -31,7 +31,10 @@ class TrustMarkReader:
         return self._opened is not None
 
     def open(self) -> TrustMarks | None:
-        """Return the loaded models, or None if the package or the models are missing."""
+        """Load Adobe's TrustMark models on first use, and return them.
+
+        Return None if the `trustmark` package is not installed, or its model files are missing or altered.
+        """
         from .trustmark import open_trustmarks
 
         if not self._is_open:
@@ -43,7 +46,10 @@ class TrustMarkReader:
         return self._opened
 
     def read(self, pixels: Pixels) -> bytes | None:
-        """Return the 8-byte code of an image's TrustMark, or None. Small images are skipped."""
+        """Return the 8-byte code in an image's TrustMark watermark.
+
+        Return None if no code is found, the image is too small to be read, or Adobe's models are unavailable.
+        """
         from .reading import READABLE_SIDE
 
         kind = self.open() if min(pixels.width, pixels.height) >= READABLE_SIDE else None

@@ -15,13 +15,14 @@ from ..wire.limits import MAX_ORPHAN_BYTES, MAX_ORPHANS
 
 
 class Orphans:
-    """A bounded set of statements that wait for a missing statement, indexed by that dependency.
+    """A size-limited set of statements ("orphans") that each wait for another statement to arrive.
 
-    One thread at a time may change it; `get` may be called from another.
+    Orphans can be looked up by the statement that they wait for. One thread at a time may change the set;
+    `get` may be called from another.
     """
 
     def __init__(self, max_count: int = MAX_ORPHANS, max_bytes: int = MAX_ORPHAN_BYTES) -> None:
-        """When either limit is exceeded, the oldest orphans are dropped first."""
+        """Hold at most `max_count` statements and `max_bytes` bytes. Beyond that, the oldest are dropped."""
         self._max_count = max_count
         self._max_bytes = max_bytes
         self._bytes = 0
@@ -51,7 +52,7 @@ class Orphans:
             self._drop(next(iter(self._waiting)))
 
     def take_after(self, statement: Statement) -> tuple[Statement, ...]:
-        """Remove and return the orphans that were waiting for `statement`."""
+        """Remove and return the statements that were waiting for `statement` to arrive."""
         leaves = [
             leaf
             for need in (_place(statement.author, statement.sequence), statement.id)

@@ -1,11 +1,11 @@
-"""Checks that a header's producer may sign blocks, before the block's body is downloaded.
+"""Checks that the key which signed a block header is allowed to mine, before the body is downloaded.
 
-The check is possible only if the header's parent is on the active chain. Role entries record the height
-ranges in which they applied, and a block changes roles only from the next height on, so the tip's state is
-valid even for a fork far below the tip. Headers deeper in a branch must wait for the bodies before them,
-which may grant or rotate roles.
+The check is possible only if the header's parent is on the active chain. The tip's state then suffices, even
+for a fork far below the tip: it records the heights at which each key had each role, and a block changes
+roles only from the next height on. Later headers of a fork must wait for the bodies before them, which may
+change roles.
 
-A branch signed by unauthorised keys is thus rejected at its first header, and withholding its bodies gains an
+A fork signed by unauthorised keys is thus rejected at its first header, and withholding its bodies gains an
 attacker nothing. These rejections are not stored: after a restart, such a header is checked again when it
 arrives or is loaded.
 """
@@ -24,10 +24,12 @@ from ..store.interface import Store
 
 
 def check_producer_eligible(tree: BlockTree, store: Store, parent: HeaderNode, producer: bytes) -> None:
-    """Check that `producer` may sign a child of `parent`. Does nothing unless `parent` is on the active chain.
+    """Check that the key `producer` is allowed to mine a block on top of `parent`.
+
+    The check is skipped if `parent` is not on the active chain, because the roles there are unknown.
 
     Raises:
-        RuleViolation: unauthorized-producer.
+        RuleViolation: the key is not allowed to (error code `unauthorized-producer`).
     """
     if tree.is_active(parent):
         with store.read() as reader:
@@ -44,10 +46,10 @@ def _check(chain: ChainReader, parent: HeaderNode, producer: bytes) -> None:
 def find_unauthorized_headers(
     tree: BlockTree, store: Store, connected: Iterable[HeaderNode]
 ) -> list[tuple[HeaderNode, RuleViolation]]:
-    """Find the known children of the newly `connected` blocks that were signed by a key without that right.
+    """Find the known child headers of the blocks in `connected` whose signers are not allowed to mine.
 
-    Returns each such header with its error. These headers arrived before their parents were connected, so
-    their signers could not be checked earlier.
+    `connected` has the blocks that just joined the active chain. Their children could not be checked before
+    that. Returns each unauthorised header with its error.
     """
     waiting = [
         (parent, child)

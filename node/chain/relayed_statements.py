@@ -26,13 +26,17 @@ class StatementIntake:
     """Adds statements from peers to the mempool, and keeps as orphans those whose dependencies are missing."""
 
     def __init__(self, chain: ChainState, mempool: DurableMempool) -> None:
-        """`mempool` must be up to date with the tip of `chain`."""
+        """Prepare to add peers' statements to `mempool`, which must be up to date with the tip of `chain`."""
         self._chain = chain
         self._mempool = mempool
         self.orphans = Orphans()
 
     def find(self, leaf: bytes) -> Statement | None:
-        """Return a statement from the mempool or the orphans by its leaf hash. Safe to call from any thread."""
+        """Return the unconfirmed statement whose hash (`Statement.leaf`) is `leaf`, or None if there is none.
+
+        Both the mempool and the statements that wait for a dependency are searched. Safe to call from any
+        thread.
+        """
         return self._mempool.pool.get(leaf) or self.orphans.get(leaf)
 
     def relay(self, statements: Iterable[Statement]) -> list[Relayed]:

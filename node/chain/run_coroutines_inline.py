@@ -1,7 +1,8 @@
 """Runs the chain's coroutines synchronously, for callers that have no event loop.
 
-`ChainState.advance_with` is a coroutine so that `ChainRunner` can move its slow steps to a thread. With
-`run_here` those steps run inline and the coroutine never suspends.
+The method that changes the tip, `ChainState.advance_with`, is a coroutine so that a running node can move its
+slow steps to a thread. If it is given the function `run_here`, those steps run in the current thread, and the
+coroutine never suspends.
 """
 
 from __future__ import annotations

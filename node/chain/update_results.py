@@ -53,4 +53,4 @@ class ExecutedPlan:
     quorum: int | None = None
     """Number of administrators who must agree on a decision. None if it is still as set in the genesis file."""
     votes: tuple[Statement, ...] = ()
-    """The checkpoint votes in the connected blocks."""
+    """The administrators' votes to make a block final, from the blocks that just joined the active chain."""

@@ -178,10 +178,10 @@ class AsyncNodeClient:
         trustmarks: TrustMarkReader | None = None,
         on_left_out: Callable[[LeftOut], object] | None = None,
     ) -> AsyncGenerator[Detected, None]:
-        """Check folders, zip archives, files and bytes as `detect` does, and yield an answer for each image.
+        """Check many images for signs of AI generation, as `detect` does, and yield a result for each.
 
-        `on_left_out` is called for each folder or archive in which files were skipped, and receives their
-        paths.
+        `images` may include folders, zip archives, files and bytes. `on_left_out` is called for each folder
+        or archive in which files were skipped, with the paths of the skipped files.
         """
         given = [images] if isinstance(images, Path) else images
         return self._detector(roots, tsa_roots, trustmarks).detect_each(given, on_left_out)
@@ -219,7 +219,9 @@ class AsyncNodeClient:
         trustmarks: TrustMarkReader | None = None,
         originals: Path | None = None,
     ) -> Compliance:
-        """Report which measures of the EU's Code of Practice a registered batch meets. Needs the extra `c2pa`.
+        """Report which requirements of the EU's Code of Practice on marking AI content a registered batch meets.
+
+        This needs the optional C2PA library (the pip extra `c2pa`).
 
         Args:
             batch: the batch's id.
@@ -227,8 +229,8 @@ class AsyncNodeClient:
             sample: how many images to examine, spread evenly over the batch.
             roots: PEM certificates of the authorities whose C2PA signers you trust.
             tsa_roots: PEM certificates of authorities that you trust for time stamps only.
-            trustmarks: a TrustMark reader. Default: one that uses the models of Adobe's package, if
-                installed.
+            trustmarks: a reader for Adobe's TrustMark watermark. Default: one that uses the models of Adobe's
+                package, if installed.
             originals: a folder or archive with the files as they were before marking, named as in `images`.
         """
         from ...media.marks.facts.trust_lists import TrustLists
@@ -290,11 +292,13 @@ class AsyncNodeClient:
             key: the signing key, which needs the role submitter or producer. See `read_key`.
             wait: the number of confirmations to wait for.
             timeout_seconds: how long to wait for the node and for the confirmations.
-            private: keep the files off the nodes, and the seed and the perceptual hashes off the chain.
+            private: publish only exact hashes, so only identical images can be found. The files, the seed and
+                the perceptual hashes stay with you.
             encrypt: like `private`, but upload the images encrypted, for viewers that you choose.
-            unpublished: keep the files off the nodes; copies are still found by their perceptual hashes.
-            upload: send the node the files or, if they are unpublished, small reference copies that it never
-                serves.
+            unpublished: withhold the files but publish their perceptual hashes, so edited copies can be found
+                too.
+            upload: send the node the files. With `unpublished`, send only small copies, which the node uses
+                for comparisons and never serves.
             skip_damaged: skip images of a folder that cannot be registered; the receipt lists them.
             model: the model that generated the images, or its name. Default: the one that their manifests
                 name.

@@ -28,7 +28,10 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Detected:
-    """The result of checking one image: the verdict in `found`, or in `error` why the file cannot be read."""
+    """The result of checking one image for signs of AI generation.
+
+    `found` is the verdict. If the file cannot be read, `found` is None and `error` says why.
+    """
 
     name: str
     found: Detection | None
@@ -38,7 +41,7 @@ class Detected:
 
 @dataclass(slots=True, kw_only=True)
 class MarkDetector:
-    """Checks images for marks of AI generation, and looks them up through one node."""
+    """Checks images for metadata and watermarks that show AI generation, and asks a node if they are registered."""
 
     client: NodeApi
     trust: TrustLists
@@ -51,14 +54,14 @@ class MarkDetector:
     async def detect_each(
         self, given: Iterable[Path | bytes], on_left_out: Callable[[LeftOut], object] | None = None
     ) -> AsyncGenerator[Detected, None]:
-        """Yield a result for each given image, and for each image in a given folder or archive."""
+        """Check files, bytes, folders and archives for signs of AI generation, and yield a result for each image."""
         files = _each_file(given, on_left_out)
         while (item := await in_thread(next, files, None)) is not None:
             name, data = item
             yield _unreadable(name, data) if isinstance(data, ClientError) else await self.detect(data, name)
 
     async def detect(self, data: bytes, name: str) -> Detected:
-        """Check one image file, given as bytes. `name` identifies it in the result."""
+        """Check the bytes of one image file for signs of AI generation. `name` identifies it in the result."""
         from ...media.pixels.pixel_hashing import ImageRejected
         from ...media.verdict.detect import detect_image
         from ...media.verdict.results import Finding
@@ -105,7 +108,10 @@ def _unreadable(name: str, error: ClientError) -> Detected:
 def _each_file(
     given: Iterable[Path | bytes], on_left_out: Callable[[LeftOut], object] | None
 ) -> Iterator[tuple[str, bytes | ClientError]]:
-    """Yield name and bytes of each file, and of all images in a folder or archive."""
+    """Yield (name, bytes) for each image in `given`, expanding folders and archives.
+
+    For a file that cannot be read, the error takes the place of the bytes.
+    """
     from ...media.files.image_finder import each_image
     from .batch.batch_rejection import BatchRejected
 

@@ -26,9 +26,10 @@ NAME_CHARACTERS: Final = 2 * HASH_BYTES
 
 
 LISTED_FROM: Final = 10_000
-"""When at least this many files are looked for at once, the folders are listed instead of testing each path.
+"""To look for at least this many files at once, the folders are listed instead of testing each path.
 
-Listing gets slower as the folders grow, so it matters that a peer's request can never name this many files.
+Listing large folders is slow. This number is above what a peer can ask for in one request, so peers cannot
+cause a listing.
 """
 
 

@@ -49,5 +49,5 @@ class References:
         return self._files.remove(digests)
 
     def digests(self) -> Iterator[bytes]:
-        """Yield the hashes of all files that have a reference copy."""
+        """Yield the file hash of each registered image of which this folder has a small copy."""
         return self._files.digests()

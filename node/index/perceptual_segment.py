@@ -1,4 +1,7 @@
-"""Keeps the perceptual hashes of a range of blocks in memory, as one segment of `perceptual_index`."""
+"""Keeps the perceptual hashes of a range of blocks in memory, for searches for similar images.
+
+Such a range is a *segment*. The module `perceptual_index` combines segments to cover the chain.
+"""
 
 from __future__ import annotations
 
@@ -25,9 +28,10 @@ class Segment:
 
     first_height: int
     anchors: tuple[tuple[int, bytes | None], ...]
-    """The height and hash of a few blocks in this range, to detect how much of it a reorganisation replaced.
+    """The height and hash of a few of the blocks whose perceptual hashes this object holds.
 
-    The first entry is the newest block that the segment covers. Older blocks follow at doubling distances.
+    They show how many of those blocks a reorganisation replaced. The first entry is the newest block. Older
+    blocks follow at doubling distances.
     """
     count: int
     """Number of valid rows in `hashes`. After a reorganisation, the rows beyond it are stale."""
@@ -66,11 +70,14 @@ class Segment:
 
     @property
     def last_height(self) -> int:
-        """Height of the newest block whose hashes this segment covers."""
+        """Height of the newest block whose perceptual hashes this object holds."""
         return self.anchors[0][0]
 
     def on(self, chain: ChainReader) -> Self | None:
-        """Return this range of hashes, cut back to blocks that are still on `chain`, or None if nothing is left."""
+        """Return these perceptual hashes, cut back to blocks that are still on `chain` after any reorganisation.
+
+        Return None if no block is left.
+        """
         for number, (height, block_hash) in enumerate(self.anchors):
             if chain.block_hash(height) == block_hash:
                 if number == 0:

@@ -135,9 +135,10 @@ def check_committed(reader: Reader) -> int:
 
 
 def note_runs(job: VerifyContext, rows: int) -> None:
-    """Check the image index against the Merkle roots in the ledger state, and add its checks to the report.
+    """Check the index of image hashes against the Merkle roots in the ledger state, and note that in `job.report`.
 
-    `rows` is the number of index rows that were already compared with the blocks.
+    The report also gets `rows`, the number of index rows that the caller has already compared with the
+    blocks.
     """
     what = "record index: every run rebuilt from the bodies and compared, its directory, no extra rows"
     job.report.note(Level.INDEXES, what, rows)

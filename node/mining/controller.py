@@ -85,9 +85,9 @@ def mining_situation(
 ) -> MiningSituation:
     """Collect the facts that decide whether and when the key `producer` should mine the next block.
 
-    `view` is the ledger's state after the tip. `first_producers` are the producers named in the genesis.
-    `hashes_per_second` is this node's hash rate, or 0 if it is unknown. `takes_several` says whether the node
-    can accept several mined blocks in one call.
+    `view` reads the ledger's state at the tip. `first_producers` are the keys that were allowed to mine when
+    the network was created. `hashes_per_second` is this node's hash rate, or 0 if it is unknown.
+    `takes_several` says whether the node can accept several mined blocks in one call.
     """
     context = tree.context(tree.tip)
     version = view.schedule().version_at(context.height)
@@ -205,7 +205,10 @@ class MinerController:
         self._statements_came = False
         self._logged_pause = False
         self._work_since = (b"", 0)
-        """A tip's hash, and the time at which statements were first seen waiting for a block on top of it."""
+        """Since when statements have been waiting to be mined, as (hash of the tip, Unix time in milliseconds).
+
+        The time is taken afresh for each new tip.
+        """
         self.blocks_sealed = 0
 
     def on_new_tip(self, tip_hash: bytes) -> None:

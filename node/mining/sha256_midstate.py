@@ -44,7 +44,8 @@ def state_after(message: bytes) -> tuple[int, ...]:
 def _compress(state: Sequence[int], block: Sequence[int]) -> tuple[int, ...]:
     """Return the SHA-256 state after compressing one 16-word `block` into `state`.
 
-    Multiplying a word by `_TWICE` repeats its bits, so that a plain shift rotates it.
+    To rotate a 32-bit word, the code multiplies it by 2^32 + 1 (`_TWICE`). That puts two copies side by side,
+    so a plain shift rotates it.
     """
     words = list(block)
     for at in range(16, 64):

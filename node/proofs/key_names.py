@@ -25,7 +25,7 @@ class Naming:
     key: bytes
     name: str
     since: int
-    """First height at which the role was held."""
+    """Height of the first block at which the key had the role that this proposal granted."""
 
 
 def names_of(chain: ChainReader, state: StateView) -> dict[bytes, str]:

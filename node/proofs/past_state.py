@@ -35,12 +35,15 @@ REVOCATION_BUCKETS: Final = AUTHORITY_BUCKETS | {
     Bucket.PARAMETERS,
     Bucket.PARAMETERS_TREE,
 }
-"""The state buckets needed to prove a registration's status: roles, withdrawals and the current checkpoint."""
+"""The tables of the ledger state that are needed to prove whether a registration is still valid.
+
+They hold the keys' roles, the withdrawals, and the newest block that was declared final.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class OverlaidState:
-    """A state reader that overlays the entries in `changed` on those of `reader`."""
+    """Reads the ledger state from `reader`, except that values in `changed` take precedence."""
 
     reader: StateReader
     changed: Mapping[tuple[Bucket, bytes], bytes | None]
@@ -72,7 +75,7 @@ class SavedPastState:
 
 @dataclass(frozen=True, slots=True)
 class _RawHeader:
-    """A block header that is kept encoded, because undoing blocks may pass hundreds of thousands of them."""
+    """A block header that is left undecoded for speed: reaching an old state may read hundreds of thousands."""
 
     block_hash: bytes
     sealed: bytes
@@ -94,19 +97,19 @@ class _RawHeader:
 
 
 class PastState:
-    """A partial view of the ledger state after an earlier active block, reached by rewinding from the tip."""
+    """Part of the ledger state as it was at an earlier block, reconstructed by undoing blocks from the tip."""
 
     def __init__(self, chain: ChainReader, whole: frozenset[Bucket] = AUTHORITY_BUCKETS) -> None:
-        """Start with the ledger state at the tip of `chain`. The reader `chain` must stay open.
+        """Start with the ledger state at the tip. `chain` must stay open while this object is used.
 
-        After rewinding, only the tables in `whole` can be read in full. For the other tables, only the roots
-        of their Merkle trees are available.
+        Once blocks have been undone, only the tables in `whole` can be read in full. For the other tables,
+        only the roots of their Merkle trees are available.
         """
         self._chain = chain
         self._whole = whole
         self._root_only = frozenset(TREES.values()) - whole
         self.changed: dict[tuple[Bucket, bytes], bytes | None] = {}
-        """The entries that had another value at this earlier block than at the tip, with that earlier value."""
+        """How this earlier state differs from the tip's: maps (table, key) to the earlier value, or None if absent."""
         self._at = _RawHeader.of(chain, chain.tip_hash())
 
     @property
@@ -147,7 +150,10 @@ class PastState:
         self._at, self.changed = _RawHeader(mark.block.hash, mark.block.encode()), dict(mark.changed)
 
     def get(self, bucket: Bucket, key: bytes, /) -> bytes | None:
-        """Return the value under `key`. Raises ValueError for an entry that this state does not track."""
+        """Return the value that `key` had in the table `bucket` at this earlier block, or None if it had none.
+
+        Only some tables are reconstructed. Raises ValueError for an entry outside those.
+        """
         # The history tree is append-only, so the nodes that an earlier state needs are unchanged.
         if not (
             bucket in self._whole

@@ -40,7 +40,7 @@ class HeaderProver:
     """
 
     def __init__(self, mark_blocks: int = MARK_BLOCKS) -> None:
-        """`mark_blocks` is the interval, in blocks, between cached states."""
+        """Create the prover. It caches one past ledger state for every `mark_blocks` blocks."""
         self._mark_blocks = mark_blocks
         self._lock = Lock()
         self._base: SealedHeader | None = None

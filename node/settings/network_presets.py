@@ -57,8 +57,8 @@ PRESETS: Final[Mapping[str, Params]] = MappingProxyType(
 def check_new_params(params: Params) -> None:
     """Raise DecodeError if the consensus parameters for a new network are invalid.
 
-    A fixed difficulty that is easier than `pow_limit_bits` is refused too, because nodes of earlier releases
-    would reject every block.
+    A fixed difficulty below the network's minimum difficulty (`pow_limit_bits`) is refused too, because nodes
+    of earlier releases would reject every block.
     """
     check_params(params)
     limit = bits_to_target(params.pow_limit_bits)
@@ -78,9 +78,9 @@ def new_network_params(
     `administrators` and `producers` are the numbers of keys with those roles; producers mine the blocks. The
     quorum is set to a majority of the administrators.
 
-    From protocol version 2 on, the standard preset gets two more rules. Each key has a daily quota of bytes.
-    And with at least `SHARED_PRODUCERS_MIN` producers, one that mined more than two of the last `producers`
-    blocks must wait longer for its next.
+    From protocol version 2 on, the standard preset gets two more rules. First, each key has a daily quota of
+    bytes. Second, among n producers, one that mined more than two of the last n blocks must wait longer for
+    its next. The second rule needs at least `SHARED_PRODUCERS_MIN` producers.
 
     `named` lists the parameters that the user sets. The standard preset assumes one-minute blocks. So if the
     user sets the block interval (`spacing_ms`), two values revert to the defaults of `Params`: the wait

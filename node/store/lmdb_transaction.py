@@ -93,7 +93,10 @@ class LmdbReader:
     def _rows(
         self, bucket: str, start: bytes, stop: bytes | None, *, reverse: bool, limit: int | None
     ) -> Iterator[tuple[bytes, bytes]]:
-        """Yield a scan's rows in copied batches, so that no cursor stays open while the caller runs."""
+        """Yield the (key, value) pairs in a range of keys.
+
+        They are copied out of LMDB several at a time, so that no cursor stays open while the caller runs.
+        """
         size, largest = SCAN_ROWS
         after: bytes | None = None
         while limit is None or limit > 0:

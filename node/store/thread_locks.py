@@ -1,7 +1,8 @@
-"""Coordinates the threads that use a store: many readers, one writer, and no readers while LMDB's map is resized.
+"""Coordinates the threads that use the chain database: any number of readers, and one writer.
 
-Both store implementations use it. It tracks threads by id, so that a call which would deadlock on its own
-thread raises an error instead.
+Readers are kept out while LMDB's memory map is resized. Both implementations of the database use these locks.
+Threads are tracked by id, so a call that would wait for its own thread raises an error instead of
+deadlocking.
 """
 
 from __future__ import annotations
@@ -68,7 +69,10 @@ class StoreLocks:
 
     @contextmanager
     def alone(self) -> Iterator[None]:
-        """Wait for open reads to end, and block new ones inside the `with` block. Raises StoreBusy on timeout."""
+        """Wait until no thread is reading, then keep new readers out until the `with` block ends.
+
+        Raises StoreBusy if the open reads do not end in time.
+        """
         with self._condition:
             self._draining = True
             try:

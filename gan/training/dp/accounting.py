@@ -27,11 +27,20 @@ from ...model.config import MAX_NOISE, PrivacyConfig
 ACCOUNTANT = f"opacus {opacus.__version__} PRV, upper bound"
 ANALYTIC_ACCOUNTANT = "analytic Gaussian mechanism (Balle and Wang 2018)"
 ANALYTIC_DIGITS = 4
-"""The number of decimals to which ε and the noise level are rounded up, for runs that add noise only once."""
+"""Number of decimals to which the privacy cost ε and the noise level are rounded up.
+
+It applies to runs that add noise only once, to a sum over all data, instead of in every step.
+"""
 LEAST_NOISE = 0.01
-"""Lower end of the search for a noise multiplier. It is too small for any permitted budget."""
+"""The smallest noise level tried in the search for the least noise that gives the requested privacy.
+
+It is a safe lower end: so little noise never meets a privacy budget ε that the configuration accepts.
+"""
 MAX_SAMPLE_RATE = 0.5
-"""Highest Poisson sampling rate. Above it, sampling adds little privacy, so the data set is rejected as too small."""
+"""Largest share of the data set that one step of differentially private training may sample on average.
+
+Above it, random sampling adds little privacy, so the data set is rejected as too small.
+"""
 EPSILON_ERROR = 0.01
 """Numerical error allowed when ε is computed by the PRV (privacy random variable) method.
 
@@ -44,11 +53,15 @@ The search starts from a cautious estimate by Rényi differential privacy (RDP),
 it.
 """
 NOISE_HALVINGS = 6
-"""Number of bisection steps in the search for the noise multiplier. The result is at most 0.5% above the minimum."""
+"""Number of bisection steps in the search for the least noise that meets the privacy budget.
+
+The noise level found is at most 0.5% above the true minimum.
+"""
 DISAGREEMENT = 0.02
 """Relative tolerance of the cross-check between the two methods that compute the privacy cost ε.
 
-The tighter method (PRV) may exceed the looser one (RDP) by this fraction, plus twice `EPSILON_ERROR`.
+The method that should give the lower ε may exceed the other by this fraction, plus twice the allowed
+numerical error (`EPSILON_ERROR`).
 """
 
 
@@ -178,7 +191,11 @@ def single_release_noise(*, epsilon: float, delta: float) -> float:
 
 
 def single_release_epsilon(*, noise_multiplier: float, delta: float) -> float:
-    """Return the ε of releasing one sum with Gaussian noise of `noise_multiplier` times its sensitivity."""
+    """Return the differential privacy cost ε of publishing a sum once, with Gaussian noise added.
+
+    `noise_multiplier` is the noise's standard deviation, in units of the most that one image or person can
+    change the sum.
+    """
     if delta_eps_mu(eps=0.0, mu=1 / noise_multiplier) <= delta:
         return 0.0
     return _rounded_up(eps_from_mu(mu=1 / noise_multiplier, delta=delta))

@@ -1,9 +1,12 @@
-"""Derive a private run's sampling and noise from a secret key and the step number.
+"""Derive the randomness of differentially private training from a secret key and the step number.
 
-Differential privacy holds only against attackers who do not know this randomness. So the key comes from the
-operating system, not from the public seed, and is never stored in a checkpoint. PyTorch's CPU generator is
-unsuitable, because its seed has only 32 effective bits. A step that is repeated after a crash repeats its
-draws, so it costs no further privacy. The key is deleted when the run ends.
+That randomness picks each step's images and makes its noise. Differential privacy holds only against
+attackers who do not know it. So the key comes from the operating system, not from the public seed, and is
+never stored in a checkpoint. PyTorch's CPU generator is unsuitable, because its seed has only 32 effective
+bits.
+
+A step that is repeated after a crash draws the same numbers, so it costs no further privacy. The key is
+deleted when the run ends.
 """
 
 from __future__ import annotations
@@ -42,12 +45,12 @@ _COMMITMENT = b"facechain/dataset-commitment/v1"
 
 @dataclass(frozen=True, slots=True, kw_only=True, repr=False)
 class Secret:
-    """A private run's 32-byte key, from which its sampling and noise are derived."""
+    """The 32-byte key from which differentially private training derives each step's sample and noise."""
 
     key: bytes
 
     def words(self, purpose: str, step: int, count: int) -> NDArray[np.uint64]:
-        """Return `count` pseudorandom 64-bit integers, determined by the key, `purpose` and `step`."""
+        """Return `count` pseudorandom 64-bit integers, determined by this secret key, `purpose` and `step`."""
         derived = hmac.digest(self.key, f"facechain/private/{purpose}/{step}".encode(), "sha256")
         stream = Cipher(ChaCha20(derived, _NONCE), mode=None).encryptor().update(bytes(8 * count))
         return np.frombuffer(stream, dtype="<u8").astype(np.uint64, copy=False)
@@ -58,7 +61,7 @@ class Secret:
         return np.flatnonzero(self.words("sample", step, records) < threshold)
 
     def noise(self, step: int, count: int) -> Tensor:
-        """Return a step's noise: `count` standard normal values in float64."""
+        """Return the privacy noise for training step number `step`: `count` standard normal values in float64."""
         half = -(-count // 2)
         words = self.words("noise", step, 2 * SUMMED * half) >> np.uint64(64 - UNIT_BITS)
         units = (torch.from_numpy(words.astype(np.float64)) + 0.5).mul_(2.0**-UNIT_BITS)
@@ -71,7 +74,7 @@ class Secret:
 
     @property
     def fingerprint(self) -> str:
-        """A value that identifies the key without revealing it."""
+        """A hash in hex that identifies this secret noise key without revealing it."""
         return hmac.digest(self.key, b"facechain/private/fingerprint", "sha256").hex()
 
 
@@ -92,13 +95,16 @@ def require_secret(secret: Secret | None) -> Secret:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SecretFolder:
-    """The folder RUN/secret, with the noise key and the data set's salt. No command copies or submits it."""
+    """The subfolder `secret` of a differentially private training run. No command copies or submits it.
+
+    It holds the key from which the privacy noise is derived, and the salt that hides the data set's hash.
+    """
 
     path: Path
 
     @classmethod
     def of(cls, run: Path) -> Self:
-        """Return the folder for the secrets of the training run in `run`. The folder need not exist."""
+        """Return the folder that holds the noise key and salt of the training run in `run`. It need not exist."""
         return cls(path=run / FOLDER)
 
     def create(self) -> Secret:
@@ -112,7 +118,10 @@ class SecretFolder:
         return Secret(key=(self.path / KEY_FILE).read_bytes())
 
     def read(self) -> Secret | None:
-        """Return the run's key, or None if the run has ended or the key file was deleted."""
+        """Return the key from which the run's privacy noise is derived.
+
+        Return None if the key file is missing, as it is once the run has ended.
+        """
         path = self.path / KEY_FILE
         return Secret(key=path.read_bytes()) if path.exists() else None
 

@@ -24,7 +24,7 @@ from .fact_types import ACTIVE, PARENT, Origin, Step
 
 STEPS_MAX: Final = 1000
 ACTIONS_MAX: Final = 2000
-"""Maximum number of actions and action templates accepted in one C2PA manifest."""
+"""Maximum number of editing steps ("actions") accepted in one C2PA manifest, including templates for them."""
 NAME_CHARACTERS_MAX: Final = 200
 NAMES_MAX: Final = 50
 
@@ -66,11 +66,11 @@ class StatedOrigin(NamedTuple):
 
 
 def follow_chain(active: str, read: ReadManifest) -> tuple[Step, ...]:
-    """Return an image's editing history, starting from its newest C2PA manifest, whose label is `active`.
+    """Return an image's editing history, starting from its newest C2PA manifest, whose id (label) is `active`.
 
     The history has one `Step` for each manifest. The input images that a manifest lists are followed
-    recursively, and each manifest is visited once. Earlier versions of the image are followed before included
-    parts, so a manifest that is both counts as an earlier version.
+    recursively, and each manifest is visited once. An input is either an earlier version of the image or a
+    part that was pasted in. An input that is listed in both ways counts as an earlier version.
 
     Raise DecodeError if the history has more than 1,000 steps.
     """

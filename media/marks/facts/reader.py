@@ -1,7 +1,7 @@
 """Reads everything that an image file's metadata claims about its origin.
 
-No pixels are decoded, and no URL in the file is fetched. Without the extra `c2pa`, manifests are still
-parsed, but their signatures are not verified.
+No pixels are decoded, and no URL in the file is fetched. If the optional C2PA library is not installed, C2PA
+manifests are still parsed, but their signatures are not verified.
 """
 
 from __future__ import annotations

@@ -59,9 +59,10 @@ MATCHES_MAX: Final = 50
 SOFT_BINDING_CHARACTERS_MAX: Final = 4_096
 """Maximum length of the base64 watermark or fingerprint by which a client searches for C2PA manifests."""
 FINGERPRINT_DISTANCE: Final = 32
-"""Maximum number of differing bits, out of 256, for two ISCC fingerprints to count as copies of one image.
+"""Two images count as copies if their 256-bit perceptual hashes differ in at most this many bits.
 
-Among the 4,498,500 pairs of 3,000 different faces from one generator, the nearest pair differed in 50 bits.
+This applies to hashes in the ISCC standard (International Standard Content Code). Among the 4,498,500 pairs
+of 3,000 different faces from one generator, the nearest pair differed in 50 bits.
 """
 MANIFESTS_PER_STEP: Final = 1_024
 """Maximum number of new image files scanned for C2PA manifests in one indexing step."""
@@ -75,7 +76,7 @@ UPLOAD_BYTES_HELD_MAX: Final = 128 << 20
 UPLOAD_WAIT_SECONDS: Final = 30.0
 """Seconds that an uploaded image may wait for its turn to be decoded. After that, the request fails with 503."""
 WATERMARK_TURN_SECONDS: Final = UPLOAD_WAIT_SECONDS
-"""Seconds that an uploaded image may wait for its turn to be decoded. This old name is kept for compatibility."""
+"""Former name of `UPLOAD_WAIT_SECONDS`, kept so that code which imports it still works."""
 
 BAN_SECONDS_MAX: Final = 10 * 365 * 86_400
 """Longest ban that the operator can impose: ten years."""
@@ -109,7 +110,7 @@ RECEIPT_WAIT_SECONDS: Final = 30.0
 """Longest time that a request may wait for an uploaded image's registration to get the requested confirmations."""
 
 OBJECT_BYTES_MAX: Final = MAX_HTTP_BODY_BYTES
-"""Size limit of one uploaded image, unless `max_image_mib` is set."""
+"""Default size limit of one uploaded image. The node's setting `max_image_mib` overrides it."""
 
 OBJECTS_PER_REQUEST_MAX: Final = 16_384
 """Maximum number of image files that a client may upload in one `POST /v1/objects` request.
@@ -118,7 +119,7 @@ The usual limit on the body's size also applies.
 """
 
 OBJECT_QUOTA_BYTES: Final = UPLOADED_IMAGES_MIB << 20
-"""Limit on the total size of uploaded images, unless `uploaded_images_mib` is set."""
+"""Default limit on the total size of uploaded images. The node's setting `uploaded_images_mib` overrides it."""
 
 OBJECT_FREE_DISK_BYTES: Final = 512 << 20
 """Bytes of disk space reserved for the chain. An uploaded image is refused if it would leave less than this free."""

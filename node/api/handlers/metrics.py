@@ -121,7 +121,11 @@ def _stored_images(objects: ObjectFolder | None) -> Iterator[Metric]:
 
 
 def _reorganisations(counts: JsonObject) -> Iterator[Metric]:
-    """Yield the metrics about reorganisations and refused forks since the node started."""
+    """Yield the metrics about chain reorganisations since the node started.
+
+    They include the forks with more work that the node did not follow, because they were too deep or would
+    have undone a final block.
+    """
     for name, about, number in (
         ("reorganisations", "Reorganisations of the active chain", "reorganisations"),
         ("reorganisation_blocks", "Blocks that left the active chain", "blocks"),
@@ -156,7 +160,10 @@ class Metrics:
             registry=self.registry,
         )
         self._routes: dict[tuple[str, int], tuple[Counter, Histogram]] = {}
-        """The labelled counter and histogram for each route and status, cached because `labels()` is slow."""
+        """The request counter and duration histogram for each (route, HTTP status).
+
+        They are cached here because looking them up in the Prometheus library is slow.
+        """
 
     def count(self, route: str, status: int, seconds: float) -> None:
         """Record one finished request. `route` must be the path template, never a path with actual values."""

@@ -129,7 +129,7 @@ def _decode(data: bytes, limit: int) -> Item:
 
 
 async def _submit(context: ApiContext, items: Sequence[Item]) -> list[dict[str, Any] | ApiProblem]:
-    """Submit decoded statements, and return a receipt or an error for each item, in order."""
+    """Add a request's statements to the mempool, and return a receipt or an error for each, in order."""
     statements = [item for item in items if isinstance(item, Statement)]
     mined = await context.reader.view(lambda snapshot: _mined_receipts(snapshot, context, statements))
     offered = [item for item in statements if item.id not in mined]

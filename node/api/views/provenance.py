@@ -1,7 +1,7 @@
 """Builds the JSON for an image's provenance, which the API calls its "trail".
 
-It follows the signed references from a batch back through clustering, filter, generation and model to the
-training data.
+Each step in making images is a signed statement that refers to earlier steps. This module follows those
+references backwards, from a batch of images through the generator model to its training data.
 """
 
 from __future__ import annotations

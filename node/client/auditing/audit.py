@@ -75,7 +75,7 @@ class Audit:
     claims: tuple[AuditedRegistration, ...]
     """The registrations of the image itself or, for an altered copy, of its registered original."""
     likeness: Candidate | None = None
-    """The visual match, if the image was found by its perceptual hash."""
+    """The registered image that this one resembles, if it was found by perceptual hash; otherwise None."""
     judgement: Judgement | None = None
     """The explanation of `result` for people: a one-line summary and the reasons."""
     lookup: Lookup | None = None
@@ -83,7 +83,10 @@ class Audit:
 
     @property
     def primary(self) -> AuditedRegistration | None:
-        """The registration to report: the one that decided the result, else the oldest."""
+        """The registration to show the user: the one that decided the audit's result, or else the oldest.
+
+        None if no registration was found.
+        """
         chosen = None if self.judgement is None else self.judgement.primary
         return next((claim for claim in self.claims if claim.judged is chosen), next(iter(self.claims), None))
 
@@ -122,9 +125,10 @@ async def audit_image(
     keeper: TrustStore | None = None,
     ready: PrefetchedEvidence | None = None,
 ) -> Audit:
-    """Audit an image: by its hashes, then by its watermark and its perceptual hash.
+    """Find an image's registrations through a node, and verify their proofs.
 
-    `ready` is evidence for `image.digest` that was already fetched or verified, if there is any.
+    The image is searched for by its exact hashes, then by its watermark and its perceptual hash. `ready` has
+    any proofs for its exact hash that the caller has already fetched or verified.
     """
     from ....media.verdict.registry_search import look_up
     from .remote_registry import RemoteRegistry
@@ -194,9 +198,10 @@ def check_proof(
     trusted: bytes | None,
     headers: LightClient | None = None,
 ) -> AuditedRegistration:
-    """Verify one untrusted proof file. Raise DecodeError if it is malformed.
+    """Verify one untrusted proof file, and return the registration in it with the outcome of each check.
 
-    If `headers` is given, the proof's tip must be on that chain.
+    If `headers` is given, the proof's newest block must be among those block headers. Raise DecodeError if
+    the file is malformed.
     """
     from ....consensus.audit.judgement import TrustAnchors, judge_claim
     from ....consensus.audit.proof_file_format import Evidence

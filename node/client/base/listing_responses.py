@@ -1,4 +1,7 @@
-"""Parses a node's listings of batches, stages and images. They are unverified and meant for browsing."""
+"""Parses a node's listings of batches, images and provenance steps (such as a model's training).
+
+The listings come without proofs, so they are meant for browsing and not for audits.
+"""
 
 from __future__ import annotations
 
@@ -78,7 +81,7 @@ class ImageStatus:
     """The state of the image's file on the nodes, such as published or erased.
 
     If the file was registered several times, the oldest registration decides. None if the hash is not
-    registered, or if the node is of release a9bab1c, which does not report the state.
+    registered, or if the node runs an older release (a9bab1c) that does not report the state.
     """
     file_author: bytes | None = None
     """The key that first registered the image's file."""

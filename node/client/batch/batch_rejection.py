@@ -25,7 +25,7 @@ class BatchRejected(UsageError, FileRejected):  # type: ignore[misc] # UsageErro
     def __init__(
         self, what: str, *, expected: str | None = None, got: str | None = None, advice: str | None = None
     ) -> None:
-        """Create the error. `what` names the rejected folder, archive or file."""
+        """Create the error. `what` names the rejected folder, archive or file; `advice` tells the user what to do."""
         shown = got and truncate(got, GOT_CHARACTERS_MAX)
         super().__init__(what, expected=expected, got=shown, advice=advice)
         self.what = what

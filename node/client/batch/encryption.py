@@ -27,7 +27,7 @@ ENCRYPTED_FILE_BYTES_MAX: Final = 24 << 20
 def encrypted_records(
     folder: BatchFolder, author: LedgerKey, max_bytes: int = ENCRYPTED_FILE_BYTES_MAX
 ) -> Records:
-    """Return the batch's records, with each file hash replaced by the hash of the encrypted file.
+    """Return the batch's ledger entries, one per image, with each file hash replaced by the encrypted file's hash.
 
     Raises:
         BatchRejected: an encrypted image exceeds `max_bytes`, or a file has changed since it was read.

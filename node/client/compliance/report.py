@@ -39,7 +39,10 @@ class Compliance:
 
     @property
     def missing(self) -> tuple[Measure, ...]:
-        """The mandatory requirements of the Code of Practice that facechain can check and that are not fully met."""
+        """The mandatory requirements of the EU's Code of Practice on marking AI content that are not fully met.
+
+        Requirements that facechain cannot check are left out.
+        """
         return tuple(
             row
             for row in self.measures
@@ -48,7 +51,10 @@ class Compliance:
 
     @property
     def trial_only(self) -> tuple[Measure, ...]:
-        """The requirements that are met only with a self-made certificate, or at a node address that is not public."""
+        """The requirements that are met only in a way that suits a trial, and not production.
+
+        They rely on a self-made certificate, or on a node address that is not public.
+        """
         return tuple(row for row in self.measures if row.trial and row.state is MeasureState.DONE)
 
     @property
@@ -86,9 +92,9 @@ async def check_compliance(
     keeper: TrustStore | None,
     originals: Path | None = None,
 ) -> Compliance:
-    """Check a batch of images against the EU's Code of Practice, and return the report.
+    """Check a batch of images against the EU's Code of Practice on marking AI-generated content.
 
-    `AsyncNodeClient.compliance` describes the arguments.
+    Return the report. `AsyncNodeClient.compliance` describes the arguments.
     """
     if sample < 1:
         raise UsageError(f"the sample must have at least one image, not {sample}")

@@ -49,14 +49,14 @@ _log: Final = logging.getLogger("facechain.marking")
 
 
 class Courier:
-    """Registers the marked images in one key's queue with a node, in the background.
+    """Registers images with a node in the background, after they were marked as AI-generated.
 
-    Several processes may share the queue. A file lock lets only one deliver at a time, so that the key's
-    statements are signed in order.
+    The images wait in a queue on disk, one for each signing key. Several processes may share the queue. A
+    file lock lets only one of them send at a time, so that the key's statements are signed in order.
     """
 
     def __init__(self, queue: ImageQueue, api: NodeApi, author: Author, *, confirmations: int) -> None:
-        """A batch stays in the queue until `confirmations` blocks have confirmed it."""
+        """Prepare to register the images in `queue`. They stay there until they have `confirmations` confirmations."""
         self._queue = queue
         self._api = api
         self._author = author
@@ -73,7 +73,8 @@ class Courier:
     async def run(self) -> NoReturn:
         """Send queued images to the node until cancelled, retrying after any error.
 
-        A delivery runs about once per block, and also as soon as an image has waited for one block interval.
+        The queue is sent about once per block. It is sent earlier if an image has already waited for the time
+        between two blocks.
         """
         clock = asyncio.get_running_loop().time
         next_round = 0.0
@@ -107,11 +108,11 @@ class Courier:
         )
 
     async def deliver(self, *, up_to: int = 0) -> int | None:
-        """Send the node the queued images whose turn has come, and check the confirmations of those sent before.
+        """Send the node the batches of queued images that are due, and check the confirmations of those sent before.
 
-        Images whose queue id is at most `up_to` are sent at once, without waiting for more to fill their
-        batch. Return the lowest number of confirmations among those images, or None if one of them has not
-        reached the node.
+        Images normally wait in the queue for others to join their batch. Those whose queue id is at most
+        `up_to` are sent at once. Return the lowest number of confirmations among those images, or None if one
+        of them has not reached the node.
 
         Raises:
             ClientError: the node is unreachable, or has refused a batch. A refusal does not hold up images of
@@ -166,9 +167,10 @@ class Courier:
         return confirmations
 
     async def _complete(self, delivered: dict[PendingBatch, int]) -> None:
-        """Upload each delivered batch's files, and remove the batch from the queue if it has enough confirmations.
+        """Upload the files of batches that the node has accepted, and remove confirmed batches from the queue.
 
-        While the node's image store is unavailable, batches with published files are kept for a retry.
+        `delivered` maps each batch to its number of confirmations. While the node cannot store images,
+        batches whose files are to be published stay queued for a retry.
         """
         busy = None
         for batch, confirmations in delivered.items():

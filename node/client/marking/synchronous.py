@@ -21,10 +21,10 @@ _Found = TypeVar("_Found")
 
 
 class MarkingClient:
-    """Marks and registers images under one key. Use it with `with`, or call `open` and `close`.
+    """Marks images as AI-generated (C2PA manifest and watermark), and registers them under one key.
 
-    Any number of threads may share it. Each process must open its own after forking; they may share the data
-    directory.
+    Use it in a `with` statement, or call `open` and `close`. Any number of threads may share one client.
+    After a fork, each process must open its own client; the processes may share the data directory.
     """
 
     def __init__(
@@ -107,7 +107,7 @@ class MarkingClient:
         watermark: bool = True,
         options: MarkOptions | None = None,
     ) -> MarkedImage:
-        """Mark an image, and queue its registration on disk; see `AsyncMarkingClient.mark`."""
+        """Mark an image as AI-generated, and queue its registration on disk; see `AsyncMarkingClient.mark`."""
         return self._run(
             self._client.mark(
                 image,
@@ -124,11 +124,11 @@ class MarkingClient:
     def receipt(
         self, image: MarkedImage | str, *, wait: int = 0, timeout_seconds: float = WAIT_SECONDS
     ) -> ImageReceipt:
-        """Return how far a marked image's registration has got; see `AsyncMarkingClient.receipt`."""
+        """Return the registration status of an image that was passed to `mark`; see `AsyncMarkingClient.receipt`."""
         return self._run(self._client.receipt(image, wait=wait, timeout_seconds=timeout_seconds))
 
     def flush(self, *, wait: int = 0, timeout_seconds: float = WAIT_SECONDS) -> None:
-        """Send all images that were marked so far; see `AsyncMarkingClient.flush`."""
+        """Send all queued registrations to the node now; see `AsyncMarkingClient.flush`."""
         self._run(self._client.flush(wait=wait, timeout_seconds=timeout_seconds))
 
     def backlog(self) -> int:

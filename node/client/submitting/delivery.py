@@ -1,6 +1,6 @@
-"""Signs a batch that is stored in the outbox and sends it to a node.
+"""Signs a batch of images and sends it to a node. The batch waits in the outbox, a folder on disk.
 
-First come the statements about its provenance ("stages"), then those that register its images ("parts"), and
+First come the statements about how it was made ("stages"), then those that register its images ("parts"), and
 then the image files. Each statement is signed, written to the outbox, sent, and polled until it has enough
 confirmations.
 
@@ -59,7 +59,7 @@ Progress = Callable[[str, int, int], None]
 
 
 class BatchDelivery:
-    """Sends one batch from the outbox to one node, and tracks its receipt."""
+    """Sends one batch of images to a node and tracks its progress. The batch is already saved on disk (the outbox)."""
 
     def __init__(
         self,
@@ -222,10 +222,11 @@ class BatchDelivery:
         await self._ensure_submitted(item, part.payload, header, kept=kept, others=others)
 
     async def _can_reuse(self, statement_id: bytes, header: BatchHeader) -> bool:
-        """Return whether these images need no new registration, because the earlier `statement_id` is good enough.
+        """Return whether the earlier registration `statement_id` of these images makes a new one unnecessary.
 
-        `header` describes the new registration. The earlier one must be at least as public. It must also have
-        the same seed, or a node could not find it by the images' watermarks.
+        `header` describes the new registration. The earlier one must make at least as much public. It must
+        also have the same batch seed: the images' watermarks are derived from that seed, and a node finds the
+        registration by them.
         """
         from ....consensus.statement import ABSENT
 
@@ -252,10 +253,10 @@ class BatchDelivery:
         kept: Statement | None,
         others: Callable[[], Awaitable[Sequence[bytes]]],
     ) -> None:
-        """Ensure that the node has a statement with `payload`, and record its status in `item`.
+        """Ensure that the node has a statement with `payload`, and update that statement's progress, `item`.
 
-        `kept` is a statement that an earlier attempt signed and saved. `others` returns the ids of equivalent
-        statements that the node may have. If the node has `kept` or one of those, nothing is sent. Otherwise
+        `kept` is a statement that an earlier attempt signed and saved, or None. The function `others` returns
+        the ids of equivalent statements. If the node has `kept` or an equivalent, nothing is sent. Otherwise
         `kept` is sent. A new statement is signed only as a last resort.
         """
         if kept is not None and await self._is_held(item, kept.id):
@@ -306,9 +307,10 @@ class BatchDelivery:
         return True
 
     async def _sign(self, slot: str, payload: AnyPayload, header: BatchHeader | None) -> Statement:
-        """Sign a statement with the author's next sequence number, and save it in the outbox under the name `slot`.
+        """Sign a statement with the author's next sequence number, and save it on disk under the name `slot`.
 
-        With a `header`, the statement registers images. With None, it records a step in how they were made.
+        If `header` is given, the statement registers images. If it is None, the statement records a step in
+        how they were made.
         """
         from ....consensus.enums_and_permissions import Kind
         from ....consensus.statement import sign_statement
@@ -425,6 +427,6 @@ def _update(item: StatementProgress, status: StatementStatus) -> None:
 
 
 def kept_in_outbox(error: ClientError) -> ClientError:
-    """Extend an error's advice to say that the batch is still in the outbox and can be resumed."""
+    """Add to an error's advice that the batch is still saved on disk, and that its submission can be resumed."""
     error.advice = RESUME_ADVICE if error.advice is None else f"{error.advice}; {RESUME_ADVICE}"
     return error

@@ -1,7 +1,7 @@
-"""Backs up and restores the files of a data directory other than the store.
+"""Backs up and restores the files of a node's data directory, apart from the chain database (the store).
 
-Only known names are copied, since anything else may be a private key or a passphrase. Omitted names are
-reported.
+Only files with known names are copied, since any other file may be a private key or a passphrase. The names
+of the files left out are reported.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ They are either copied in a separate step, or recreated by the node.
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Copied:
-    """The number of files and bytes copied for one item of a backup."""
+    """The number of files and bytes that a backup or restore copied for one file or folder of the data directory."""
 
     name: str
     files: int
@@ -102,7 +102,7 @@ def image_store_of(layout: DataDir) -> str | None:
     """Return the URL of the S3 bucket in which the node keeps uploaded images, or None if it uses none.
 
     The URL is read from the node's local list of the bucket's files. If that list is unreadable, the result
-    is a phrase that refers to the setting `image_store`.
+    is the text "the bucket of the setting image_store", for use in messages.
     """
     if not layout.bucket_index.exists():
         return None
@@ -117,7 +117,10 @@ def image_store_of(layout: DataDir) -> str | None:
 
 
 def restore_files(backup: Path, root: Path) -> tuple[tuple[Copied, ...], tuple[str, ...]]:
-    """Restore a backup's files without overwriting any. Return what was copied, and the existing items kept."""
+    """Copy a backup's files into the data directory `root`, without overwriting any.
+
+    Return what was copied, and the names of the files and folders that were skipped because they exist.
+    """
     copied, kept = [], []
     for item in ITEMS:
         source, target = backup / (item.saved_as or item.name), root / item.name

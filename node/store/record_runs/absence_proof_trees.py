@@ -54,7 +54,7 @@ class RunTree:
 
     @classmethod
     def of(cls, rows: RowArray) -> RunTree:
-        """Build the Merkle tree over a run's sorted rows."""
+        """Build the Merkle tree over the pixel hashes in `rows`, the sorted index rows of a range of blocks."""
         leaves = leaf_hashes(rows[:, :HASH_BYTES].tobytes())
         groups = range(0, len(leaves), GROUP_LEAVES)
         return cls(
@@ -76,7 +76,10 @@ class RunTrees:
         self._kept: OrderedDict[bytes, RunTree] = OrderedDict()
 
     def tree(self, reader: Reader, run: Run) -> RunTree:
-        """Return the Merkle tree over the pixel hashes in `run`, building it if it is not cached. Raises RunsDamaged."""
+        """Return the Merkle tree over the pixel hashes in the range of blocks `run`, building it if it is not cached.
+
+        Raises RunsDamaged if the stored index is damaged.
+        """
         # The hash of the run's last block identifies all its records.
         key = height_key(run.first) + (reader.get(Table.ACTIVE, height_key(run.last)) or b"")
         with self._lock:
@@ -92,7 +95,10 @@ class RunTrees:
         return made
 
     def gap(self, reader: Reader, run: Run, pixel_hash: bytes) -> Gap | None:
-        """Return a proof that `run` does not contain `pixel_hash`, or None if it does. Raises RunsDamaged."""
+        """Return a Merkle proof that `pixel_hash` is not registered in the range of blocks `run`.
+
+        Return None if it is registered there. Raises RunsDamaged if the stored index is damaged.
+        """
         tree = self.tree(reader, run)
         above = bisect_left(tree.starts, pixel_hash, key=lambda row: row[:HASH_BYTES])
         group = max(above - 1, 0)
@@ -134,9 +140,9 @@ class StoredRuns:
 
 
 def rows_of(reader: Reader, run: Run) -> RowArray:
-    """Return the index rows for the pixel hashes in the blocks that `run` covers, sorted.
+    """Return the index rows for the pixel hashes in the range of blocks `run`, sorted.
 
-    This also works if the store has already merged `run` into a larger run.
+    This also works if the store has already merged those rows with the rows of neighbouring blocks.
     """
     from .row_arrays import heights_of  # noqa: PLC0415 - numpy
 

@@ -10,9 +10,11 @@ from ....consensus.records import RECORD_BYTES
 
 HASH_BYTES: Final = 32
 ROW_BYTES: Final = 48
-"""Size of an index row: hash, height u64, statement index u32, record index u32.
+"""Size of one row in the index that finds registered images by hash.
 
-The numbers are big-endian, so rows sort by hash and then by position in the chain.
+A row has the hash, the block height (u64), the statement's position in the block (u32) and the image's
+position in the statement (u32). The numbers are big-endian, so rows sort by hash and then by position in the
+chain.
 """
 CHUNK_ROWS: Final = 341
 """Number of index rows packed into one stored value. With LMDB's page header, they fill exactly four pages."""
@@ -27,14 +29,14 @@ class PlacedRecords:
 
 
 def count_rows(batches: Sequence[PlacedRecords]) -> int:
-    """Return how many records the batches have."""
+    """Return the total number of images in the batches. Each image gets one row in an index table."""
     return sum(len(batch.packed) for batch in batches) // RECORD_BYTES
 
 
 def plain_rows(height: int, batches: Sequence[PlacedRecords], column: int) -> Iterator[bytes]:
-    """Yield one index row for each image in a block, unsorted.
+    """Yield, unsorted, the rows with which a block's images can be found by hash: one row for each image.
 
-    `column` selects the pixel hash or the file hash, by its byte offset in an image's record.
+    `column` selects the pixel hash or the file hash, by its byte offset in an image's entry in its batch.
     """
     for batch in batches:
         place = height.to_bytes(8, "big") + batch.statement.to_bytes(4, "big")

@@ -23,7 +23,10 @@ from ..schema import Table, height_key, prefix_stop
 FAN: Final = rules.MERGE_FAN_IN
 MAX_RUN_ROWS: Final = rules.MAX_RUN_ROWS
 is_due = rules.is_merge_due
-"""Alias of the consensus rule for when runs are merged, kept for programs written for release 0.1.0."""
+"""Former name of `is_merge_due`, kept for programs written for release 0.1.0.
+
+That consensus rule decides when sorted lists of image hashes are merged.
+"""
 
 LIVE: Final = b"\x00"
 """First byte of the store keys that list the image index's current runs (sorted lists of image hashes).
@@ -31,9 +34,9 @@ LIVE: Final = b"\x00"
 The height of the run's first block follows.
 """
 MERGED: Final = b"\x01"
-"""First byte of the store keys that remember runs which were merged into larger ones.
+"""First byte of the store keys that remember which sorted lists of image hashes were merged into larger ones.
 
-The run's level (how many rounds of merging produced it) and its first height follow.
+The rest of such a key is the number of rounds of merging that produced the list, and its first block height.
 """
 
 _VALUE: Final = struct.Struct(">BQQ")
@@ -62,24 +65,28 @@ class DirectoryRun(rules.Run):
 
     @property
     def live_key(self) -> bytes:
-        """The store key under which this run is listed until it is merged into a larger one."""
+        """The store key for the description of this sorted list of image hashes, until it is merged into a larger one."""
         return LIVE + height_key(self.first)
 
     @property
     def merged_key(self) -> bytes:
-        """The store key under which this run is remembered once it has been merged into a larger one."""
+        """The store key for the description of this sorted list of image hashes, once it is merged into a larger one."""
         return MERGED + bytes([self.level]) + height_key(self.first)
 
     def encode(self) -> bytes:
-        """Encode the run's description for the store: merge level u8, last height u64, number of rows u64.
+        """Encode the description of this sorted list of image hashes, as a value for the store.
 
-        The first height is part of the key instead.
+        It has the rounds of merging that produced the list (u8), the last block height (u64) and the number
+        of rows (u64). The first block height is part of the key instead.
         """
         return _VALUE.pack(self.level, self.last, self.rows)
 
     @classmethod
     def decode(cls, key: bytes, value: bytes) -> DirectoryRun:
-        """Decode a run's description from its key and value in the store. Raises RunsDamaged."""
+        """Decode the description of a sorted list of image hashes from its key and value in the store.
+
+        Raises RunsDamaged if either has the wrong length.
+        """
         if len(value) != _VALUE.size or len(key) not in {_LIVE_KEY_BYTES, _MERGED_KEY_BYTES}:
             raise RunsDamaged(
                 f"run {key.hex()}", expected=f"{_VALUE.size} bytes under a key of a run", got=value.hex()
@@ -143,9 +150,10 @@ def put_merged(writer: Writer, group: Sequence[DirectoryRun]) -> DirectoryRun:
 
 
 def take_parts(writer: Writer, whole: DirectoryRun) -> list[DirectoryRun]:
-    """Update the image index's list of runs to undo the merge that produced `whole`.
+    """Undo the merge that produced `whole`, a sorted list of image hashes, in the index's directory of such lists.
 
-    Returns the runs that it was made of, oldest first. Their rows are not moved. Raises RunsDamaged.
+    Returns the lists that it was made of, oldest first. The hashes themselves are not moved. Raises
+    RunsDamaged if the directory is damaged.
     """
     prefix = MERGED + bytes([whole.level - 1])
     rows = writer.scan(

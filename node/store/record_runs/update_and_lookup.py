@@ -35,11 +35,11 @@ if TYPE_CHECKING:
 RUN_TABLES: Final[tuple[tuple[Table, int], ...]] = ((Table.PIXEL_RUNS, 0), (Table.FILE_RUNS, 32))
 """The two tables that index images, by pixel hash and by file hash, each with that hash's offset in a record."""
 FEW_ROWS: Final = 32
-"""Number of images in a block up to which its index rows are sorted in plain Python instead of with numpy."""
+"""If a block has at most this many images, their index rows are sorted in plain Python instead of with numpy."""
 LOGICAL_NAMES: Final = {Table.PIXEL_RUNS: Table.PIXELS, Table.FILE_RUNS: Table.FILES}
-"""The name that each table of the image index had in schema 1.
+"""Maps each table of the image index to its predecessor in version 1 of the database layout.
 
-The stored checksum over the rows of pruned blocks is still computed with these names.
+The stored checksum over the rows of pruned blocks is still computed with the old tables' names.
 """
 
 
@@ -74,7 +74,11 @@ def _block_chunks(
 
 
 def remove_block(writer: Writer, height: int) -> None:
-    """Remove the tip block's records from the index, undoing the merges that it caused. Raises RunsDamaged."""
+    """Remove the tip block's images from the index of image hashes.
+
+    Any merges of sorted lists that adding the block caused are undone. Raises RunsDamaged if the index is
+    damaged.
+    """
     newest = newest_runs(writer, 1)
     if not newest or newest[0].last != height:
         got = str(newest[0]) if newest else "nothing"
@@ -103,7 +107,10 @@ def checked_live_runs(reader: Reader, table: Table) -> list[DirectoryRun]:
 def find(
     reader: Reader, table: Table, digest: bytes, *, limit: int, runs: Sequence[DirectoryRun] | None = None
 ) -> list[bytes]:
-    """Find where an image hash is registered. Return up to `limit` positions (16 bytes each), oldest first.
+    """Find where an image hash is registered, and return up to `limit` positions, oldest first.
+
+    A position is 16 bytes: the block height, the statement's number in the block, and the image's number in
+    the statement.
 
     `runs` limits the search to those parts of the index, and must come from the same transaction. By default,
     all are searched. Raises RunsDamaged if part of the index is missing, because it could have contained the
@@ -129,7 +136,10 @@ def read_run(reader: Reader, table: Table, run: DirectoryRun) -> RowArray:
 
 
 def _read_into(reader: Reader, table: Table, run: DirectoryRun, target: RowArray) -> list[bytes]:
-    """Copy the rows of a sorted run into the array `target`, and return the store keys that they were under."""
+    """Copy the rows of `run`, one sorted part of the image index, into the array `target`.
+
+    Return the store keys under which the rows were found.
+    """
     import numpy as np  # noqa: PLC0415
 
     keys, start = [], 0
@@ -215,7 +225,7 @@ def pixel_hashes_from(reader: Reader, whole: DirectoryRun, part: RunShape, start
 
 
 def chunk_rows(reader: Reader, table: Table, run: DirectoryRun) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the stored (key, value) pairs that hold one sorted run of the image index. Each value has many rows."""
+    """Yield the stored (key, value) pairs of `run`, one sorted part of the image index. A value packs many rows."""
     prefix = height_key(run.first)
     return reader.scan(table, start=prefix, stop=prefix_stop(prefix))
 
