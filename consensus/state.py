@@ -79,7 +79,7 @@ class RoleEntry:
     intervals: tuple[tuple[int, int], ...]
     """Half-open height intervals [from, until) in which the role was held, ascending."""
     encryption_key: bytes | None = None
-    """The X25519 public key with which a viewer receives the keys of private images. None for other roles."""
+    """The X25519 public key used to give this user access to private images. None unless the role is "viewer"."""
     suspect_since: int | None = None
     """Height from which the key counts as compromised and its statements as disputed. None if it is not disputed."""
 
@@ -120,21 +120,21 @@ _role_entry = lru_cache(maxsize=256)(RoleEntry.decode)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProposalEntry:
-    """A role proposal and its approvals, as stored in the chain state."""
+    """An administrator's proposal to grant or revoke a key's role, with its approvals, as the chain state stores it."""
 
     payload: bytes
     height: int
     approvals: tuple[bytes, ...]
     """Keys of the administrators who approved, in order, starting with the proposer."""
     effective_height: int
-    """Height of the block in which the quorum was reached, or 0 while the proposal is open."""
+    """Height of the block in which enough administrators had approved the proposal, or 0 if too few have so far."""
 
     def encode(self) -> bytes:
         return pack([self.payload, self.height, self.approvals, self.effective_height])
 
     @classmethod
     def decode(cls, data: bytes) -> ProposalEntry:
-        """Decode a stored proposal entry. Raises DecodeError if it is malformed."""
+        """Decode a stored proposal to grant or revoke a role. Raises DecodeError if it is malformed."""
         payload, height, approvals, effective = as_array(
             unpack(data, max_bytes=MAX_ENTRY_BYTES), "proposal entry", 4
         )
@@ -155,7 +155,7 @@ class StageEntry:
 
     kind: Kind
     stage_type: int
-    """The `StageType` number of a provenance stage, or 0 if this entry is for an image batch."""
+    """The kind of step in making images (such as training), as a `StageType` number; 0 for a batch of images."""
     height: int
     author: bytes
     retracted_height: int = 0
@@ -166,7 +166,7 @@ class StageEntry:
 
     @classmethod
     def decode(cls, data: bytes) -> StageEntry:
-        """Decode a stored stage entry. Raises DecodeError if it is malformed."""
+        """Decode the entry for an image batch or a step such as training. Raises DecodeError if it is malformed."""
         parts = as_array(unpack(data, max_bytes=MAX_ENTRY_BYTES), "stage entry", 5)
         kind = as_uint(parts[0], "kind", U8)
         if kind not in Kind.__members__.values():
@@ -214,7 +214,7 @@ def attested_key(batch: bytes, record: int, pixel_hash: bytes) -> bytes:
 
 
 def tree_key(key: bytes) -> bytes:
-    """Return the position of a state key in the sparse Merkle tree over its table: the SHA-256 of `key`."""
+    """Return the SHA-256 of `key`, which is where a sparse Merkle tree of the chain state keeps that key's entry."""
     return sha256(key)
 
 
@@ -249,7 +249,7 @@ class StateView:
         return read_administrators(self._reader.get(Bucket.ROLES, _ADMINS) or b"")[1]
 
     def proposal(self, proposal: bytes) -> ProposalEntry | None:
-        """Return the role proposal with this statement id, or None if there is none."""
+        """Look up a proposal to grant or revoke a role by its statement id. Return None if there is none."""
         value = self._reader.get(Bucket.ROLES, proposal_key(proposal))
         return None if value is None else ProposalEntry.decode(value)
 
@@ -269,7 +269,7 @@ class StateView:
         return AuthorDay.decode(value) if value else None
 
     def stage(self, statement: bytes) -> StageEntry | None:
-        """Return the state entry of the provenance stage or image batch with this statement id, or None if unknown."""
+        """Look up an image batch, or a step in making images (such as training), by statement id; None if unknown."""
         value = self._reader.get(Bucket.STAGES, statement)
         return None if value is None else StageEntry.decode(value)
 
@@ -324,12 +324,12 @@ class FixedView(StateView):
 
 
 def upgrade_prefix(decisions: int) -> bytes:
-    """Return the state key prefix of the upgrade votes that were cast after ``decisions`` earlier upgrade decisions."""
+    """Return the prefix of the state keys for one round of protocol upgrade votes. `decisions` numbers the round."""
     return _UPGRADE + decisions.to_bytes(4, "big")
 
 
 def upgrade_key(decisions: int, version: int, height: int) -> bytes:
-    """Return the state key of the votes for protocol ``version`` at ``height``, in voting round number ``decisions``."""
+    """Return the state key for votes to switch to protocol `version` at `height`. `decisions` numbers the round."""
     return upgrade_prefix(decisions) + version.to_bytes(4, "big") + height.to_bytes(8, "big")
 
 
@@ -348,7 +348,7 @@ class State(StateView):
         self._put(Bucket.ROLES, role_key(role, key), entry.encode())
 
     def open_role(self, role: Role, key: bytes, height: int, encryption_key: bytes | None) -> None:
-        """Grant `role` to `key` from block `height` on. If the key already has it, only `encryption_key` is updated."""
+        """Grant `role` to `key` from block `height` on. If already granted, only update the role's encryption key."""
         entry = replace(self.role(role, key), encryption_key=encryption_key)
         if not entry.is_open:
             entry = replace(entry, intervals=(*entry.intervals, (height, OPEN_END)))
@@ -388,7 +388,7 @@ class State(StateView):
         self._put(Bucket.ROLES, _REVOCATION + key, height.to_bytes(8, "big"))
 
     def put_sequence(self, author: bytes, following: int, day: AuthorDay | None = None) -> None:
-        """Store the author's next sequence number and its daily quota usage."""
+        """Store the author's next sequence number (`following`) and, if given, its use of the daily quota (`day`)."""
         counted = b"" if day is None else day.encode()
         self._put(Bucket.SEQUENCES, author, following.to_bytes(_SEQUENCE_BYTES, "big") + counted)
 
@@ -442,7 +442,7 @@ class State(StateView):
 
 
 class _BucketReader:
-    """A read-only view of one table of the chain state, with the `Nodes` interface that Merkle tree functions take."""
+    """A read-only view of one table of the chain state, through which Merkle tree functions read their nodes."""
 
     def __init__(self, reader: StateReader, bucket: Bucket) -> None:
         self._reader = reader

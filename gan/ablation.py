@@ -37,7 +37,7 @@ VARIANTS: Final = {
     "no attention": ("generator.attention=[]",),
     "hard labels": ("loss.real_label_low=1", "loss.fake_label_high=0"),
 }
-"""The configuration overrides of each variant, by the variant's name."""
+"""The versions of the GAN that the ablation study compares: each one's name, and the settings that it changes."""
 ROW_FILE = "row.json"
 RENDER_SEED = bytes(32)
 
@@ -75,7 +75,10 @@ class ClusterRow:
     silhouette_here: float | None
     """Silhouette score in the feature space that was clustered. Scores of different spaces are not comparable."""
     silhouette_pixels: float | None
-    """Silhouette score of the clusters in the pixels' PCA space, so that all clusterings are comparable."""
+    """How well separated the clusters are (silhouette score), measured on the pixels' principal components.
+
+    Every clustering is scored in this same space, so the scores can be compared.
+    """
     agreement: float
     """How well this clustering agrees with a reference clustering, as an adjusted Rand index (1 is identical).
 
@@ -101,7 +104,7 @@ class AblationOptions:
     """Number of images shown in each training run."""
     seeds: int
     count: int
-    """Number of faces generated for each Fréchet distance and for the clustering."""
+    """Number of faces to generate for measuring a generator's quality (Fréchet distance), and for clustering."""
     clusters: int
     holdout_share: float
 
@@ -116,9 +119,10 @@ def run_trainings(
     device: Device,
     on_step: OnStep = lambda _: None,
 ) -> list[TrainingRow]:
-    """Train each of `VARIANTS` once per seed, and measure the resulting generators' Fréchet distances.
+    """Train each version of the GAN in the ablation study once per seed, and return one result row per version.
 
-    Finished runs in the folder `out` that have the same settings are reused.
+    Each generator is scored by the Fréchet distance between its faces and real faces that it was not trained
+    on. Finished runs in the folder `out` that have the same settings are reused.
     """
     _, held_out = split_by_identity(faces, holdout_share=options.holdout_share)
     unseen = network.features(held_out.images).pooled
@@ -182,7 +186,7 @@ def compare_spaces(images: Pixels, network: FeatureNetwork, *, clusters: int) ->
 def write_ablation(
     out: Path, trainings: Sequence[TrainingRow], spaces: Sequence[ClusterRow], facts: Mapping[str, object]
 ) -> dict[str, object]:
-    """Write `ablation.json` and return its content."""
+    """Write the ablation study's results to `ablation.json` in the folder `out`, and return the file's content."""
     document = {
         **facts,
         "trainings": [row.to_json() for row in trainings],

@@ -33,7 +33,11 @@ class ClockHealth:
     """Checks the wall clock against the monotonic clock, and against the times of blocks and peers."""
 
     def __init__(self, limit_ms: int, *, wall_ms: Callable[[], int], steady_ms: Callable[[], int]) -> None:
-        """`limit_ms` is how far in the future the consensus rules allow a block's timestamp to be."""
+        """Start watching the system clock for jumps.
+
+        `limit_ms` is how far in the future the consensus rules allow a block's timestamp to be. `wall_ms`
+        reads the system clock, and `steady_ms` reads a monotonic clock.
+        """
         self._limit_ms = limit_ms
         self._wall_ms = wall_ms
         self._steady_ms = steady_ms

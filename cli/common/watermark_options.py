@@ -45,7 +45,10 @@ def _with_explicit_kind(words: Sequence[str]) -> Iterator[str]:
 
 
 class _WatermarkKind(click.Choice[str]):
-    """Parameter type that accepts a kind of watermark, or a boolean as in an environment variable for a flag."""
+    """The click type of `--watermark`. It accepts the name of a kind of watermark.
+
+    It also accepts a boolean such as "true" or "0", which is how an environment variable sets a flag.
+    """
 
     def __init__(self) -> None:
         super().__init__(KINDS)
@@ -82,7 +85,10 @@ class WatermarkChoice:
 
 
 def trustmark_models_option(command: Command) -> Command:
-    """Add `--trustmark-models`, passed to the command as `trustmark_models: Path | None`."""
+    """Add the option `--trustmark-models`, the folder with the models for Adobe's TrustMark watermark.
+
+    The command receives it as the argument `trustmark_models: Path | None`.
+    """
     return folder_option(
         "--trustmark-models",
         exists=True,
@@ -94,9 +100,10 @@ def trustmark_models_option(command: Command) -> Command:
 
 
 def watermark_options(text: str) -> Callable[[Callable[..., object]], Callable[..., object]]:
-    """Return a decorator that adds the watermark options, passed as `watermark: WatermarkChoice`.
+    """Return a decorator that adds `--watermark` and `--trustmark-models` to a command.
 
-    `text` is the help of `--watermark`.
+    The command receives both in one argument, `watermark: WatermarkChoice`. `text` is the help of
+    `--watermark`.
     """
 
     def add(command: Callable[..., object]) -> Callable[..., object]:

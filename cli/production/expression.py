@@ -156,7 +156,10 @@ def train(
 
 
 def _resolve(preset: str, *, seed: int, **given: float | None) -> "ExpressionConfig":
-    """Return the preset's configuration, overridden by the seed and by the options that are not None."""
+    """Return the classifier's built-in training settings named `preset`, with the user's options applied.
+
+    `seed` always replaces the preset's value. An option in `given` does so unless it is None.
+    """
     from ...gan.expression.config import find_preset
 
     changes: dict[str, Any] = {name: value for name, value in given.items() if value is not None}
@@ -249,8 +252,10 @@ def _without_copies(
 ) -> dict[str, Any]:
     """Score the expression classifier again, without the test images that are exact copies of training images.
 
-    Such copies flatter the result. `chosen` has the images that were evaluated, and `faces` the whole data
-    set. Returns {} if none or all of `chosen` are copies, or if it includes the training set.
+    Such copies make the score look too good. `faces` is the whole data set, and `chosen` is the part that was
+    evaluated.
+
+    Returns {} if no evaluated image is a copy, if all are, or if training images were evaluated too.
     """
     from ...gan.expression.dataset import TRAINING
     from ...gan.expression.scores import score
@@ -262,7 +267,7 @@ def _without_copies(
 
 
 def emit_line(content: dict[str, Any]) -> None:
-    """Print one line of JSON, so that the last line of the output is the result."""
+    """Print `content` as JSON on a single line. A script can then read the result from the last line of output."""
     show_json(content)
 
 

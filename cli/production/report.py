@@ -1,4 +1,7 @@
-"""`facechain report` writes an HTML page with the paper's tables and figures for a training run."""
+"""`facechain report` writes an HTML page about a training run.
+
+The page reproduces the tables and figures of the PPSA-GAN paper, which this project implements.
+"""
 
 import time
 from pathlib import Path

@@ -171,7 +171,11 @@ def submit(
 
 
 def _resume_all(target: SubmissionTarget, *, wait: int, key: str | None, as_json: bool) -> None:
-    """Send every unfinished batch in the outbox. If any fails, try the rest and then raise the first error."""
+    """Finish sending every batch of images whose submission was interrupted.
+
+    Such batches are saved in the data directory's outbox. If one fails, the rest are still tried, and then
+    the first error is raised.
+    """
     from ...node.client.base.api_tokens import ask_node
     from ...node.client.submitting.outbox import Outbox
     from ...node.client.submitting.submitter import resume_batches

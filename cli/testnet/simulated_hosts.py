@@ -123,11 +123,14 @@ class Host:
         self._filter([])
 
     def prepare(self) -> None:
-        """Create the iptables chain to which `shut_out` adds its rules."""
+        """Create an empty iptables chain on this simulated host, for rules that later block other hosts."""
         self._filter([f"-A {way} -j {CHAIN}" for way in ("INPUT", "OUTPUT")])
 
     def _filter(self, rules: Iterable[str]) -> None:
-        """Replace the rules of our iptables chain atomically, so that no packet slips through during the change."""
+        """Replace the firewall rules with which this simulated host blocks other hosts.
+
+        The change is atomic, so that no packet slips through in between.
+        """
         lines = ("*filter", f":{CHAIN} - [0:0]", *rules, "COMMIT", "")
         run(*self.inside("iptables-restore", "--noflush", "--wait", "5"), given="\n".join(lines))
 
@@ -251,7 +254,7 @@ def _names() -> list[str]:
 
 
 def _interfaces() -> dict[str, str]:
-    """Map the name of each network interface of this machine to its alias."""
+    """Map the name of each network interface of this machine to its alias, a free-text label that may be empty."""
     listed = json.loads(run("ip", "-json", "link", "show"))
     return {link["ifname"]: link.get("ifalias", "") for link in listed}
 

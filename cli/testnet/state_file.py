@@ -54,7 +54,7 @@ class NodeRecord:
 
     @property
     def url(self) -> str | None:
-        """The URL of the node's HTTP API and explorer."""
+        """The URL of the node's HTTP API and explorer, or None if the node has never been started."""
         return None if self.api is None else f"http://{self.api}"
 
     def to_json(self) -> dict[str, Any]:
@@ -98,9 +98,12 @@ class NetworkRecord:
     lan: int | None = None
     """The number of the simulated LAN when the nodes run in network namespaces, or None on loopback."""
     owner: ProcessId | None = None
-    """The foreground `testnet up` process, which takes the network down when it exits. None after --keep."""
+    """The running `testnet up` command, which stops the test network when it exits.
+
+    None if the network was started with `--keep`, which leaves it running in the background.
+    """
     witness: ProcessId | None = None
-    """The process that signs checkpoints with the administrator's key."""
+    """The process that signs votes to make blocks final, with the administrator's key. None if none was started."""
 
     def beyond(self, name: str) -> tuple[str, ...]:
         """Return the names of the nodes that the current partition separates from the node `name`."""
@@ -124,9 +127,10 @@ class NetworkRecord:
 
     @property
     def signing_token_file(self) -> Path:
-        """The file with the API token for asking any of the nodes to label images as AI-generated and register them.
+        """The file with the API token that lets a client have images marked as AI-generated and registered.
 
-        The node signs these registrations with the test network's submitter key.
+        Every node of the test network accepts the token, and signs the registrations with the network's
+        submitter key.
         """
         return self.wallet.root / "signing-token"
 
@@ -136,7 +140,10 @@ class NetworkRecord:
         return self.wallet.root / WITNESS_FILE
 
     def made(self) -> Iterator[Path]:
-        """Yield the paths that belong to the network. testnet.json comes last, so that it is deleted last."""
+        """Yield the files and folders that were created for this test network.
+
+        testnet.json comes last, so that it is deleted last.
+        """
         yield from (self.root / name for name in self.nodes)
         yield self.root / WALLET_FOLDER
         yield self.root / GENESIS_FILE
@@ -208,7 +215,10 @@ class FolderLock:
 
     @contextmanager
     def held(self) -> Iterator[None]:
-        """Hold the lock, waiting for it if necessary. Raises NotFoundError if the folder does not exist."""
+        """Lock the test network's folder for a `with` block, waiting while another process has locked it.
+
+        Raises NotFoundError if the folder does not exist.
+        """
         if self._depth:
             yield
             return

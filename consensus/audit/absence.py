@@ -47,7 +47,7 @@ class Gap:
     leaf: bytes
     """The contents of a Merkle leaf: consecutive registered pixel hashes, sorted and concatenated."""
     path: tuple[bytes, ...]
-    """Merkle proof that `leaf` belongs to its run, a sorted list of registered pixel hashes."""
+    """The Merkle proof that the pixel hashes in `leaf` are part of one sorted list of registered pixel hashes."""
 
     def values(self) -> list[object]:
         """Return the fields as a list, in the order in which a proof file encodes them."""

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class Severity(IntEnum):
-    """How serious a finding of an audit is. A result has the highest severity of its reasons."""
+    """How serious a finding of an audit is. The audit's overall severity is that of its most serious finding."""
 
     GOOD = 0
     CAUTION = 1
@@ -76,10 +76,10 @@ _STAGES: Final = {
 
 
 class RevocationSource(Protocol):
-    """The facts needed to tell whether a registration still stands.
+    """The facts needed to tell whether an image's registration is still valid.
 
-    They say what has been withdrawn, and whether the author's key was reported as compromised. `Provenance`
-    implements this interface.
+    They say what has been withdrawn, and whether the author's key was reported as compromised. The class
+    `Provenance`, an image's verified history, implements this interface.
     """
 
     @property
@@ -132,10 +132,10 @@ class RevocationFacts:
 
 
 def reasons_of(told: RevocationSource) -> tuple[Reason, ...]:
-    """List the problems that an audit reports for an image's registration.
+    """List the withdrawals and key compromises that affect an image's registration.
 
-    `told` says what has been withdrawn and whether the author's key is compromised. Withdrawals come first:
-    of the image, of its batch, and of steps in making it. A compromised key comes last.
+    The facts come from the argument `told`. Withdrawals are listed first: of the image, of its batch, and of
+    steps in making it. A compromised key of the author comes last.
     """
     image = (
         _withdrawn(Cause.IMAGE_WITHDRAWN, "the image", *by, told.author) for by in told.record_retractions
@@ -145,10 +145,10 @@ def reasons_of(told: RevocationSource) -> tuple[Reason, ...]:
 
 
 def reasons_of_statement(told: RevocationSource, stage_type: StageType | None) -> tuple[Reason, ...]:
-    """List the problems to report for a batch of images, or for a step in making them (a stage).
+    """List the withdrawals and key compromises that affect a batch of images, or a step in making them.
 
-    `told` says what has been withdrawn and whether the author's key is compromised. ``stage_type`` is None
-    for a batch. A withdrawal of the batch or stage itself is listed first.
+    The facts come from the argument `told`. `stage_type` is the kind of step, such as training, or None for a
+    batch. A withdrawal of the batch or step itself is listed first.
     """
     cause = Cause.BATCH_WITHDRAWN
     if stage_type is not None:

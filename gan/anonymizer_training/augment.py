@@ -1,4 +1,7 @@
-"""Random changes to padded crops, so that the probe also understands small, misaligned and badly lit faces."""
+"""Augments the face crops that train the anonymizer's probe, the network that estimates pose, age and the like.
+
+The random changes teach the probe to cope with small, misaligned and badly lit faces.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,10 @@ _CENTRE = (TEMPLATE.mean(axis=0) + MARGIN).tolist()
 
 
 def vary(crop: Pixels, rng: np.random.Generator, *, misalignment: float) -> Pixels:
-    """Move a crop as if its landmarks were off by about `misalignment` pixels, and change the light half of the time."""
+    """Randomly shift, rotate and scale a face crop, to imitate an alignment error of about `misalignment` pixels.
+
+    Half of the time, its brightness and colours are changed too.
+    """
     angle, zoom, *shift = misalignment * rng.normal(size=4)
     matrix = cv2.getRotationMatrix2D(_CENTRE, 3 * angle, 1 + 0.04 * zoom)
     matrix[:, 2] += shift

@@ -1,4 +1,7 @@
-"""Turns a data set into a finished model folder: labels, training, export, and a record of the run."""
+"""Trains the anonymizer, the model that replaces real faces with synthetic ones, and exports it to a folder.
+
+The folder also gets sample images and a JSON summary of the training run.
+"""
 
 from __future__ import annotations
 
@@ -40,13 +43,18 @@ def train_anonymizer(
     resume: bool = False,
     progress: Progress = lambda _done, _losses: None,
 ) -> dict[str, object]:
-    """Train on FairFace or on aligned crops, write the model into `out`, and return the record written with it.
+    """Train the model that replaces real faces with synthetic ones, and write it into the folder `out`.
 
-    Held-out faces are never used. Validation faces appear only on the sample sheet and in the probe's accuracy.
+    `data` is the FairFace data set, or a folder or zip of aligned face crops. Returns the summary of the run
+    that is also saved as `training.json`.
+
+    The faces of held-out people are never used. Validation faces are used only for sample images, and to
+    measure how accurately the model recognises attributes such as a smile.
 
     Raises:
-        ConfigError: `out` is in use, holds a run although `resume` is not set, or holds no matching run although it is.
-        DatasetError: the data cannot be read, has too few people, or lacks attributes.
+        ConfigError: another process is using `out`; or `out` holds a run and `resume` is false; or `resume`
+            is true and `out` holds no matching run.
+        DatasetError: the data cannot be read, has too few people, or lacks attribute labels.
         MissingPackageError: onnx is not installed.
     """
     require_onnx()
@@ -83,13 +91,17 @@ def train_anonymizer(
 
 
 def export_model(training: Training, examples: Examples, out: Path) -> FacePainter:
-    """Write the networks as they are now into a model folder, and open it."""
+    """Export the networks with their current weights to the folder `out`, and return the model loaded from there."""
     export_networks(training.probe, FaceSampler(training, examples), out)
     return FacePainter(out)
 
 
 def probe_accuracy(painter: FacePainter, examples: Examples) -> dict[str, float]:
-    """Return for each attribute the share of labelled faces that the probe gets right; for age, within one group."""
+    """Measure how often the model's attribute classifier (the probe) agrees with the labels of `examples`.
+
+    Returns the accuracy for each attribute, such as a smile or glasses. An age counts as right if it is off
+    by at most one age group.
+    """
     described, labels = painter.describe(examples.crops[:, *CROP]), examples.values
     right = np.column_stack(
         [described[:, BINARY].round() == labels[:, BINARY].round(), np.abs(described - labels)[:, AGE] <= 0.5]
@@ -102,7 +114,7 @@ def probe_accuracy(painter: FacePainter, examples: Examples) -> dict[str, float]
 
 
 def _write_samples(painter: FacePainter, examples: Examples, out: Path) -> None:
-    """Write a row of real faces above three rows of replacements."""
+    """Write a sample image into `out`: one row of real faces, and below each face three synthetic replacements."""
     crops, rng = examples.crops[:SAMPLE_FACES, *CROP], np.random.default_rng(0)
     rows = [crops, *(painter.replace(crops, rng=rng) for _ in range(3))]
     write_file(out / SAMPLES_FILE, sample_grid(np.concatenate(rows), columns=len(crops)))

@@ -1,6 +1,7 @@
 """Prepares the faces that the anonymizer learns from: aligned, labelled, and split into training and validation.
 
-There are two kinds of data set. FairFace is aligned with the detector. Crops in CelebA's framing are taken as they are.
+Two kinds of data set are supported. The photographs of the FairFace data set are aligned here, using a face
+detector. Face crops that are already aligned like those of the CelebA data set are used as they are.
 """
 
 from __future__ import annotations
@@ -49,14 +50,17 @@ HOLDOUT_SHARE: Final = 1 / 8
 """Share of the people in a set of aligned crops that is held out. The built-in generator holds out the same people."""
 VALIDATION_SHARE: Final = 1 / 16
 COLUMNS: Final = {"smiling": 1, "male": 1, "eyeglasses": 1, "young": 0}
-"""CelebA's name for each attribute, and the label that means that the attribute is present."""
+"""The columns that are read from a CelebA-style label table, each with the label that counts as "yes".
+
+For "young" that label is 0, because the anonymizer's attribute is the opposite one, "older".
+"""
 _LABELS: Final = {"1": 1, "0": 0, "-1": 0}
 _ROWS, _COLUMNS = np.mgrid[FACE]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Split:
-    """A set of aligned crops, divided by person."""
+    """Face crops divided into training, validation and held-out sets. No person is in more than one set."""
 
     training: FaceSet
     validation: FaceSet
@@ -68,22 +72,25 @@ class Examples:
     """Aligned faces with their labels."""
 
     crops: Crops
-    """Padded crops."""
+    """The RGB image of each face: an aligned crop of 64x64 pixels, plus a margin of 6 pixels on each side."""
     visible: NDArray[np.bool_]
-    """The pixels of `FACE` (N, 48, 40) that lie inside the source image. The others repeat its edge."""
+    """Which pixels of each face region (N, 48, 40) lie inside the source photograph.
+
+    The other pixels were filled in by repeating the photograph's edge.
+    """
     values: Floats
-    """Steering values (N, 10), with NaN where the data set gives none."""
+    """Ten numbers that describe each face (N, 10), such as its pose, skin tone and smile. NaN means unknown."""
     sharpness: Floats
     """Rank of each face by its fine detail, from -1 for the most blurred to 1."""
     confidence: Floats
-    """The detector's confidence, which is lower for faces that are covered, dark or turned away."""
+    """The face detector's confidence in each face. It is lower for faces that are covered, dark or turned away."""
     detailed: Callable[[int], Pixels]
-    """Returns `FACE` of the example with the given index, at `DETAIL` times the size."""
+    """A function that takes an example's index, and returns its face region at three times the crop's resolution."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TrainingData:
-    """The examples of a run. Held-out faces are only counted."""
+    """The faces for training and validating the anonymizer. Of the held-out faces, only their number is kept."""
 
     training: Examples
     validation: Examples
@@ -92,10 +99,14 @@ class TrainingData:
 
 
 def open_training_data(data: Path, detector: Network) -> TrainingData:
-    """Read FairFace, or a folder or zip of aligned crops. FairFace's folder `val` is never read.
+    """Load the anonymizer's training and validation faces from `data`.
+
+    `data` is the FairFace data set, or a folder or zip of aligned face crops. FairFace's folder `val` is
+    never read.
 
     Raises:
-        DatasetError: the data cannot be read, has too few people, or lacks attributes.
+        DatasetError: the data cannot be read, has too few people, or lacks attribute labels such as
+            "smiling".
     """
     images = read_fairface(data) if data.is_dir() or data.suffix.lower() == ".zip" else None
     if images is not None:
@@ -121,17 +132,19 @@ def open_training_data(data: Path, detector: Network) -> TrainingData:
 
 
 def open_split(data: Path) -> Split:
-    """Read a folder or zip of aligned crops and divide its people."""
+    """Read a folder or zip of aligned face crops, and split it by person into training, validation and held-out sets."""
     rest, held_out = split_by_identity(open_dataset(data, resolution=SIDE), holdout_share=HOLDOUT_SHARE)
     training, validation = split_by_identity(rest, holdout_share=HOLDOUT_SHARE + VALIDATION_SHARE)
     return Split(training=training, validation=validation, held_out=held_out)
 
 
 def read_attributes(data: Path, faces: FaceSet) -> Floats:
-    """Return the attributes (N, 4) of `faces` from the data set's label table: 0, 1, or NaN where it gives none.
+    """Read from the data set's label table whether each face is smiling, male, wearing glasses and older.
+
+    The result (N, 4) holds 1 for yes, 0 for no, and NaN where the table does not say.
 
     Raises:
-        DatasetError: an attribute is given for none of the faces.
+        DatasetError: one of the four attributes is given for none of the faces.
     """
     by_name: dict[str, list[float]] = {}
     for file in list_files(data, IngestStatistics()):
@@ -153,10 +166,12 @@ def read_attributes(data: Path, faces: FaceSet) -> Floats:
 
 
 def label(crops: Crops, attributes: Floats, detector: Network) -> Examples:
-    """Make examples of crops in CelebA's framing. The pose is NaN where the detector finds no face.
+    """Turn face crops that are aligned like CelebA's into training examples with these `attributes`.
+
+    Each head's pose is measured with the face detector, and is NaN where that finds no face.
 
     Raises:
-        DatasetError: the detector finds a face in fewer than half of them.
+        DatasetError: the detector finds a face in fewer than half of the crops.
     """
     detections = [find_landmarks(crop, detector) for crop in crops]
     _check_detected(detections)
@@ -167,10 +182,12 @@ def label(crops: Crops, attributes: Floats, detector: Network) -> Examples:
 
 
 def align_fairface(images: list[LabelledImage], detector: Network) -> Examples:
-    """Make examples of the images in which the detector finds the face.
+    """Align and crop photographs of the FairFace data set, and return them as labelled training examples.
+
+    A photograph is skipped if the face detector does not find its face.
 
     Raises:
-        DatasetError: it finds fewer than half of the faces.
+        DatasetError: more than half of the photographs are skipped.
     """
     detections = []
     for pixels in map(LabelledImage.pixels, images):
@@ -201,7 +218,11 @@ def subset(examples: Examples, chosen: NDArray[np.bool_]) -> Examples:
 def _examples(
     source: Callable[[int], Pixels], placements: list[Placement], detections: list[tuple[Array, float] | None]
 ) -> Examples:
-    """Cut the crops, and measure pose, tone and sharpness. The attributes are left NaN."""
+    """Crop each face from its photograph, and measure its head pose, skin tone and sharpness.
+
+    `source` returns a photograph by index. The attributes, such as smile and age, are NaN for the caller to
+    fill in.
+    """
     count = len(placements)
     crops = np.empty((count, PADDED_SIDE, PADDED_SIDE, 3), np.uint8)
     visible = np.empty((count, *_ROWS.shape), bool)
@@ -239,14 +260,21 @@ def _examples(
 
 
 def _pose(landmarks: Array) -> tuple[float, float]:
-    """Return yaw and pitch from landmarks in a crop. As a head turns, the nose moves aside and the eyes move together."""
+    """Estimate a head's (yaw, pitch) from the positions of its eyes, nose and mouth corners in an aligned crop.
+
+    The estimate uses the fact that, as a head turns, the nose moves aside and the eyes appear closer
+    together.
+    """
     offsets = landmarks - LANDMARKS
     nose = offsets[2] - offsets[[0, 1, 3, 4]].mean()
     return 8 * float(np.arctan2(nose.real, abs(landmarks[1] - landmarks[0]) / 2)), float(nose.imag)
 
 
 def _fine_detail(image: Pixels) -> float:
-    """Measure the strongest fine edges in the middle of an image, less the noise that is everywhere in it."""
+    """Return a sharpness score: the strength of the strongest fine edges in the middle of an image.
+
+    The image's noise level is subtracted, so that a noisy image does not count as sharp.
+    """
     grey = cv2.resize(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY), (128, 128), interpolation=cv2.INTER_AREA)
     middle = grey[32:108, 28:100]
     edges = np.sort(np.abs(cv2.Laplacian(middle, cv2.CV_32F)).ravel())

@@ -29,7 +29,8 @@ def calibrate_filter(
 ) -> ReferenceFilter:
     """Build and calibrate a release filter, which rejects generated images that resemble a training face.
 
-    `kind` is a key of `FILTERS`. One thread is used, because parallel sums would differ in the last bits.
+    `kind` says what the filter compares: "pixels", or "face" for face recognition features. One thread is
+    used, because parallel sums would differ in the last bits.
     """
     training, held_out = split_by_identity(faces, holdout_share=holdout_share)
     with threadpool_limits(limits=1):

@@ -1,6 +1,6 @@
-"""Standardise, crop and augment greyscale images for the expression classifier.
+"""Standardise, crop and augment greyscale images for the classifier of facial expressions.
 
-All randomness comes from a generator that the caller passes, so that a training step can be repeated.
+The caller passes the random number generator, so that a training step can be repeated exactly.
 """
 
 from __future__ import annotations

@@ -24,7 +24,10 @@ MAX_MEMBERS = 8
 
 
 class ClassifierBlock(nn.Module):
-    """A residual block (He et al. 2016): two 3x3 convolutions with batch normalisation, plus a ResNet-D shortcut."""
+    """A residual block (He et al. 2016): two 3x3 convolutions with batch normalisation, plus a shortcut.
+
+    As in the ResNet-D variant, the shortcut downsamples by average pooling.
+    """
 
     def __init__(self, channels: int, width: int, *, stride: int) -> None:
         super().__init__()
@@ -45,11 +48,11 @@ class ClassifierBlock(nn.Module):
 class ExpressionClassifier(nn.Module):
     """Maps standardised, square greyscale images (N, 1, side, side) to the logits (N, 7) of seven expressions.
 
-    For images of the configured size, the last feature map is average-pooled 2x2. Early training uses smaller
-    images, whose feature maps are pooled to the same output size.
+    For images of the configured size, average pooling halves the side of the last feature map. Early training
+    uses smaller images, whose feature maps are pooled to the same output size.
 
-    `partners` holds the other networks of an ensemble. They are saved with this network, and `predict`
-    averages the results of all of them.
+    A classifier can be an ensemble of several networks. The attribute `partners` then holds the others. They
+    are saved with this network, and prediction averages the results of all of them.
     """
 
     def __init__(self, config: ClassifierConfig) -> None:

@@ -42,7 +42,11 @@ def image_statistics(images: Pixels) -> dict[str, Floats]:
 
 
 def compare_statistics(generated: Pixels, real: Pixels) -> list[MetricResult]:
-    """Return the mean of each pixel statistic for generated and real images, and the effect size between them."""
+    """Compare generated and real images by pixel statistics such as mean brightness and entropy.
+
+    For each statistic, the result has its average over each set of images, and the effect size of the
+    difference (Cohen's d, the difference in standard deviations).
+    """
     ours, theirs = image_statistics(generated), image_statistics(real)
     measures = []
     for name, values in ours.items():
@@ -73,7 +77,8 @@ def compare_statistics(generated: Pixels, real: Pixels) -> list[MetricResult]:
 def compare_pairs(generated: Pixels, real: Pixels, *, seed: int) -> list[MetricResult]:
     """Measure how much the pixels of two random images differ: two real ones, two generated ones, or one of each.
 
-    Returns the mean absolute difference (UACI) for each kind of pair, and its effect size relative to real
+    For each kind of pair, the result has the mean absolute pixel difference in percent, known as UACI. It
+    also says by how many standard deviations (Cohen's d) the pairs with generated images differ from the real
     pairs.
     """
     draw = np.random.Generator(np.random.Philox(seed))
@@ -105,7 +110,11 @@ def compare_pairs(generated: Pixels, real: Pixels, *, seed: int) -> list[MetricR
 
 
 def _uaci(left: Pixels, right: Pixels, draw: np.random.Generator) -> Floats:
-    """Return the mean absolute pixel difference (UACI), in percent, for `PAIRS` random pairs of different images."""
+    """Draw 10,000 random pairs of different images, one from `left` and one from `right`, and compare each pair.
+
+    Returns each pair's mean absolute pixel difference, in percent of the pixel range. This measure is known
+    as UACI.
+    """
     first = draw.integers(len(left), size=PAIRS)
     if left is right:
         second = (first + draw.integers(1, len(right), size=PAIRS)) % len(right)
@@ -118,7 +127,11 @@ def _uaci(left: Pixels, right: Pixels, draw: np.random.Generator) -> Floats:
 
 
 def _effect(name: str, ours: Floats, theirs: Floats, left: str, right: str) -> MetricResult:
-    """Return the effect size Cohen's d, with its large-sample interval (Hedges and Olkin 1985)."""
+    """Return by how many standard deviations the mean of `ours` exceeds that of `theirs` (Cohen's d).
+
+    The result includes a large-sample confidence interval (Hedges and Olkin 1985). `left` and `right` are the
+    names under which the two samples are reported.
+    """
     n, m = len(ours), len(theirs)
     pooled = math.sqrt(((n - 1) * ours.var(ddof=1) + (m - 1) * theirs.var(ddof=1)) / (n + m - 2))
     value = float(ours.mean() - theirs.mean()) / max(pooled, 1e-12)

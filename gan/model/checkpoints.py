@@ -1,7 +1,7 @@
-"""Save and load checkpoints: a generator as safetensors with its configuration, and the full training state.
+"""Save and load trained generators (as safetensors files), and the state needed to resume a training run.
 
-A training state holds tensors and plain values only and is loaded with `weights_only=True`.
-Every file is written beside its final name and renamed, so a killed run leaves no torn file.
+A training state holds only tensors and plain values, and is loaded with `weights_only=True`. Every file is
+written under a temporary name and then renamed, so a killed run leaves no half-written file.
 """
 
 from __future__ import annotations
@@ -36,7 +36,10 @@ NAME_DIGITS = 9
 MAX_MODEL_BYTES = 2**30
 """Size limit of a weights file. A limit is needed because the whole file is read into memory."""
 READABLE = 0o644
-"""File mode for weights. Generators are published, but safetensors makes files readable by their owner only."""
+"""The permissions that are set on a weights file, so that every user can read it.
+
+Generators are meant to be published, but safetensors creates files that only their owner can read.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,7 +68,10 @@ class ModelFile:
 
 
 def write_model(path: Path, weights: Mapping[str, Tensor], about: Mapping[str, object]) -> None:
-    """Write weights as safetensors with the metadata `about`, whose `format` entry `read_model` checks."""
+    """Write weights to a safetensors file, with `about` as the file's metadata.
+
+    `about` should have a `format` entry that names the kind of model, because `read_model` checks it.
+    """
     tensors = {name: value.cpu().contiguous() for name, value in weights.items()}
     metadata = {METADATA_KEY: json.dumps(about, sort_keys=True)}
     write_atomically(path, lambda temporary: save_file(tensors, temporary, metadata=metadata))
@@ -73,7 +79,9 @@ def write_model(path: Path, weights: Mapping[str, Tensor], about: Mapping[str, o
 
 
 def read_model(path: Path, *, what: str, form: str) -> ModelFile:
-    """Read a weights file whose format tag must be `form`. `what` names the content in error messages.
+    """Read a model's weights and metadata from a safetensors file.
+
+    The metadata's `format` entry must equal `form`. `what` names the kind of model in error messages.
 
     Raises:
         CheckpointError: the file is missing, damaged, or of another format.

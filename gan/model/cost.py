@@ -1,4 +1,4 @@
-"""Count the parameters, operations and memory that a configuration needs, without training it."""
+"""Count the parameters, operations and memory that training a GAN would need, without training it."""
 
 from __future__ import annotations
 

@@ -38,7 +38,11 @@ class SelfAttention(nn.Module):
 
 
 def initialize(root: nn.Module, kind: Init, *, leak: float) -> None:
-    """Randomly initialise the weights of all convolutions and linear layers in `root`, and zero their biases."""
+    """Randomly initialise the weights of all convolutions and linear layers in `root`, and zero their biases.
+
+    `kind` selects DCGAN's normal distribution or Kaiming initialisation. The latter uses `leak`, the negative
+    slope of the network's leaky ReLUs.
+    """
     for module in root.modules():
         if not isinstance(module, nn.Conv2d | nn.ConvTranspose2d | nn.Linear):
             continue

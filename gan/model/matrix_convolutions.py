@@ -1,11 +1,12 @@
 """Faster stride-2 convolutions for the CPU in float32, computed as matrix products over patches.
 
-oneDNN's kernels lose up to half their speed on the small feature maps near 4x4, and more on the three
-channels of an image. Results differ only by rounding.
+PyTorch's own CPU convolutions (from the oneDNN library) lose up to half their speed on feature maps as small
+as 4x4, and more on three-channel images. The results here differ from theirs only by rounding.
 
-`fine` is the larger feature map and `coarse` the one of half its side. The convolution, its transpose and the
-weight gradient are all bilinear, and the derivatives of each are the other two. So they can be differentiated
-twice, as the R1 and R2 penalties require.
+In this module, `fine` is the larger feature map and `coarse` is the one with half its side length.
+
+The convolution, its transpose and the weight gradient are all bilinear, and the derivatives of each are the
+other two. So they can be differentiated twice, as the discriminator's gradient penalties (R1 and R2) require.
 """
 
 from __future__ import annotations
@@ -176,8 +177,9 @@ FASTER: dict[type[nn.Module], type[nn.Module]] = {
 def use_fast_cpu_layers(network: nn.Module, *, tiled: bool = False) -> None:
     """Switch the stride-2 convolutions of `network` to faster CPU versions, keeping their weights and names.
 
-    `tiled` adds the Winograd algorithm and is only for training. It rounds differently, and the hashes of
-    registered faces depend on the rounding.
+    With `tiled`, they also use Winograd's fast convolution algorithm. Use that only for training. Its
+    different rounding can change a generated face's pixels, which would then no longer match their registered
+    hash.
     """
     forms = TILED if tiled else FASTER
     for layer in network.modules():

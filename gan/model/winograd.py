@@ -25,11 +25,20 @@ The side of that map must be a multiple of this.
 """
 CELLS = TILE + 1
 POINTS = ((0.0, 1.0), (1.0, 1.0), (-1.0, 1.0), (0.5, 1.0), (1.0, 0.0))
-"""The interpolation points as (numerator, denominator). The last is infinity. Small values limit rounding errors."""
+"""The five points at which Winograd's convolution algorithm evaluates its polynomials.
+
+Each is (numerator, denominator), so the last is infinity. Small values limit rounding errors.
+"""
 TILES_MIN = 64
-"""Minimum number of tiles per batch for which the Winograd algorithm saves more than transforming weights costs."""
+"""Winograd's convolution algorithm is used only if a batch of images divides into at least this many tiles.
+
+With fewer, transforming the weights costs more time than the algorithm saves.
+"""
 CHANNELS_MIN = 64
-"""Minimum number of channels for which the Winograd algorithm saves more than rearranging the tiles costs."""
+"""Winograd's convolution algorithm is used only for layers with at least this many channels.
+
+With fewer, rearranging the data into tiles costs more time than the algorithm saves.
+"""
 
 
 def _evaluation(terms: int) -> Tensor:
@@ -92,7 +101,7 @@ def _kernel_values(cells: Tensor) -> Tensor:
 
 
 def _mapped(matrix: Tensor, stack: Tensor) -> Tensor:
-    """Return the matrix product of `matrix` and `stack`, after reshaping `stack` to two dimensions that fit."""
+    """Return `matrix @ stack`, after reshaping `stack` to have as many rows as `matrix` has columns."""
     return matrix.to(stack) @ stack.reshape(matrix.shape[1], -1)
 
 

@@ -1,4 +1,7 @@
-"""Prepare a batch's sections of the report: its contact sheet, one image's provenance, and expressions."""
+"""Prepare the parts of the HTML report that describe a batch of generated faces.
+
+They show a grid of sample faces, the provenance of one image, and the predicted facial expressions.
+"""
 
 from __future__ import annotations
 
@@ -65,9 +68,10 @@ def placed_parts(receipt: Mapping[str, Any]) -> tuple[SubmittedPart, ...]:
 
 
 def registered_sheet(folder: Path, parts: Sequence[SubmittedPart]) -> bytes | None:
-    """Return a PNG of sample faces from a batch, captioned with block height and pixel hash (the paper's figure 10).
+    """Return a PNG of sample faces from a batch, each captioned with its block height and pixel hash.
 
-    `parts` are the batch's submitted statements. Returns None if no sampled face is in a block yet.
+    It corresponds to figure 10 of the PPSA-GAN paper, which this project implements. `parts` are the
+    statements that register the batch's images. Returns None if no sampled face is in a block yet.
     """
     records = read_records(folder)
     count = min(SHEET_FACES, len(records))

@@ -34,7 +34,7 @@ PAIRS: Final = ("real-real", "real-fake", "fake-fake")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cell:
-    """A cell of the confusion matrix."""
+    """A cell of the discriminator's confusion matrix, such as the number of real faces that it judged fake."""
 
     count: int
     share: float
@@ -48,7 +48,7 @@ class Cell:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MatrixRow:
-    """One row of the confusion matrix."""
+    """One row of the discriminator's confusion matrix: how it judged either the real or the generated faces."""
 
     truth: str
     told_real: Cell
@@ -69,7 +69,7 @@ def measures_of(evaluation: Evaluation | None) -> Sequence[Mapping[str, Any]]:
 
 
 def judgement_of(evaluation: Evaluation | None) -> Mapping[str, Any] | None:
-    """Return an evaluation's discriminator results, or None if it has none."""
+    """Return the part of a GAN's evaluation results that is about the discriminator, or None if there is none."""
     results = evaluation.get("discriminator") if evaluation else None
     return results if isinstance(results, dict) else None
 
@@ -81,13 +81,16 @@ def list_of(evaluation: Evaluation | None, name: str) -> Sequence[Mapping[str, A
 
 
 def codec_of(evaluation: Evaluation | None) -> Mapping[str, Any] | None:
-    """Return the times that an evaluation measured for PNG coding and hashing. Older evaluations give None."""
+    """Return the times for PNG compression and hashing that were measured when a GAN was evaluated.
+
+    Returns None if there are no evaluation results, or if they come from a version that did not measure this.
+    """
     times = evaluation.get("codec") if evaluation else None
     return times if isinstance(times, dict) else None
 
 
 def show_measure(measure: Mapping[str, Any]) -> str:
-    """Format a metric on one line: name, value, compared sets and any warning."""
+    """Format a metric on one line: its name, its value, the sets of images that it compares, and any warning."""
     against = f" against {measure['right']}" if measure.get("right") else ""
     stamp = f" — {measure['stamp']}" if measure.get("stamp") else ""
     return f"{measure['name']} {show_value(measure)}: {measure['left']}{against}{stamp}"
@@ -107,7 +110,10 @@ def spaces_of(evaluation: Evaluation | None) -> tuple[tuple[str, str], ...]:
 
 
 def matrix_rows(judgement: Mapping[str, Any]) -> tuple[MatrixRow, ...]:
-    """Return the confusion matrix, each cell with its share of the row."""
+    """Return the discriminator's confusion matrix: one row for real faces, and one for generated faces.
+
+    `judgement` holds the discriminator's evaluation results. Each cell has a count and its share of the row.
+    """
     rows = []
     for truth, key, of in (
         ("held-out people", "real", "held_out_real"),
@@ -157,7 +163,8 @@ def pixel_lines(evaluation: Evaluation | None) -> tuple[Line, ...]:
 def uaci_lines(evaluation: Evaluation | None) -> tuple[Line, ...]:
     """Return table rows with the mean pixel difference (UACI) of real-real, real-fake and fake-fake image pairs.
 
-    Each row also has the effect size against real-real pairs, where one was measured.
+    Where it was measured, a row also shows by how many standard deviations it differs from the real-real
+    pairs.
     """
     measures = measures_of(evaluation)
     lines = []

@@ -1,10 +1,11 @@
 """Train the generator to match the mean and covariance of real faces' features instead of fooling the discriminator.
 
-A discriminator scores one face at a time, so it tolerates a generator with too little diversity; a covariance
-does not. The discriminator is still trained, for evaluation, but the generator gets no gradient from it.
+A discriminator scores one face at a time, so it does not notice when the generated faces lack diversity. The
+covariance over many faces reveals that. The discriminator is still trained, for evaluation, but the generator
+gets no gradient from it.
 
-Two frozen networks, the teachers, provide the features. An ImageNet classifier alone exaggerates eyes and
-brows, and a face recogniser counteracts that.
+The features come from two frozen networks, called teachers: an ImageNet classifier and a face recogniser.
+With the classifier alone, the generator exaggerates eyes and brows.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ from .frechet_loss import (
 from .step import Trainer, derive
 
 REAL_IMAGES = 3_000
-"""Number of randomly chosen training faces from which the target moments are computed."""
+"""Number of random training faces used to compute the feature mean and covariance that the generator must match."""
 IMAGES_AT_ONCE = {"cpu": 2, "cuda": 32}
 """Number of upscaled images per forward pass, by device. A CPU's cache holds the activations of only a few."""
 
@@ -65,9 +66,11 @@ class Teacher:
 
 
 class MatchingTrainer(Trainer):
-    """Trains the generator to match the mean and covariance of real faces' features in frozen networks.
+    """Trains the generator so that its faces' features have the same mean and covariance as those of real faces.
 
-    The reported `g_loss` is the sum, over those networks, of the Fréchet distance per feature.
+    Frozen, pretrained networks compute the features. For each network, the Fréchet distance between real and
+    generated features is divided by the number of features. The sum is reported as the generator's loss,
+    `g_loss`.
     """
 
     def __init__(
@@ -88,9 +91,10 @@ class MatchingTrainer(Trainer):
         self._moments: dict[str, tuple[RealMoments, GeneratedMoments]] = {}
 
     def _open_teachers(self) -> dict[str, Teacher]:
-        """Load the frozen feature networks: EfficientNet and dlib's face embedding.
+        """Load the two frozen networks that compute image features: EfficientNet and dlib's face recogniser.
 
-        The face embedding gets uncropped images, as it did when the built-in generator was trained.
+        The recogniser is given whole images, not cropped to the face. The generator that ships with facechain
+        was trained that way too.
         """
         where = self.device.torch_device
         return {
@@ -152,7 +156,7 @@ class MatchingTrainer(Trainer):
             self._moments[name] = goal, GeneratedMoments.of(points, goal, around=points.mean(dim=0))
 
     def state(self) -> dict[str, object]:
-        """Return the training state, including the feature moments if they have been computed."""
+        """Return the state needed to resume training, including the features' means and covariances once computed."""
         state = super().state()
         for name, (goal, running) in self._moments.items():
             state |= {f"real_{name}": asdict(goal), f"generated_{name}": asdict(running)}

@@ -1,7 +1,7 @@
-"""Checks that a new face is fit to be published: its shape, its skin colour and its sharpness.
+"""Checks the shape, skin colour and sharpness of a synthetic face before it replaces a real one in a photograph.
 
-The checks read only the new face and the pixels around it. They never compare it with the real face, because the choice
-between several new faces would then reveal something about the person.
+The checks read only the synthetic face and the pixels around it. They never compare it with the real face,
+because the choice between several synthetic faces would then reveal something about the person.
 """
 
 from __future__ import annotations
@@ -22,13 +22,16 @@ Network: TypeAlias = Callable[[Array], Array]
 FACE_WIDTH: Final = 35
 """Width of a face from cheek to cheek, in pixels of the aligned crop."""
 ENLARGEMENT_MAX: Final = 3
-"""Largest factor by which a new face is enlarged among sharp surroundings. A painted face then has 315 pixels."""
+"""Largest factor by which a synthetic face may be enlarged to fit into a sharp photograph.
+
+The model paints faces about 105 pixels wide, so its faces can be enlarged to 315 pixels.
+"""
 SOFT_LEVELS: Final = 2
-"""Surroundings count as soft if their fine detail stays below this many of 255 brightness levels."""
+"""The area around a face counts as blurry if its fine detail stays below this many brightness levels (of 255)."""
 CONFIDENCE_MIN: Final = 0.8
-"""Confidence with which the detector's network must find the new face."""
+"""A synthetic face is rejected unless the face detector finds it with at least this confidence."""
 SHIFT_MAX: Final = 6
-"""Pixels of the crop by which the eyes and the mouth of the new face may miss their places."""
+"""How far a synthetic face's eyes and mouth may be from their expected positions, in pixels of a 64x64 face crop."""
 _BORDER: Final = 10
 
 _Y, _X = np.mgrid[-MARGIN : PADDED_SIDE - MARGIN, -MARGIN : PADDED_SIDE - MARGIN]
@@ -37,7 +40,10 @@ _RIM: Final = cv2.dilate(PADDED_MASK.astype(np.uint8), np.ones((9, 9), np.uint8)
 
 
 def find_flaw(crop: Array, network: Network) -> FillReason | None:
-    """Return why the new face in a padded crop of any resolution must not be used, or None if it passes."""
+    """Return why a synthetic face is too flawed to replace a real one, or None if it is good enough.
+
+    `crop` shows the aligned face with a margin around it, at any resolution. `network` is the face detector.
+    """
     small = cv2.resize(crop, (PADDED_SIDE, PADDED_SIDE), interpolation=cv2.INTER_AREA)
     if not _has_skin_colour(small):
         return FillReason.SKIN_COLOUR
@@ -45,13 +51,15 @@ def find_flaw(crop: Array, network: Network) -> FillReason | None:
 
 
 def looks_blurred(image: Array, kept: Array, padded: Placement, detail: float = DETAIL) -> bool:
-    """Return whether a new face would be enlarged beyond `ENLARGEMENT_MAX` among surroundings that are sharper.
+    """Return whether a synthetic face would look blurred when pasted into a photograph.
+
+    It would if it must be enlarged more than `ENLARGEMENT_MAX` times, and the area around it is sharp.
 
     Args:
         image: the photograph.
-        kept: 255 where the photograph's pixels are left, and 0 where a face was erased.
-        padded: the placement of the face's padded crop.
-        detail: the resolution of the new face, in pixels per pixel of the crop.
+        kept: a mask that is 255 where the photograph is unchanged, and 0 where a face was erased.
+        padded: where the face's crop, including its margin, lies in the photograph.
+        detail: the synthetic face's resolution, as a multiple of that of the standard 64x64 face crop.
     """
     if padded.scale <= ENLARGEMENT_MAX * detail:
         return False
@@ -66,7 +74,11 @@ def looks_blurred(image: Array, kept: Array, padded: Placement, detail: float = 
 
 
 def _has_skin_colour(crop: Array) -> bool:
-    """Return whether the face is skin-coloured or grey, as it is or with the tint of its surroundings removed."""
+    """Return whether the face in `crop` has a plausible skin colour or is grey.
+
+    To allow for coloured light, the face also passes if it does so after the tint of its surroundings is
+    removed.
+    """
     face, light = (np.median(np.log(crop[part] + 20.0), axis=0) for part in (_SKIN, _RIM))
     red, green, blue = (face - np.linspace(0, 1, 5)[:, None] * light).T
     redness, yellowness = red - green, green - blue
@@ -75,7 +87,7 @@ def _has_skin_colour(crop: Array) -> bool:
 
 
 def _is_upright_face(crop: Array, network: Network) -> bool:
-    """Return whether the network finds a face whose eyes and mouth are where an aligned crop has them."""
+    """Return whether the face detector `network` finds a face in `crop` with eyes and mouth at the expected places."""
     crop = cv2.convertScaleAbs(crop, alpha=max(1.0, 110 / (crop[_SKIN].mean() + 1)))  # brighten a dark face
     rows = network(cv2.copyMakeBorder(crop, _BORDER, _BORDER, _BORDER, _BORDER, cv2.BORDER_REPLICATE))
     misses = rows[:, 4:14:2] + 1j * rows[:, 5:14:2] - (_BORDER + MARGIN) * (1 + 1j) - LANDMARKS

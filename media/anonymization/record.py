@@ -1,10 +1,10 @@
-"""Reads and writes `anonymization.json`, the record of the results in a folder and of how each was made.
+"""Reads and writes `anonymization.json`, which lists the anonymised images in a folder and how each was made.
 
-`submit` reads the record to register those files privately. It may be published with the folder, so it contains
-nothing of the originals, not even a hash.
+`facechain submit` reads the file to register those images privately. The file may be published with the
+folder, so it contains nothing of the original photographs, not even a hash.
 
-Version 1 has one method for the whole folder. Version 2 adds a method to each image, and puts each image on a line
-of its own, so that a run can append to the file.
+Version 1 of the format records one model and its options for the whole folder. Version 2 also records them
+for each image. It puts each image on a line of its own, so that a run can append to the file.
 """
 
 from __future__ import annotations
@@ -25,16 +25,25 @@ from ..marks.generator_model import Model
 SHEET_FILE: Final = "contact-sheet.html"
 RECORD_BYTES_MAX: Final = 2**29
 RECORD_END: Final = b"}}\n"
-"""The last line of a record. To append an image, overwrite it with the image's line and `RECORD_END`."""
+"""The last line of `anonymization.json`.
+
+To add an image to the file, overwrite this line with the image's line, and then write this line again.
+"""
 MODEL_NAME: Final = "facechain face replacement"
 STAND_INS_MAX: Final = 1_000
-"""Most portraits in a set of stand-ins. All are kept in memory, and the record lists their hashes."""
+"""Maximum size of a set of stand-ins, the synthetic portraits that replace large faces in photographs.
+
+All of them are kept in memory, and `anonymization.json` lists their hashes.
+"""
 
 Box = tuple[int, int, int, int]
 
 
 def stand_ins_digest(file_hashes: Iterable[bytes]) -> str:
-    """Return the name of a set of stand-ins: the SHA-256, in hex, of its files' hashes in ascending order."""
+    """Return the hash that identifies a set of stand-ins, the synthetic portraits that replace large faces.
+
+    It is the SHA-256, in hex, of the portraits' file hashes in ascending order.
+    """
     return sha256(b"".join(sorted(file_hashes))).hex()
 
 
@@ -43,15 +52,15 @@ class AnonymizationMethod:
     """The model and options with which the faces in an image were replaced."""
 
     weights: bytes
-    """The SHA-256 of the model that painted the faces."""
+    """The SHA-256 of the model that generated the replacement faces."""
     detector: str
     is_steered: bool
     stand_ins: str | None = None
-    """The SHA-256, in hex, of the set of synthetic portraits that supplied large faces; None if none was used."""
+    """The hash, in hex, of the set of ready-made synthetic portraits that replaced large faces; None if none did."""
 
     @property
     def model(self) -> Model:
-        """The painting model, as manifests and stages name it."""
+        """The name and hash of the model that generated the new faces, for C2PA manifests and the ledger."""
         return Model(name=MODEL_NAME, weights=self.weights)
 
 
@@ -60,34 +69,41 @@ class ResultEntry:
     """The record of one anonymised image. Boxes are (left, top, right, bottom) in pixels."""
 
     file_hash: bytes
-    """The SHA-256 of the result, never of the original."""
+    """The SHA-256 of the anonymised image file. The original photograph's hash is never recorded."""
     width: int
     height: int
     method: AnonymizationMethod
     replaced: tuple[Box, ...]
     """The boxes of the faces that were replaced with synthetic ones."""
     filled: tuple[Box, ...]
-    """The boxes of the faces that were covered instead of replaced."""
+    """The bounding boxes of the faces that were covered with grey instead of replaced with synthetic ones."""
     from_stand_ins: tuple[Box, ...] = ()
-    """The boxes in `replaced` whose new faces come from stand-ins."""
+    """The bounding boxes of those replaced faces for which a ready-made synthetic portrait (a stand-in) was used."""
     fill_reasons: tuple[str, ...] = ()
-    """For each box in `filled`, why that face was not replaced. Empty if no reasons were recorded."""
+    """Why each face in `filled` was covered with grey instead of replaced. Empty if no reasons were recorded."""
 
     @property
     def has_faces(self) -> bool:
-        """Whether any face was found. If not, the pixels may be the original's, so the image is never registered."""
+        """Whether any face was found in the photograph.
+
+        An image without faces is never registered, because its pixels may be identical to the original
+        photograph's.
+        """
         return bool(self.replaced or self.filled)
 
     @property
     def fills(self) -> list[tuple[Box, str | None]]:
-        """The box of each covered face, with its reason if one was recorded."""
+        """A (bounding box, reason) pair for each face that was covered with grey. An unrecorded reason is None."""
         return [
             (box, reason or None)
             for box, reason in zip(self.filled, chain(self.fill_reasons, repeat("")), strict=False)
         ]
 
     def line(self, name: str, *, is_first: bool) -> bytes:
-        """Encode this entry as one line of the record's `images` object."""
+        """Encode this entry as one line of `anonymization.json`, under the image's path `name`.
+
+        The line starts with a comma unless it is the file's first entry.
+        """
         content = {
             "sha256": self.file_hash.hex(),
             "width": self.width,
@@ -106,14 +122,24 @@ class AnonymizationRecord:
     """The content of `anonymization.json`."""
 
     method: AnonymizationMethod
-    """The method of the latest run. All images share its detector and steering, but may have other weights."""
+    """The model and options of the latest anonymisation run in this folder.
+
+    The folder's images may have been made with different model weights. But they all used the same face
+    detector, and the same choice of whether a new face imitates the real one's pose, age and so on.
+    """
     images: Mapping[str, ResultEntry]
-    """The results, keyed by their paths relative to the folder."""
+    """The entry of each anonymised image, by the image's path relative to the folder."""
     stand_in_sets: Mapping[str, tuple[bytes, ...]] = field(default_factory=dict)
-    """The file hashes of each set of stand-ins, keyed by its digest. `submit` looks them up on the chain."""
+    """The file hashes of each set of synthetic portraits that replaced large faces, keyed by the set's hash.
+
+    `facechain submit` looks these portraits up on the chain.
+    """
 
     def details(self, file_hashes: frozenset[bytes]) -> tuple[tuple[str, str], ...]:
-        """Return the stage details for a batch of the results with these hashes: options and face counts."""
+        """Describe for the ledger how the images with these file hashes were anonymised.
+
+        Returns sorted (name, value) pairs, which give the options that were used and the numbers of faces.
+        """
         entries = [entry for entry in self.images.values() if entry.file_hash in file_hashes]
         steering = "pose, light, skin tone, smile, sex, glasses, age" if self.method.is_steered else "none"
         details = {
@@ -128,7 +154,7 @@ class AnonymizationRecord:
         return tuple(sorted((REPLACED_FACES_DETAIL, *((key, str(value)) for key, value in details.items()))))
 
     def encode(self) -> bytes:
-        """Return the content of `RECORD_FILE`, in version 2."""
+        """Return the content of `anonymization.json`, in version 2 of its format."""
         # Release 4f1e3ac recognises a folder of results by the text FORMAT_1. Without it, it would publish them.
         content = {"format": FORMAT, "extends": FORMAT_1, **_method_json(self.method)}
         if self.stand_in_sets:
@@ -141,7 +167,10 @@ class AnonymizationRecord:
 
     @classmethod
     def decode(cls, data: bytes, what: str, error: type[FileRejected] = FileRejected) -> AnonymizationRecord:
-        """Parse a record of either version. If it is invalid, raise `error`, naming the file as `what`."""
+        """Parse the content of `anonymization.json`, in version 1 or 2 of its format.
+
+        If it is invalid, raise the exception class `error`. `what` is the file's name in the error message.
+        """
         try:
             content = _parse(data)
             if content["format"] not in {FORMAT, FORMAT_1}:
@@ -163,7 +192,7 @@ _INVALID: Final = (AttributeError, KeyError, MarkError, OverflowError, Recursion
 
 
 def _parse(data: bytes) -> Any:
-    """Parse a record's JSON, dropping a last line that a kill or a full disk left incomplete."""
+    """Parse `anonymization.json`, dropping a last line that a killed process or a full disk left incomplete."""
     try:
         return json.loads(data)
     except ValueError:

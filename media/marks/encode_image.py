@@ -121,9 +121,10 @@ def _image_of_array(given: object) -> Image.Image:
 def write_new_file(
     image: Image.Image, encoding: Encoding, code: bytes | None
 ) -> tuple[EditedFile, Image.Image]:
-    """Encode an RGB image with the watermark `code`, if any. Return the file and its decoded image.
+    """Encode an RGB image as a file, and return the file together with the image that it decodes to.
 
-    The watermark is read back from the file, and the quality is raised if it did not survive.
+    If `code` is given, those bytes are embedded as a watermark. The watermark is read back from the file, and
+    the encoder's quality is raised if it did not survive.
 
     Raises:
         MarkError: the image cannot carry a watermark, or already has one.

@@ -85,7 +85,10 @@ def _units(value: bytes) -> Iterator[tuple[bytes, bytes]]:
 
 
 def _read_header(data: bytes) -> tuple[int, int] | None:
-    """Return (header bytes, body bytes) of the ISCC unit at the start of `data`, or None if its header is invalid."""
+    """Return the sizes in bytes of the header and the body of the ISCC fingerprint at the start of `data`.
+
+    Returns None if the header is invalid.
+    """
     bits, at, fields = "".join(f"{byte:08b}" for byte in data), 0, []
     for _ in ("main type", "subtype", "version", "length"):
         form = next((form for form in _FIELDS if bits.startswith(form[0], at)), None)

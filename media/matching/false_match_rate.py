@@ -9,7 +9,10 @@ import math
 from typing import Final
 
 FALSE_MATCHES_PER_PAIR: Final = 66 / 2_499_950_000
-"""The false match rate over all ordered pairs of 50,000 generated faces (tests/bench/bench_search.py)."""
+"""The probability that the perceptual hashes of two unrelated images match.
+
+It was measured over all ordered pairs of 50,000 generated faces (tests/bench/bench_search.py).
+"""
 
 
 def false_match_chance(images: int) -> float:

@@ -72,7 +72,7 @@ def describe_rejection(code: str, expected: str, got: str) -> str:
 
 
 def check_size(width: int, height: int) -> None:
-    """Refuse a frame that is empty or too large."""
+    """Raise ImageRejected if an image of this width and height would be empty or too large."""
     if not (
         1 <= width <= MAX_SIDE_PIXELS and 1 <= height <= MAX_SIDE_PIXELS and width * height <= MAX_PIXELS
     ):
@@ -109,7 +109,10 @@ def check_container(data: bytes) -> Format:
 
 
 def _check_png(data: bytes) -> None:
-    """Check the size in a PNG's IHDR chunk (section 11.2.1), and refuse a second IHDR, which would override it."""
+    """Raise ImageRejected if the image size in a PNG's header chunk, IHDR, is invalid (PNG standard, 11.2.1).
+
+    A second IHDR chunk is refused too, because it would override the size that was checked.
+    """
     if len(data) < PNG_HEADER_BYTES or data[8:16] != b"\x00\x00\x00\x0dIHDR":
         raise ImageRejected("image-damaged", expected="a PNG header", got=f"{len(data)} bytes")
     check_size(*struct.unpack_from(">II", data, 16))

@@ -126,7 +126,7 @@ def find_orientation(picture: Image) -> Transpose | None:
 
 
 def exif_orientation(exif: bytes) -> Transpose | None:
-    """Return the rotation or flip that the orientation in a raw EXIF block asks for, or None."""
+    """Return the rotation or flip that makes an image upright, given its raw EXIF data; None if none is needed."""
     from PIL import Image
 
     holder = Image.new("1", (1, 1))

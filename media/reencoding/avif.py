@@ -1,4 +1,6 @@
-"""Re-encodes an AVIF, keeping its profile, EXIF, XMP, orientation and frames. Pillow writes only 8 bits per sample.
+"""Re-encodes an AVIF image, keeping its colour profile, EXIF, XMP, orientation and animation frames.
+
+The new file has 8 bits per sample, because Pillow writes no more.
 
 Source: AV1 Image File Format 1.1; the `av1C` box is in "AV1 Codec ISO Media File Format Binding", section
 2.3.

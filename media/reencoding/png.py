@@ -74,7 +74,11 @@ class _Layout:
 
 
 def reencode_png(data: bytes, edit: Edit) -> EditedFile:
-    """Re-encode a PNG with edited pixels. A palette becomes RGB, and a colour key becomes an alpha channel."""
+    """Apply `edit` to the pixels of a PNG, and return the re-encoded file.
+
+    An image with a palette becomes RGB. If the PNG declares a colour transparent, the new file has an alpha
+    channel instead.
+    """
     chunks = list(png_chunks(data))
     by_name = {chunk.name: bytes(chunk.content) for chunk in reversed(chunks) if chunk.name != b"IDAT"}
     controls = [chunk for chunk in chunks if chunk.name == b"fcTL" and b"acTL" in by_name]

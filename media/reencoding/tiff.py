@@ -112,7 +112,8 @@ def _channels(data: bytes, page: int, samples: Samples, photometric: int) -> tup
 def _copied(tiff: Tiff, directory: Directory, file: bytearray, notes: list[str], *, depth: int) -> Fields:
     """Return the fields of a TIFF directory, ready to be written to the new `file`.
 
-    Its EXIF, GPS and interoperability subdirectories are appended to `file`, and warnings to `notes`.
+    The directory's EXIF, GPS and interoperability subdirectories are appended to `file` at once. Warnings for
+    the user are appended to `notes`. `depth` is the directory's nesting level, which limits the recursion.
     """
     fields: Fields = {}
     budget = len(tiff.data)  # limit the total, since all fields may point to the same bytes

@@ -66,7 +66,10 @@ def _pixel_chunks(file: bytes) -> bytes:
 
 
 def _frames(frames: Iterator[Samples], animation: Sequence[Chunk], quality: int | None) -> Iterator[bytes]:
-    """Yield an ANMF chunk for each frame, with its original duration and only its changed region."""
+    """Encode each frame of an animated WebP, and yield the chunk (ANMF) that holds it.
+
+    A frame keeps its original duration, and stores only the region that differs from the previous frame.
+    """
     for old, (samples, box) in zip(animation, with_changed_boxes(frames), strict=False):
         pixels = _pixel_chunks(_encoded(samples[box[1] : box[3], box[0] : box[2]], quality))
         yield webp_chunk(b"ANMF", _place(box) + bytes(old.content[12:15]) + NOT_BLENDED + pixels)

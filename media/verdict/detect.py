@@ -31,11 +31,17 @@ async def detect_image(
     trust: TrustLists,
     trustmarks: TrustMarkReader | None = None,
 ) -> tuple[Detection, AuditedImage | ImageRejected]:
-    """Return the verdict on an image file, and the decoded image or the reason why it was not decoded.
+    """Check whether the image file `data` is marked or registered as AI-generated.
 
-    `look_up` searches a registry for the image. `trustmarks` is the reader of Adobe TrustMark watermarks that
-    `look_up` uses, if any; it is needed here only to report which watermarks were not checked. `in_thread`
-    runs the blocking steps.
+    Returns the verdict, and either the decoded image or the error that prevented decoding.
+
+    Args:
+        data: the file's content.
+        look_up: a function that searches for the image among the registered ones.
+        in_thread: a function that runs a blocking step in a thread.
+        trust: the lists against which the signer of a C2PA manifest is checked.
+        trustmarks: the reader of Adobe's TrustMark watermarks that `look_up` uses, if any. It is needed here
+            only to report which watermarks were not checked.
 
     Raises:
         ImageRejected: the file cannot be decoded, and its metadata alone gives no verdict.

@@ -1,4 +1,4 @@
-"""Formats dates, lists and hashes for the sentences of a verdict."""
+"""Formats dates, lists and hashes for the sentences that tell a user whether an image is AI-generated."""
 
 from __future__ import annotations
 

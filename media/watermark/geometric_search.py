@@ -103,7 +103,7 @@ def spectrum_of(detail: LumaPlane) -> Carriers:
 
 
 def _box_filter(sizes: LumaPlane) -> LumaPlane:
-    """Smooth an array with a box filter of `NEIGHBOURS` points a side."""
+    """Replace each value of a 2D array with the mean of the 25x25 values around it."""
     for _ in range(2):  # down, then across
         around = np.pad(sizes, [(NEIGHBOURS // 2 + 1, NEIGHBOURS // 2), (0, 0)], mode="reflect")
         sums = around.cumsum(axis=0, dtype=np.float32)

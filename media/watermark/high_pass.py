@@ -64,7 +64,7 @@ def normalized_detail(light: LumaPlane) -> tuple[LumaPlane, LumaPlane]:
 
 
 def _low_pass(light: LumaPlane) -> LumaPlane:
-    """Low-pass filter an image by scaling it down by `FINE` and up again."""
+    """Blur a greyscale image by scaling it down to a quarter of its width and height, and then up again."""
     from PIL import Image
 
     height, width = light.shape
@@ -74,10 +74,10 @@ def _low_pass(light: LumaPlane) -> LumaPlane:
 
 
 def fold(detail: LumaPlane, tile: int) -> Carriers:
-    """Return the complex amplitude of each watermark wave in a high-pass filtered image.
+    """Measure the watermark in a high-pass filtered image: return the complex amplitude of each of its waves.
 
-    The pattern repeats every `tile` pixels, so the tiles are summed first. The image must not be cropped or
-    rotated.
+    The watermark is a sum of waves that repeats every `tile` pixels. The image is therefore cut into tiles of
+    that size, which are added up before the Fourier transform. The image must not be cropped or rotated.
     """
     height, width = detail.shape
     rows, columns = -(-height // tile), -(-width // tile)

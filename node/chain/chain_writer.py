@@ -46,7 +46,10 @@ OnChecked = Callable[[Block], None]
 """Called to relay a block after its work, signature and body are checked, but before it is connected."""
 
 OnUpdate = Callable[[ChainUpdate, Sequence[Drop]], None]
-"""Called after each change of the tip, once it is durable and the mempool is updated."""
+"""A callback for a change of the chain's tip, called once the change is on disk and the mempool is updated.
+
+It receives the change, and the statements that the mempool dropped without their being confirmed.
+"""
 
 Refused = tuple[bytes, ConsensusError]
 """Hash of a block and the rule that it broke."""
@@ -120,7 +123,7 @@ class ChainRunner:
     def open(
         cls, chain: ChainState, clock_ms: Callable[[], int], limits: MempoolLimits = DEFAULT_LIMITS
     ) -> Self:
-        """Create a runner, reloading the mempool's stored statements at the chain's tip."""
+        """Create the writer of `chain`, and restore the mempool from the statements saved on disk."""
         mempool = DurableMempool.open(
             chain.store, chain.params, chain.network_id, partial(open_tip, chain), limits
         )
@@ -141,7 +144,7 @@ class ChainRunner:
         await asyncio.to_thread(self._executor.shutdown)
 
     def subscribe(self, listener: OnUpdate) -> None:
-        """Call `listener` on the event loop after each change of the tip. Same as `moved.subscribe`."""
+        """Call `listener` on the event loop after each change of the chain's tip."""
         self.moved.subscribe(listener)
 
     # Running changes.
@@ -157,7 +160,8 @@ class ChainRunner:
     async def _on_mempool(self, turn: AbstractAsyncContextManager[None], work: Callable[[], T]) -> T:
         """Run `work` in the writer thread, after bringing the mempool up to date with the chain's tip.
 
-        `turn` acquires the write lock with the caller's priority.
+        The write lock is held meanwhile. The caller passes `turn`, a context manager that acquires it with
+        the right priority.
         """
         async with turn:
             await self._update_mempool()
@@ -298,7 +302,7 @@ class ChainRunner:
             self.blocks_taken.tell()
 
     def _report_tolerated_error(self) -> None:
-        """Report the store error, if any, that `ChainState` caught and set aside so that it could carry on.
+        """Mark the store as failing if the chain caught a store error and carried on despite it.
 
         The node then pauses new writes, so a full disk is noticed at the first failed write.
         """
@@ -332,10 +336,12 @@ class ChainRunner:
     # Statements.
 
     async def submit(self, statements: Sequence[Statement]) -> tuple[Submission, ...]:
-        """Add a client's statements to the mempool. Those marked `queued` in the result are on disk.
+        """Add a client's statements to the mempool, and return for each whether it was accepted.
+
+        The accepted statements are on disk by the time this returns.
 
         Raises:
-            StoreError: the store failed, and nothing was acknowledged.
+            StoreError: the store failed, and no statement was acknowledged.
         """
         return await self._shielded(self._submit(statements))
 

@@ -38,13 +38,13 @@ They mean: only the header is stored, the block is invalid, or the body is store
 def load_headers(
     reader: Reader, tree: BlockTree, past: StoredHeaders | None = None, *, keep: int = HEADERS_KEPT
 ) -> list[ChainworkMark]:
-    """Load the stored headers into `tree`, which so far contains only block 0, and set its tip.
+    """Load the stored block headers into `tree`, which so far contains only block 0, and set its tip.
 
-    To save memory, pass `past`, which reads old headers from the store on demand. Then only about the newest
-    `keep` blocks of the active chain stay in memory, with the branches that fork from them.
+    To save memory, pass `past`, an object that reads old headers from the store on demand. Then only about
+    the newest `keep` blocks of the active chain stay in memory, with the branches that fork from them.
 
-    The store should have the chain's cumulative work at regular heights (see `evicted_headers`). Return the
-    entries that it lacks, for the caller to write.
+    The store should record the chain's cumulative work at every 256th block (see the module
+    `evicted_headers`). Returns those of these records that are missing, for the caller to write.
 
     Raises:
         StoreUnsound: a row is damaged, or the blocks stored as the active chain do not link up.

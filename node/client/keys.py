@@ -1,4 +1,7 @@
-"""Loads signing keys and view keys from the files that `facechain key` and `facechain view key` write."""
+"""Loads private keys from files: signing keys, and the view keys that decrypt private images.
+
+The commands `facechain key` and `facechain view key` write these files.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +35,10 @@ def read_key(path: Path, passphrase: str | None = None) -> LedgerKey:
 
 
 def read_view_key(path: Path, passphrase: str | None = None) -> X25519PrivateKey:
-    """Load a viewer's key from a file written by `facechain view key`. Raises the same errors as `read_key`."""
+    """Load a view key, which decrypts private images, from a file written by `facechain view key`.
+
+    Raises the same errors as `read_key`.
+    """
     from ..keys import view_keys
 
     try:
@@ -42,7 +48,10 @@ def read_view_key(path: Path, passphrase: str | None = None) -> X25519PrivateKey
 
 
 def _load_key(read: Callable[[Callable[[str], bytes]], _Key], passphrase: str | None) -> _Key:
-    """Call a key file reader with the passphrase, and convert its errors to `ClientError`s."""
+    """Load a key by calling `read`, and convert any error about the key file to a `ClientError`.
+
+    `read` is given a function that supplies `passphrase` if the file turns out to be encrypted.
+    """
     from ..keys.keystore import KeyFileInvalid, KeyNotFound, KeystoreError
     from ..keys.private_files import UnsafePermissions
 

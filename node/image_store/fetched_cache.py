@@ -144,7 +144,10 @@ class FetchedImages:
         return self.size_bytes + needed <= allowed
 
     def _drop_oldest(self, left_bytes: int, time_s: int | None) -> None:
-        """Delete files older than `time_s`, oldest first, until the cache is no larger than `left_bytes`."""
+        """Delete cached images, oldest first, until the cache is no larger than `left_bytes`.
+
+        If `time_s` is given, only images from blocks older than that Unix time are deleted.
+        """
         dates = Counter[int]()
         for _, state in self._files.files():
             dates[int(state.st_mtime)] += state.st_size

@@ -54,7 +54,10 @@ class ImageServer:
     """Answers peers' requests for images, within a rate limit for each peer."""
 
     def __init__(self, folders: ImageFolders | None, block: Callable[[bytes], Block | None]) -> None:
-        """`block` loads a block by hash from any thread. `folders` is None if the node stores no images."""
+        """Serve the images in `folders`, which is None if the node stores no images.
+
+        `block` is a thread-safe function that loads a block by its hash.
+        """
         self._folders = folders
         self._block = block
         self._lists: OrderedDict[bytes, _Listed] = OrderedDict()
@@ -96,7 +99,10 @@ class ImageServer:
         return self._folders is not None and (self._folders.uploaded.size_of(digest) or 0) <= MAX_FILE_BYTES
 
     def _file(self, folders: ImageFolders, digest: bytes) -> bytes | None:
-        """Read a file for a peer. The last large file is cached, because each of its chunks is a separate request."""
+        """Read an image file that a peer asked for. Return None if it is missing or too large to send.
+
+        The last large file is cached, because a peer requests each of its chunks separately.
+        """
         if digest == self._last[0] and folders.held((digest,)):
             return self._last[1]
         data = folders.get(digest) if self._fits(digest) else None

@@ -54,18 +54,24 @@ class ErasureSource(Protocol):
         """Return the hash of the tip."""
 
     def block_hash(self, height: int) -> bytes | None:
-        """Return the active block hash at a height."""
+        """Return the hash of the active chain's block at `height`, or None if the chain has no block there."""
 
     def sealed_header(self, block_hash: bytes) -> SealedHeader | None:
-        """Return a stored header."""
+        """Return the signed header of the block with this hash, or None if it is not stored."""
 
     def statements_at(self, height: int) -> tuple[Statement | None, ...]:
-        """Return the statements of the active chain's block at `height`, with None for each pruned batch."""
+        """Return the statements in the active chain's block at `height`.
+
+        None takes the place of each image batch whose records were deleted to save disk space (pruned).
+        """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SignedErasure:
-    """An erasure request by the batch's author or an administrator, with the id of the statement that made it."""
+    """A request to delete image files, together with the id of the signed statement that contains it.
+
+    The signer is the author of the images' batch, or an administrator.
+    """
 
     statement: bytes
     erasure: Erasure

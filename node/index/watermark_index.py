@@ -34,7 +34,10 @@ class _SeededBatch:
     place: Place
     block_hash: bytes
     beginning: bytes
-    """The first bytes of the batch's commitment to its generator seed. Its images' watermarks contain them."""
+    """The first bytes of the hash of the random seed from which the batch's images were generated.
+
+    The watermark of each image in the batch contains these bytes.
+    """
     indices: tuple[int, int]
     """The lowest and highest number that the generator gave to an image of this batch.
 
@@ -92,9 +95,10 @@ def _index_range(records: Records) -> tuple[int, int]:
 
 
 def records_with(records: Records, code: bytes) -> Iterator[int]:
-    """Yield the positions in `records` of the images that have the image number given in the watermark `code`.
+    """Yield the positions in a batch's `records` of the images that the watermark `code` may refer to.
 
-    That number is the *generator index*, which a generator assigns to each image that it makes.
+    A generator numbers the images that it makes. An image matches if its number equals the one in the
+    watermark.
     """
     wanted = split_code(code)[1].to_bytes(INDEX_BYTES, "big")
     at = records.packed.find(wanted, INDEX_AT)

@@ -34,7 +34,7 @@ KEEP_MIN: Final = 1
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pruning:
-    """The result of pruning a store."""
+    """The result of deleting old blocks' image records from a node's store: how many blocks and bytes were affected."""
 
     height: int
     pruned_below: int
@@ -44,10 +44,10 @@ class Pruning:
 
 
 def prune(folder: Path, keep: int, *, shrink: bool = False, progress: Progress = silent) -> Pruning:
-    """Prune the store in `folder`, keeping the bodies of block 0 and of the last `keep` blocks.
+    """Delete the image records from old blocks in the store in `folder`, and return how much was deleted.
 
-    With `shrink`, the file is then rewritten to release the freed space. Raises MaintenanceRefused or
-    StoreError.
+    Block 0 and the last `keep` blocks stay complete. With `shrink`, the database file is then rewritten to
+    release the freed space. Raises MaintenanceRefused or StoreError.
     """
     require_store(folder)
     with LmdbStore.open(folder) as store:
@@ -59,7 +59,7 @@ def prune(folder: Path, keep: int, *, shrink: bool = False, progress: Progress =
 
 
 def prune_store(store: Store, keep: int, *, progress: Progress = silent) -> Pruning:
-    """Prune an open store, keeping the bodies of block 0 and of the last `keep` blocks."""
+    """Delete the image records from old blocks in an open store. Block 0 and the last `keep` blocks stay complete."""
     with store.read() as reader:
         top = reader.count(Table.ACTIVE) - 1
         before = int.from_bytes(reader.get(Table.META, PRUNED_KEY) or b"", "big")

@@ -34,7 +34,7 @@ class ScratchState:
         self._transaction.put(key, value, db=self._databases[bucket])
 
     def rows(self, bucket: Bucket, /) -> Iterator[tuple[bytes, bytes]]:
-        """Yield every row of a bucket, ascending."""
+        """Yield every (key, value) pair in one table of the state, in ascending order of keys."""
         with self._transaction.cursor(self._databases[bucket]) as cursor:
             yield from cursor
 

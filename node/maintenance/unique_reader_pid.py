@@ -27,7 +27,9 @@ The parent then forks again. No command exits with this status, so it cannot be 
 
 
 def take_free_id(folder: Path) -> None:
-    """Fork, if necessary, until the process id is not used by another reader of the store in `folder`.
+    """Fork, if necessary, until this process has an id that no other reader of the store in `folder` has.
+
+    LMDB tells readers apart by process id, but processes in different containers can have the same id.
 
     After a fork, only the child returns, and the parent exits with the child's status. Call this before
     printing anything or starting threads. Raises StoreBusy if no id is free.

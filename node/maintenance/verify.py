@@ -1,8 +1,8 @@
-"""Implements `db verify`, which checks a stopped node's store up to a chosen level and reports what it checked.
+"""Implements `facechain db verify`, which checks a stopped node's database for damage, as thoroughly as requested.
 
-The first damage ends the check with `StoreDamage` or `StoreCorrupt`. Pages are checked before LMDB opens the
-file, so that damage cannot crash the process. Rows that no hash covers (peers, bans) are reported as not
-checked.
+The check stops at the first damage, with `StoreDamage` or `StoreCorrupt`. The file's internal structure is
+checked before LMDB opens it, so that damage cannot crash the process. The tables of peers and bans are
+reported as not checked, because no hash on the chain covers them.
 """
 
 from __future__ import annotations
@@ -68,9 +68,10 @@ def verify_store(folder: Path, level: Level, progress: Progress = silent) -> Ver
 
 
 def verify_reader(reader: Reader, report: VerifyReport, progress: Progress, *, name: str) -> None:
-    """Run the checks of `db verify` on an open `reader`, and add the results to `report`.
+    """Check the contents of a store for damage, and add the results to `report`.
 
-    The LMDB file's pages are not checked, so any store implementation works. Raises like `verify_store`.
+    `reader` is an open read transaction on the store. The structure of the LMDB file is not checked, so any
+    store implementation works. Raises the same errors as `verify_store`.
     """
     job = _check_tip(name, reader, report, progress)
     for part in _parts(report.level):

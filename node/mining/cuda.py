@@ -1,4 +1,7 @@
-"""The nonce search on an NVIDIA GPU: a Triton kernel that runs SHA-256's last compression, one nonce per lane.
+"""Searches for a block's nonce on an NVIDIA GPU, with a kernel written in Triton.
+
+The kernel tests many nonces in parallel. For each, it computes only SHA-256's last compression step, since
+the earlier ones do not depend on the nonce.
 
 Triton is installed with torch (the `producer` extra). With `TRITON_INTERPRET=1` the kernel runs on the CPU,
 which gives the same results but is far too slow for mining.

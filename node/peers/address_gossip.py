@@ -41,7 +41,11 @@ class AddressGossip:
         clock_ms: Callable[[], int],
         own_address: Endpoint | None,
     ) -> None:
-        """`own_address` is the numeric address at which peers can reach this node, if one is configured."""
+        """Set up the exchange of addresses and clock readings with the connected peers in `links`.
+
+        `own_address` is the IP address and port at which peers can reach this node, or None if none is
+        configured.
+        """
         self._book = book
         self._clocks = clocks
         self._links = links

@@ -1,8 +1,8 @@
 """Passes blocks and statements from peers to the chain and the mempool, and announces new ones to peers.
 
-The chain runner decides what is valid. This module then punishes peers that sent invalid data, and credits
-those that sent something new, which protects them from eviction. It also runs the timers of block sync and
-statement relay.
+The chain and the mempool decide what is valid. This module then punishes peers that sent invalid data. It
+credits those that sent something new, which protects them from being disconnected to make room for others. It
+also runs the timers for downloading blocks and relaying statements.
 """
 
 from __future__ import annotations
@@ -36,10 +36,10 @@ ADMIT_GROUP = 256
 TICK_SECONDS = 0.25
 
 ANNOUNCE_PEERS_MIN = 2
-"""Minimum number of peers to which new statements are announced at a time.
+"""Minimum number of peers that are told about new statements in one round of announcements.
 
-The peers take turns. Those that come first pass the statements on, so later peers often have them already and
-need no announcement.
+Each round goes to the next few peers. These pass the statements on, so the peers of later rounds often have
+them already and need no announcement.
 """
 
 ANNOUNCE_PEERS_DIVISOR = 16
@@ -74,7 +74,11 @@ class ChainBridge:
         perform: Callable[[Iterable[Action]], None],
         clock_ms: Callable[[], int],
     ) -> None:
-        """`perform` carries out the actions, such as sending a message, that block sync and statement relay ask for."""
+        """Connect the chain and mempool in `runner` to the protocols that download blocks and relay statements.
+
+        Those protocols do no I/O themselves. `perform` carries out the actions that they ask for, such as
+        sending a message.
+        """
         self._runner = runner
         self._recent = recent
         self._sync = sync

@@ -38,10 +38,14 @@ class EquivocationWatch:
         found: Equivocations,
         now_ms: Callable[[], int],
     ) -> None:
-        """Record conflicting blocks and statements in the detector `found`, which block synchronisation also uses."""
+        """Start watching `chain` and the mempool `pool` for keys that sign conflicting blocks or statements.
+
+        The argument `found` is the object that detects and records these conflicts. The block download uses
+        it too.
+        """
         self.found = found
         self.tell: Callable[[Equivocation], None] = lambda _found: None
-        """Callback that is called once for each new equivocation."""
+        """Callback that is called once for each new case of a key signing two conflicting blocks or statements."""
         self._chain = chain
         self._pool = pool
         self._now_ms = now_ms
@@ -72,7 +76,7 @@ class EquivocationWatch:
         self._take(statements, self._next_height)
 
     async def on_submitted(self, answers: Iterable[Submission]) -> None:
-        """Check statements submitted through the HTTP API for equivocation."""
+        """Check whether the author of each statement submitted through the HTTP API has signed a conflicting one."""
         results = list(answers)
         self.on_admitted(item.statement for item in results if item.queued and not item.known)
         await self.on_refused((item.statement, item.refusal) for item in results if item.refusal is not None)
@@ -110,7 +114,10 @@ class EquivocationWatch:
             await self._check(fresh, block.header.height)
 
     async def _check(self, statements: Sequence[Statement], height: int) -> list[Statement]:
-        """Pass the validly signed statements to the equivocation detector, and return the others."""
+        """Verify the signatures of `statements`, and return the statements whose signature is invalid.
+
+        The validly signed ones are checked for conflicts with earlier statements by the same author.
+        """
         if not statements:
             return []
         network_id = self._chain.network_id

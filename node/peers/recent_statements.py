@@ -1,6 +1,6 @@
-"""Caches the statements of the latest blocks by leaf hash.
+"""Caches the statements of the latest blocks, keyed by their hashes in the block's Merkle tree.
 
-These statements have just left the mempool, but a peer that is still rebuilding the block may request them.
+These statements have just left the mempool, but a peer that is still downloading the block may request them.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ RECENT_BYTES_MAX = 32 * 2**20
 
 
 class RecentStatements:
-    """A bounded cache of the statements in the latest blocks, by leaf hash."""
+    """A size-limited cache of the statements in the latest blocks, keyed by their hashes in the block's Merkle tree."""
 
     def __init__(self, max_bytes: int = RECENT_BYTES_MAX) -> None:
         self._max_bytes = max_bytes

@@ -31,11 +31,14 @@ def judge_places(
     change: str = "",
     search: Search | None = None,
 ) -> tuple[Judgement, tuple[RecordPlace, ...]]:
-    """Audit an image against this node's chain. `places` are the image's registrations, oldest first.
+    """Audit an image against this node's chain. Return the result and the registrations that were evaluated.
 
-    Returns the result and the registrations that were evaluated. The oldest registration decides the result,
-    so if this node has pruned it, none is evaluated. Any later one that was pruned is just skipped.
-    `distance`, `change` and `search` are passed on to `consensus.audit.judgement.judge`.
+    `places` are the positions of the image's registrations, oldest first. The oldest decides the result, so
+    if this node has pruned it, none is evaluated. Any later one that was pruned is just skipped.
+
+    If the registrations are those of a similar image, `distance` is the number of bits by which the
+    perceptual hashes differ, and `change` names the transformation, such as `mirrored`. `search` says how up
+    to date this node is.
     """
     found: dict[RecordPlace, Evidence] = {}
     for place in islice(places, JUDGED_MAX):

@@ -1,8 +1,8 @@
-"""Implements the store in memory, for tests and simulations.
+"""Implements the node's key-value store in memory, for tests and simulations.
 
-It meets the whole contract of `interface`, except that nothing survives the process. A table is copied only if it
-changes while a read is open. `on_operation` is called before each operation, so that a test can make the n-th
-one fail as a crash would.
+It behaves as the module `store.interface` specifies, except that nothing survives the process. A table is
+copied only if it changes while a read is open. A test can pass a callback, `on_operation`, that runs before
+each operation and can make it fail as a crash would.
 """
 
 from __future__ import annotations
@@ -211,7 +211,10 @@ def _no_fault(operation: Operation) -> None:
 
 
 class MemoryStore:
-    """An in-memory `interface.Store`. Its contents remain available to `reopen` after `close`."""
+    """The node's key-value store, kept in memory.
+
+    After it is closed, the method `reopen` returns a new store with the same contents, to simulate a restart.
+    """
 
     def __init__(self, *, on_operation: FaultHook = _no_fault) -> None:
         self._tables = {bucket: _Table({}, []) for bucket in BUCKETS}

@@ -1,25 +1,25 @@
-"""Defines the keys under which the chain state stores single values in `Table.META`."""
+"""Defines the keys of the database table for single values, such as the network id (`Table.META`)."""
 
 from typing import Final
 
 NETWORK_KEY: Final = b"network"
-"""Key of the network id."""
+"""The database key under which the node stores the id of its network."""
 GENESIS_KEY: Final = b"genesis"
-"""Key of the encoded genesis."""
+"""The database key under which the node stores the genesis, the document that defines its network."""
 CHECKPOINT_KEY: Final = b"checkpoint"
 """Store key of the height (u64) of the highest checkpoint that this node ever accepted.
 
 The value stays even if a reorganisation removes the blocks with the votes for that checkpoint.
 """
 PRUNED_KEY: Final = b"pruned"
-"""Key of the height (u64) below which bodies were pruned."""
+"""The database key of the height (u64) below which blocks were pruned, that is, lost their image records."""
 BASE_KEY: Final = b"base"
 """Store key of the height (u64) of the snapshot that the store was imported from.
 
 The undo data that is needed to disconnect a block exists only for blocks above that height.
 """
 WORK_PREFIX: Final = b"work-"
-"""Prefix of the store keys that record the chain's cumulative work at regular heights.
+"""Prefix of the database keys that record the chain's cumulative proof of work at every 256th block.
 
-The height (u64) follows the prefix. The value is the block's hash and the work (u256).
+The block's height (u64) follows the prefix. The value is the block's hash and the work (u256).
 """

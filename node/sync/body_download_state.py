@@ -107,7 +107,7 @@ class _AttributeView(Mapping[bytes, T], Generic[T]):
         return _Items(self)
 
     def each(self) -> Iterator[tuple[bytes, T]]:
-        """Yield `(block hash, attribute value)` for each download whose attribute is not None."""
+        """Yield this view's (block hash, value) pairs, skipping the block downloads whose value is None."""
         for block_hash, download in self._downloads.items():
             value = self._pick(download)
             if value is not None:

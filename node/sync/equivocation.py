@@ -67,12 +67,12 @@ class EquivocationLimits:
     """
 
     keys: int = MAX_EQUIVOCATORS
-    """Maximum number of keys for which evidence is kept.
+    """Maximum number of keys for which evidence of double-signing is kept.
 
-    The key that equivocated least recently is evicted first.
+    When there are more, the key whose last offence is the oldest is forgotten.
     """
     per_key: int = MAX_EQUIVOCATIONS_PER_KEY
-    """Maximum number of equivocations recorded for one key."""
+    """Maximum number of cases of double-signing that are recorded for one key."""
     seen: int = MAX_STATEMENTS_SEEN
     """Maximum number of statements remembered in order to detect a later, conflicting one.
 
@@ -106,7 +106,11 @@ class _SeenStatement:
 
 
 class Equivocations:
-    """Detects keys that sign two blocks or statements for the same position, and keeps the evidence."""
+    """Detects keys that sign two conflicting blocks or statements (equivocation), and keeps the evidence.
+
+    Two blocks conflict if they have the same parent, and two statements if they have the same sequence
+    number.
+    """
 
     def __init__(self, limits: EquivocationLimits = DEFAULT_LIMITS) -> None:
         self._limits = limits
@@ -116,18 +120,18 @@ class Equivocations:
         """Recently seen statements, by author and sequence number."""
         self.counts = EquivocationCounts()
         self.on_found: Callable[[Equivocation], None] = lambda _found: None
-        """Callback that is called once for each new equivocation."""
+        """Callback that is called once for each new case of a key signing two conflicting blocks or statements."""
 
     def __len__(self) -> int:
-        """Return the number of keys with recorded equivocations."""
+        """Return the number of keys that are on record for signing two conflicting blocks or statements."""
         return len(self._keys)
 
     def of(self, key: bytes) -> Sequence[Equivocation]:
-        """Return the recorded equivocations of one key, oldest first."""
+        """Return the recorded cases in which `key` signed two conflicting blocks or statements, oldest first."""
         return tuple(self._keys.get(key, {}).values())
 
     def all(self) -> Sequence[tuple[bytes, Sequence[Equivocation]]]:
-        """Return each key with its recorded equivocations, most recent offender first."""
+        """Return each key that signed conflicting blocks or statements, with its cases. The latest offender is first."""
         return [(key, tuple(evidence.values())) for key, evidence in reversed(self._keys.items())]
 
     # Blocks.
@@ -190,7 +194,7 @@ class Equivocations:
         )
 
     def knows(self, statement: Statement) -> bool:
-        """Return whether the detector has already seen this exact statement and still remembers it."""
+        """Return whether this exact statement is among those remembered for detecting later conflicts."""
         seen = self._seen.get((statement.author, statement.sequence))
         return seen is not None and seen.id == statement.id
 

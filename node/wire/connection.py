@@ -165,7 +165,8 @@ class PeerConnection:
         """Queue a message, waiting while the send queue is full or the rate limit for its type is reached.
 
         Raises:
-            PeerTimeout: slow-reader, if the queue stayed full for too long.
+            PeerTimeout: the peer reads so slowly that the queue stayed full for too long (code
+                `slow-reader`).
             WireError: the connection has ended.
             ValueError: the message exceeds its limits.
         """
@@ -248,7 +249,10 @@ class PeerConnection:
         return self._waited_seconds + (0.0 if since is None else time.monotonic() - since)
 
     async def close(self, reason: str = DisconnectReason.DONE, detail: str = "") -> None:
-        """Flush the send queue, send a Disconnect and close, all within `Timeouts.close_seconds`. Idempotent."""
+        """Send the queued messages, tell the peer the `reason` for disconnecting, and close the connection.
+
+        All of this takes at most `Timeouts.close_seconds`. It is safe to call this more than once.
+        """
         await self._end(ConnectionClosed(reason, detail or "this node closed the connection"))
 
     def give_up(self) -> None:

@@ -42,7 +42,10 @@ class FieldType(Protocol):
 
 
 class _Scalar:
-    """Base of the field types that are encoded as one value without arrays, by default the value itself."""
+    """Base class for the types of peer message fields that are encoded as a single value, not as an array.
+
+    By default, a field's value is passed to MessagePack unchanged.
+    """
 
     __slots__ = ()
 
@@ -69,7 +72,7 @@ class Uint(_Scalar):
 
 @dataclass(frozen=True, slots=True)
 class Fixed(_Scalar):
-    """Byte string of exactly `size` bytes."""
+    """The type of a peer message field that holds a byte string of exactly `size` bytes."""
 
     size: int
 
@@ -83,7 +86,7 @@ class Fixed(_Scalar):
 
 @dataclass(frozen=True, slots=True)
 class Octets(_Scalar):
-    """Byte string of at most `size` bytes."""
+    """The type of a peer message field that holds a byte string of at most `size` bytes."""
 
     size: int
 
@@ -156,7 +159,7 @@ class Blobs:
 
 @dataclass(frozen=True, slots=True)
 class Text(_Scalar):
-    """Printable UTF-8 text of at most `size` bytes."""
+    """The type of a peer message field that holds printable text of at most `size` bytes in UTF-8."""
 
     size: int
 

@@ -2,8 +2,8 @@
 
 Each side sends a Hello and then a Proof. The Proof is a signature over both Hellos (nonces, keys, network,
 versions and roles) and the hash of the server's TLS certificate as that side saw it. A man in the middle must
-use its own certificate, so the hashes differ and both sides refuse. `Handshake` is sans-I/O and implements
-both roles.
+use its own certificate, so the hashes differ and both sides refuse. The class `Handshake` implements both
+sides, and leaves all network I/O to its caller.
 
     initiator  Hello ─────────────►
                ◄───────────── Hello  responder

@@ -1,6 +1,7 @@
 """Adjust a training configuration so that it can be trained with differential privacy.
 
-This module does not import Opacus, because a dry run needs only the adjusted configuration.
+This module avoids importing the differential privacy library Opacus, because a dry run needs only the
+adjusted configuration.
 """
 
 from __future__ import annotations
@@ -40,7 +41,10 @@ def private_recipe(config: TrainingConfig) -> TrainingConfig:
 
 
 def changes(before: TrainingConfig) -> tuple[str, ...]:
-    """Return a sentence for the user about each change that `private_recipe` makes to a configuration."""
+    """Describe which settings of the configuration `before` must change for differentially private training.
+
+    Returns one sentence for the user per change. The function `private_recipe` makes these changes.
+    """
     notes = []
     if before.loss.kind is not LossKind.BCE and not before.adapt:
         notes.append(
@@ -57,7 +61,7 @@ def changes(before: TrainingConfig) -> tuple[str, ...]:
 
 
 def check_recipe(config: TrainingConfig) -> None:
-    """Reject a configuration that uses features which differentially private training cannot support."""
+    """Raise ConfigError if a configuration has settings that differentially private training cannot support."""
     if private_recipe(config) != config:
         raise ConfigError(
             "this is not a configuration for private training "

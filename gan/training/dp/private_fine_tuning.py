@@ -1,8 +1,11 @@
-"""Adapt a public generator to private faces, with differential privacy.
+"""Fine-tune a public generator on private faces, with differential privacy.
 
-`training.feature_fine_tuning` reduces the faces to sums of their features, and this module adds Gaussian noise to
-those sums once. One image or person changes them by at most `SENSITIVITY`. Training then sees only the noisy
-sums, so a longer run costs no more privacy, and the guarantee covers all checkpoints.
+`training.feature_fine_tuning` computes features of the faces and sums them. This module adds Gaussian noise
+to those sums once. The noise hides any one image or person, which can change the sums by at most √3
+(`SENSITIVITY`).
+
+Training then sees only the noisy sums. So a longer run costs no more privacy, and the guarantee covers all
+checkpoints.
 """
 
 from __future__ import annotations
@@ -25,18 +28,18 @@ from .step import records_of
 
 
 class PrivateAdaptingTrainer(AdaptingTrainer):
-    """An `AdaptingTrainer` whose generator sees only noisy sums of the real faces' features.
+    """Fine-tunes a generator with differential privacy: training sees only noisy sums of real faces' features.
 
     Args:
         config: the run's configuration. If it sets no noise multiplier, the smallest one that meets the
             privacy budget is used.
         faces: the training images, and which person each one shows.
         device: where to compute.
-        secret: the source of the noise; None for a run that is over.
+        secret: the secret key from which the noise is derived; None if the run has already finished.
 
     Raises:
-        PrivacyError: δ is too large, the people are not identified, or the configured noise is too weak for
-            the privacy budget.
+        PrivacyError: the privacy parameter δ is too large, it is unknown which person each image shows, or
+            the configured noise is too weak for the privacy budget.
     """
 
     def __init__(
@@ -59,9 +62,10 @@ class PrivateAdaptingTrainer(AdaptingTrainer):
         )
 
     def _weights(self) -> tuple[Tensor, int]:
-        """Return each real image's weight in the sum of features, and the number of protected images or people.
+        """Return each real image's weight in the sum of features, and the total of those weights.
 
-        If privacy is per person, a person's images share a weight of 1, so that everyone counts equally.
+        If the privacy guarantee is per image, each image has weight 1. If it is per person, a person's images
+        share a weight of 1, so that everyone counts equally.
         """
         weights = torch.zeros(len(self._images), dtype=torch.float64)
         for images in self._records:

@@ -1,6 +1,8 @@
 """Finds the edge of the face in an aligned portrait, and checks that only skin and facial features lie within it.
 
-An outline is the distance from `CENTRE` to the edge in each of the directions `ANGLES`, in pixels of the aligned crop.
+An *outline* is an array of 120 distances from the face's centre to its edge, one for each direction.
+Positions and distances are in pixels of the *aligned crop*, the standard 64x64 view of a face. A *padded
+crop* is that view with a margin around it.
 """
 
 from __future__ import annotations
@@ -16,15 +18,21 @@ from ..face_crop import MARGIN, PADDED_SIDE
 
 CENTRE: Final = complex(31.5, 42)
 ANGLES: Final = np.linspace(-np.pi, np.pi, 120, endpoint=False)
-"""Directions from `CENTRE` in radians: 0 points right, and positive angles point down."""
+"""The directions from a face's centre in which its edge is measured, in radians. 0 is right, and π/2 is down."""
 DARK_OFFSET: Final = 12.0
 """Added to colours before their logarithm is taken, so that noise in dark pixels stays small."""
 ANALYSIS_DETAIL: Final = 4
-"""Resolution at which a portrait is examined, in pixels per pixel of the aligned crop."""
+"""A portrait is examined at this many times the resolution of the standard 64x64 face crop."""
 BLEMISH_AREA_MAX: Final = 1.0
-"""Most square pixels of the crop, on forehead and cheeks, that may differ sharply from the skin."""
+"""A portrait is rejected if blemishes on its forehead and cheeks cover more than this area.
+
+A blemish is a spot that differs sharply from the skin. The unit is one pixel of a 64x64 face crop.
+"""
 NARROWEST: Final = 0.8
-"""An outline that comes closer than this share of the typical one has met hair or a hand in front of the face."""
+"""A portrait is rejected if, in any direction, its face extends less than this fraction as far as a typical face.
+
+The edge that was found there is probably that of hair or a hand in front of the face.
+"""
 
 _TYPICAL: Final = np.interp(
     np.degrees(np.arcsin(np.sin(ANGLES))),
@@ -32,48 +40,66 @@ _TYPICAL: Final = np.interp(
     (23, 22.5, 19.5, 17.5, 17.5, 19.5, 21),
 )
 _SHARES: Final = np.linspace(0.7, 1.2, 51)
-"""The distances at which the edge is sought, as shares of the typical outline."""
+"""The distances from a face's centre at which its edge is searched for, relative to those of a typical face."""
 
 
 @lru_cache(maxsize=2)
 def points_of(side: int) -> Array:
-    """Return the position in the aligned crop, as x + iy, of each pixel of a padded crop with this side."""
+    """Return the coordinates, as x + iy, of each pixel in a face image of `side` by `side` pixels.
+
+    The image shows the standard 64x64 face crop with a margin around it. The coordinates are those of the
+    crop.
+    """
     axis = ((np.arange(side) + 0.5) * PADDED_SIDE / side - 0.5 - MARGIN).astype(np.float32)
     return np.asarray(axis + 1j * axis[:, None], np.complex64)
 
 
 def sample(crop: Array, points: Array) -> Array:
-    """Return the colours of a padded crop of any resolution at points of the aligned crop."""
+    """Return the colours of the face image `crop` at the given points.
+
+    The image, of any resolution, shows the standard 64x64 face crop with a margin around it. The points are x
+    + iy in the coordinates of that 64x64 crop.
+    """
     at = ((points + (MARGIN + 0.5) * (1 + 1j)) * len(crop) / PADDED_SIDE - (0.5 + 0.5j)).astype(np.complex64)
     return cv2.remap(crop, at.real.copy(), at.imag.copy(), cv2.INTER_CUBIC, borderMode=cv2.BORDER_REPLICATE)
 
 
 def towards(outline: Array, points: Array) -> Array:
-    """Return the value of an outline in the direction of each point."""
+    """Return the distance from a face's centre to its outline, in the direction of each of `points` (x + iy)."""
     return np.asarray(
         np.interp(np.angle(points - CENTRE), (*ANGLES, np.pi), (*outline, outline[0])), np.float32
     )
 
 
 def depth_in(outline: Array, points: Array) -> Array:
-    """Return how far inside an outline each point lies, along its direction from `CENTRE`; negative outside."""
+    """Return how far inside a face's outline each point lies; negative for a point outside.
+
+    The distance is measured along the line from the face's centre through the point.
+    """
     return np.asarray(towards(outline, points) - np.abs(points - CENTRE))
 
 
 def smoothed(outline: Array, harmonics: int) -> Array:
-    """Return an outline without its ripples: only the given number of Fourier terms is kept."""
+    """Smooth the outline of a face, by keeping only its mean radius and its lowest `harmonics` Fourier terms."""
     return np.fft.irfft(np.fft.rfft(outline)[: harmonics + 1], len(ANGLES))
 
 
 def skin_zone(points: Array) -> Array:
-    """Return which points lie on the forehead or the cheeks of a nearly frontal face."""
+    """Return a boolean mask that is True for those `points` that lie on the forehead or cheeks of a frontal face.
+
+    The points are x + iy in the coordinates of the standard 64x64 face crop. The face may be turned slightly.
+    """
     across, y = np.abs(points.real - CENTRE.real), points.imag
     forehead = (y > 21) & ((across < 8) & (y < 25.5) | (across < 1.5) & (y < 31))
     return np.asarray(forehead | (across > 8) & (across < 12) & (y > 38.5) & (y < 43))
 
 
 def find_outline(crop: Array, yaw: float) -> Array | None:
-    """Return the outline of the face in a padded crop; None if hair, jewellery or a hand lies over the face."""
+    """Return the distance from a face's centre to its edge in each direction.
+
+    `crop` shows the aligned face with a margin around it, and `yaw` says how far the head is turned sideways.
+    Returns None if hair, jewellery or a hand lies over the face.
+    """
     side = PADDED_SIDE * ANALYSIS_DETAIL
     colours = np.log(cv2.resize(crop, (side, side), interpolation=cv2.INTER_AREA) + np.float32(DARK_OFFSET))
     is_skin = skin_zone(points_of(side) + yaw / 2)
@@ -104,7 +130,11 @@ def _has_blemish(colours: Array, is_skin: Array) -> bool:
 
 
 def _cheapest_path(costs: Array) -> Array:
-    """Return a column for each row of a circular table, with low total cost and few jumps (Viterbi algorithm)."""
+    """Choose one column in each row of `costs`, so that the total cost is low and the column changes little.
+
+    The last row counts as adjacent to the first, because the rows are directions around a face. The search
+    uses the Viterbi algorithm.
+    """
     columns = np.arange(costs.shape[1])
     jumps, totals, steps = 0.06 * np.square(columns - columns[:, None]), np.zeros(len(columns)), []
     for row in np.vstack((costs, costs)):  # going round twice closes the path

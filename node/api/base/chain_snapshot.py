@@ -96,10 +96,10 @@ class ChainSnapshot:
     """
 
     def take_time(self) -> None:
-        """Announce that the current query is about to do slow work, such as decoding a whole batch.
+        """Announce that the current query is about to do slow work, such as decoding a whole batch of images.
 
-        Raises `NeedsSlowRead` if the query was started as a fast one, which may be running on the event loop.
-        The query is then run again in a thread.
+        Queries that are expected to be fast may run on the event loop, which slow work would block. For such
+        a query this raises `NeedsSlowRead`, so that it is run again in a thread.
         """
         if self.is_quick:
             raise NeedsSlowRead
@@ -111,7 +111,7 @@ class ChainSnapshot:
 
     @property
     def quorum(self) -> int:
-        """Number of administrators whose approval a decision in the next block needs."""
+        """How many administrators must approve a decision, such as granting a role, as of the next block."""
         return self.state.quorum() or self.genesis.params.quorum
 
     def confirmations(self, height: int) -> int:
@@ -151,7 +151,8 @@ class SnapshotReader:
     async def view(self, compute: Callable[[ChainSnapshot], T]) -> T:
         """Call `compute` with a snapshot of the current chain in a reader thread, and return its result.
 
-        `compute` must decode only stored data, because a `DecodeError` is reported as `RowDamaged`.
+        `compute` must not decode data from the client, because any `DecodeError` is reported as damage to the
+        node's database (`RowDamaged`).
         """
         try:
             return await self.run(lambda: self._compute(compute))
@@ -161,9 +162,10 @@ class SnapshotReader:
     async def look(self, compute: Callable[[ChainSnapshot], T]) -> T | None:
         """Run the query `compute` on a snapshot of the chain, expecting it to read only a few database rows.
 
-        This is cheaper than `view`, because concurrent queries share one snapshot and may skip the thread
-        pool. Returns the query's result, or None if the query turns out to need slow work. The caller should
-        then repeat it with `view`.
+        This is cheap, because concurrent queries share one snapshot and may skip the thread pool.
+
+        Returns the query's result, or None if the query turns out to need slow work. The caller should then
+        repeat it with the method `view`, which always uses a thread.
         """
         if self._chain.tree.tip is not self._tip:
             self._tip = self._chain.tree.tip

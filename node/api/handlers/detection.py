@@ -119,8 +119,9 @@ async def check_upload(
 def judge_hashes(snapshot: ChainSnapshot, subject: Subject, asked: Search | None) -> Judgement:
     """Look up an image on the chain by its exact hashes, and return the audit verdict on its registrations.
 
-    The image is looked up by its pixel hash first, and then by its file hash. `asked` describes how up to
-    date this node is, which matters if the image is not found.
+    The image's pixel hash is tried first, and then its file hash. The argument `asked` says how up to date
+    this node is. If the image is not found, it determines whether the verdict is "not found" or "cannot
+    tell".
     """
     chain, search = snapshot.chain, search_in(snapshot, asked)
     places = (

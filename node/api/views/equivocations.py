@@ -1,4 +1,7 @@
-"""Builds the JSON for keys that signed conflicting blocks or statements. Call it on the event loop's thread."""
+"""Builds the JSON about keys that signed conflicting blocks or statements.
+
+The functions in this module must be called on the event loop's thread.
+"""
 
 from __future__ import annotations
 

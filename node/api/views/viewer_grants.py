@@ -1,4 +1,4 @@
-"""Builds the JSON for the grants that give viewers the decryption key of a private batch."""
+"""Builds the JSON that lists who has been given the decryption key of a batch of encrypted images."""
 
 from __future__ import annotations
 

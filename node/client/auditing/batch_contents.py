@@ -17,8 +17,8 @@ if TYPE_CHECKING:
 async def pixel_hashes(client: NodeApi, outbox: Outbox, digest: bytes) -> tuple[bytes, ...]:
     """Return the pixel hashes of the images in the batch with the id `digest`.
 
-    `digest` may also be the id of a submission in the outbox that was split into several batches. For any
-    other id, the result is empty.
+    A large submission is split into several batches, which `outbox`, the client's record of its submissions,
+    lists. `digest` may also be the id of such a submission. For any other id, the result is empty.
     """
     parts = [await _pixel_hashes(client, batch) for batch in outbox.parts_of(digest) or (digest,)]
     # A submission with a missing part must not count as verified.

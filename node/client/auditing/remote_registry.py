@@ -1,4 +1,7 @@
-"""Looks an image up through a remote node. The node supplies evidence and candidates, which are verified locally."""
+"""Looks up an image's registration on a remote node.
+
+The node supplies proofs, and registered images that may be the image's original. Both are verified locally.
+"""
 
 from __future__ import annotations
 
@@ -82,7 +85,11 @@ class RemoteRegistry:
         return await search_near_duplicates(self.client, self.image)
 
     async def compare(self, candidate: Candidate) -> Comparison | None:
-        """Download the registered image that may be this image's original, and compare the pixels of the two."""
+        """Download the registered image that may be this image's original, and compare the pixels of the two.
+
+        Returns None if this image's pixels are not available, or if the node does not send the registered
+        file.
+        """
         if self.image.pixels is None:
             return None
         return await compare_registered(

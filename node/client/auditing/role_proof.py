@@ -29,11 +29,17 @@ class JudgedRole:
     held: bool
     network_trusted: bool
     vouched: bool = True
-    """False if the proof's block is missing from the auditor's own headers, and `must_vouch` asked for that check."""
+    """Whether the proof's block is among the block headers that the auditor trusts.
+
+    It is also True if the caller did not ask for that check.
+    """
 
 
 async def role_file(node: NodeApi, role: str, key: bytes) -> RoleFile:
-    """Fetch a role proof from a node. Raise CheckFailedError if it is malformed, or for another role or key."""
+    """Fetch from a node the proof of when `key` held `role`.
+
+    Raises CheckFailedError if the proof is malformed, or is about another role or key.
+    """
     from ....consensus.audit.role_and_header_files import RoleFile
     from ....consensus.audit.state_proof import RoleProof
     from ....consensus.base.errors import DecodeError
@@ -60,9 +66,9 @@ def fetch_with_headers(
 ) -> tuple[RoleFile, LightClient | None]:
     """Fetch a proof of when `key` held a role, together with the block headers against which to check it.
 
-    `keeper` is the auditor's trust store, its local copy of verified headers. It is first brought up to date
-    from the node, and its headers are returned. They are None if there is no trust store, or if the node is
-    on another network.
+    The headers come from the auditor's local store of verified headers, passed as `keeper`. That store is
+    first brought up to date from the node. None is returned in place of the headers if there is no such
+    store, or if the node is on another network.
     """
     from ....consensus.params import Genesis
 
@@ -95,8 +101,11 @@ def judge_role(
 ) -> JudgedRole:
     """Verify a proof of a key's role, and find out whether the key held that role at the block height `height`.
 
-    The default height is that of the block for which the proof was made. With `must_vouch`, the result has
-    `vouched=False` unless that block is among the auditor's own `headers`.
+    If `height` is None, the height of the block for which the proof was made is used. `trusted` is the id of
+    the network that the auditor expects, if any.
+
+    If `must_vouch` is true, the result's field `vouched` says whether that block is among `headers`, the
+    block headers that the auditor trusts.
 
     Raises:
         CheckFailedError: the proof is invalid, or does not cover the height.

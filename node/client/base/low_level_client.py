@@ -61,7 +61,7 @@ class NodeApi(NodeSession):
             raise AnswerError(f"params: {error.what}", expected=str(error.expected), got=error.got) from error
 
     async def account(self, public: bytes) -> Account:
-        """Return roles and next sequence number of a ledger key."""
+        """Return the roles of the public key `public`, and the sequence number that its next statement must carry."""
         return Account.of(await self.get(f"/v1/accounts/{public.hex()}"))
 
     async def roles(self, height: int | None = None) -> Roles:
@@ -70,7 +70,7 @@ class NodeApi(NodeSession):
         return Roles.of(await self.get("/v1/roles", query))
 
     async def proposals(self) -> Proposals:
-        """Return the administrators' open and accepted role proposals."""
+        """Return the administrators' proposals to grant or revoke roles, both the pending and the accepted ones."""
         return Proposals.of(await self.get("/v1/proposals"))
 
     async def checkpoint(self) -> BlockName | None:
@@ -93,7 +93,10 @@ class NodeApi(NodeSession):
         return Upgrades.of(await self.get("/v1/upgrade"))
 
     async def block(self, reference: int | bytes) -> BlockName:
-        """Return a block by height or hash; NotFoundError when the node has none."""
+        """Fetch the height, hash and other details of a block, given its height or its hash.
+
+        Raises NotFoundError if the node has no such block.
+        """
         name = reference.hex() if isinstance(reference, bytes) else str(reference)
         return BlockName.of(await self.get(f"/v1/blocks/{name}"))
 
@@ -115,9 +118,9 @@ class NodeApi(NodeSession):
         return content
 
     async def encryption_key(self, public: bytes) -> bytes | None:
-        """Return the public key with which images are encrypted for the viewer who has the signing key `public`.
+        """Return the public encryption key of a viewer, a user who may be given access to private images.
 
-        Return None if that key does not have the role of viewer.
+        `public` is that user's public signing key. Returns None if it does not have the viewer role.
         """
         fields = Fields.of("account", await self.get(f"/v1/accounts/{public.hex()}"))
         found = [entry for entry in fields.objects("entries") if entry.text("role") == "viewer"]
@@ -164,7 +167,7 @@ class NodeApi(NodeSession):
             await asyncio.sleep(poll_seconds)
 
     async def genesis(self) -> Genesis:
-        """Return the network's genesis, its signatures checked."""
+        """Download the genesis, the signed document that defines the network, and verify its signatures."""
         from ....consensus.base.errors import DecodeError
         from ....consensus.params import Genesis
 
@@ -193,9 +196,9 @@ class NodeApi(NodeSession):
         return len(await self._claims(digest))
 
     async def file_registrations(self, file_hash: bytes) -> tuple[Registration, ...]:
-        """Return the registrations of the file with this SHA-256, oldest first.
+        """Return the registrations of the image file with this SHA-256, oldest first.
 
-        Unlike `registrations`, this does not match images whose pixel hash has that value.
+        Only file hashes are searched, whereas the method `registrations` also searches pixel hashes.
         """
         found = map(Registration.of, await self._claims(file_hash, {"file_only": "true"}))
         return tuple(
@@ -211,9 +214,9 @@ class NodeApi(NodeSession):
     async def steps(
         self, step: str | None = None, *, author: bytes | None = None
     ) -> AsyncGenerator[RegisteredStep, None]:
-        """Yield the registered image batches and provenance stages (such as a model's training), newest first.
+        """Yield the registered image batches and steps in making images (such as training a model), newest first.
 
-        `step` selects one type, such as `image-batch` or `training`, and `author` selects one signing key.
+        `step` selects one type, such as `image-batch` or `training`. `author` selects one signing key.
         """
         query = {} if step is None else {"step": step}
         if author is not None:
@@ -282,10 +285,12 @@ class NodeApi(NodeSession):
             ) from error
 
     async def linked_evidence(self, digest: bytes, claim: int) -> bytes:
-        """Return a proof that an image is registered in the chain up to the newest final block (checkpoint).
+        """Download a proof that the image with the hash `digest` is registered, based on the newest final block.
 
-        If the image was registered after that block, the proof is the same as that of `evidence`, which
-        covers the chain up to its newest block. Both methods take the same arguments.
+        A block is final once enough administrators have voted for it. If the image was registered after that
+        block, the proof is based on the chain's tip instead, like that of the method `evidence`.
+
+        An image can be registered several times. `claim` selects the registration; 0 is the oldest.
         """
         from ....consensus.audit.proof_file_format import VERSION
 
@@ -305,7 +310,10 @@ class NodeApi(NodeSession):
         return await self.alike([(look, max_distance)], limit=limit)
 
     async def alike(self, asked: Sequence[tuple[bytes, int]], *, limit: int) -> tuple[PerceptualMatch, ...]:
-        """Return the registered images near any of the (perceptual hash, maximum distance in bits) pairs in `asked`."""
+        """Return the registered images whose perceptual hash is close to any of the given hashes.
+
+        Each pair in `asked` is a perceptual hash and the number of bits by which a match may differ from it.
+        """
         return (await self.search_looks(asked, limit=limit)).matches
 
     async def search_looks(self, asked: Sequence[tuple[bytes, int]], *, limit: int) -> PerceptualSearch:
@@ -367,7 +375,10 @@ class NodeApi(NodeSession):
         await self._request("PUT", f"/v1/objects/{digest.hex()}", body=data, content_type=OCTETS)
 
     async def missing_objects(self, digests: Sequence[bytes]) -> frozenset[bytes] | None:
-        """Return the file hashes whose files the node lacks; None if the node is too old for bulk uploads."""
+        """Ask which of the image files with these hashes the node lacks, and return the hashes of those.
+
+        Returns None if the node runs an old version that does not support this request.
+        """
         from ....consensus.base.hashing import HASH_BYTES
 
         missing: set[bytes] = set()

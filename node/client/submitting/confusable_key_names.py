@@ -1,6 +1,7 @@
-"""Checks that a name proposed for a key cannot be confused with the name of another key.
+"""Checks that the display name proposed for a key cannot be confused with the name of another key.
 
-`consensus.audit.key_names` defines how a name is written into a role proposal.
+A key gets its name in an administrator's proposal to grant it a role. The module `consensus.audit.key_names`
+defines how the name is written there.
 """
 
 from __future__ import annotations
@@ -15,7 +16,9 @@ if TYPE_CHECKING:
 
 
 async def named_note(client: NodeApi, name: str, note: str, *, role: str, subject: bytes) -> str:
-    """Add a key's display name to the free-text `note` of a proposal to grant that key a role, and return the text.
+    """Return the text `note` with a key's display name added, for use in a proposal to grant that key a role.
+
+    `subject` is the key, and `name` is its display name.
 
     Raises:
         UsageError: the name is invalid or resembles another key's, or the key already has the role.
@@ -39,7 +42,10 @@ async def named_note(client: NodeApi, name: str, note: str, *, role: str, subjec
 
 
 async def check_proposed_name(client: NodeApi, proposal: bytes) -> None:
-    """Raise CheckFailedError when a proposal gives a key a name that looks like another key's."""
+    """Check the display name that a proposal to grant a role would give to a key. `proposal` is the proposal's id.
+
+    Raises CheckFailedError if the name looks like that of another key.
+    """
     roles, proposals = await client.roles(None), await client.proposals()
     asked = next((item for item in proposals.entries if item.id == proposal), None)
     if asked is None or asked.name is None:
@@ -52,9 +58,10 @@ async def check_proposed_name(client: NodeApi, proposal: bytes) -> None:
 
 
 def _confusable_name(name: str, subject: bytes, roles: Roles, proposals: Proposals | None) -> str | None:
-    """Return the display name of a key other than `subject` that looks like `name`; None if there is none.
+    """Find another key's display name that looks like `name`, and return it; None if there is none.
 
-    The names of the keys in `roles` are compared and, if `proposals` is given, the proposed names too.
+    `subject` is the key that is to be named, so its own name is ignored. The names in `roles` are searched,
+    and also those in `proposals` if that is given.
     """
     from ....consensus.audit.key_names import confusable_name
 

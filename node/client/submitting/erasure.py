@@ -36,10 +36,14 @@ WHO_MAY: Final = "only the key that registered a file first, or an administrator
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ErasureReceipt:
-    """The result of an erasure: the status of its statements, and the number of `files` that they cover."""
+    """The result of asking nodes to delete image files: each request's status, and how many files they cover."""
 
     statements: tuple[StatementStatus, ...]
-    """The status of each erasure request that was sent: one for each batch, or one for each file of an image."""
+    """The status of each request to delete files that was sent.
+
+    Deleting whole batches takes one request per batch. Deleting an image takes one per file that has its
+    pixels.
+    """
     files: int
     warnings: tuple[str, ...]
     """Warnings about files that will not be erased."""
@@ -63,12 +67,13 @@ async def erase(
 ) -> ErasureReceipt:
     """Ask all nodes to delete the files of an image or a batch, and wait for `wait` confirmations of the request.
 
-    The target may also be a large submission that was split into several batches.
+    `target` identifies the image or batch. It may also identify a large submission that was split into
+    several batches.
 
     Raises:
         NotFoundError: the node knows no such image or batch.
-        UsageError: the target is another kind of statement.
-        RefusedError: the key cannot erase any of the files, or the batch is not in a block yet.
+        UsageError: `target` is the id of a statement that is not a batch.
+        RefusedError: the author's key may erase none of the files, or the batch is not in a block yet.
     """
     clock = asyncio.get_running_loop().time
     deadline = clock() + timeout_seconds
@@ -158,8 +163,8 @@ async def _plan_batch(client: NodeApi, batch: bytes, key: bytes | None) -> _Plan
 async def _belongs_to_another(client: NodeApi, file: ImageStatus, author: bytes) -> bool:
     """Return whether a key other than `author` registered the file first, so that `author` cannot erase it.
 
-    `file` comes from a lookup that matches pixel hashes as well as file hashes. Before answering yes, the
-    node is therefore asked again, about the file hash alone.
+    The status `file` may be misleading, because the lookup that produced it also matches pixel hashes. So if
+    it names another author, the node is asked again, about the file hash alone.
     """
     if file.file_author in {None, author}:
         return False

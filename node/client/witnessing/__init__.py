@@ -1,1 +1,1 @@
-"""Signs and records an administrator's votes for checkpoints, by hand or automatically."""
+"""Signs and records an administrator's votes to make a block final, either on request or automatically."""

@@ -47,10 +47,10 @@ class PeerPolicy:
 
     new_buckets: int = NEW_ADDRESS_BUCKETS
     source_buckets: int = ADDRESS_SOURCE_BUCKETS
-    """Number of buckets in the table of untested addresses that peers from one IP prefix can fill.
+    """Limits how many untested addresses the peers of one IP range can put into the address book.
 
-    The limit keeps an attacker in one network from flooding the whole table with the addresses that it
-    reports.
+    The addresses that they report go into at most this many buckets of the table. An attacker in one network
+    thus cannot flood the whole table.
     """
     tried_buckets: int = ADDRESS_TRIED_BUCKETS
     group_buckets: int = ADDRESS_TRIED_GROUP_BUCKETS
@@ -69,7 +69,10 @@ class PeerPolicy:
     retries: int = 3
     """Failures after which an address that never worked is dropped."""
     failures: int = 10
-    """Failures after which an address that once worked is dropped, if it has not worked for `failing_ms`."""
+    """Number of consecutive failed connections after which an address that once worked is dropped.
+
+    Its last success must also be longer ago than the setting `failing_ms`, by default a week.
+    """
     failing_ms: int = 7 * 86_400_000
     hearsay_ms: int = 7_200_000
     """Milliseconds subtracted from an address's last-seen time when the address is learned second-hand.
@@ -104,7 +107,7 @@ class PeerPolicy:
     network find each other.
     """
     draws: int = 50
-    """Maximum number of random slots examined when choosing an address to dial."""
+    """Maximum number of random picks from the address book when looking for a peer to connect to."""
 
 
 DEFAULT_POLICY: Final = PeerPolicy()

@@ -20,7 +20,7 @@ class ClockOffsets:
     """The offsets of peers' clocks from the local clock, in milliseconds; positive if a peer's is ahead."""
 
     def __init__(self, warn_ms: int) -> None:
-        """`warn_ms` is the median offset above which `warning` returns a message."""
+        """Start with no readings. A warning is given if the peers' median clock offset exceeds `warn_ms`."""
         self._warn_ms = warn_ms
         self._offsets: OrderedDict[bytes, int] = OrderedDict()
 

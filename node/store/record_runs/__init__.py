@@ -1,5 +1,5 @@
-"""The record index, which maps image hashes to their registrations on the active chain.
+"""The database index that maps image hashes to their registrations on the active chain.
 
-It is stored as sorted *runs*, each covering a range of blocks, which are merged as they accumulate
-(docs/adr/0011-sorted-runs.md).
+It consists of several sorted lists, called *runs*. Each run covers a range of blocks, and runs are merged as
+they accumulate (docs/adr/0011-sorted-runs.md).
 """
