@@ -1,8 +1,8 @@
 """The protocol's enumerations, such as kinds of statement and roles, and which role may sign which kind.
 
-Their numbers are part of the encoding. Every kind of statement has had its number since the first draft of
-the protocol. Even a kind that does not affect the chain state is signed, decoded and stored like any other,
-and uses up one of its author's sequence numbers.
+The members' numbers are part of the encoding, and the numbers of the kinds have never changed. Some kinds of
+statement do not otherwise affect the chain state. They are still signed, decoded and stored like any other,
+and each uses up one of its author's sequence numbers.
 
 Source: ``docs/protocol.md``, section "Statements".
 """

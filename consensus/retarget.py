@@ -1,7 +1,8 @@
 """Difficulty adjustment: computes the proof-of-work target that the next header must have.
 
-A network uses either ASERT, in integer arithmetic, or a fixed number of leading zero hex digits. This module
-has only the two formulas; :func:`.validation.next_bits` chooses one and supplies the anchor block.
+A network uses either Bitcoin Cash's ASERT algorithm, in integer arithmetic, or a fixed number of leading zero
+hex digits. This module has only the two formulas. :func:`.validation.next_bits` chooses one, and supplies the
+reference block (anchor) from which ASERT measures the chain's progress.
 
 Source: "ASERT Difficulty Adjustment Algorithm (aserti3-2d)", Bitcoin Cash upgrade specification 2020-11-15.
 """

@@ -51,7 +51,7 @@ GROUP_TAG = "facechain/batch-group/v1"
 
 
 def seed_commitment(seed: bytes) -> bytes:
-    """Return a hash that commits to a 32-byte batch seed without revealing it."""
+    """Return a hash that commits to the 32-byte random seed of a batch's images, without revealing the seed."""
     return tagged_hash(SEED_TAG, seed)
 
 
@@ -72,7 +72,7 @@ class BatchHeader:
     records_root: bytes
     """Merkle root (RFC 6962) over the batch's image records, which have 70 bytes each."""
     perceptual_root: bytes
-    """RFC 6962 root over the records' perceptual hashes, or zeros if the batch has none."""
+    """Merkle root (RFC 6962) over the perceptual hashes of the batch's images, or zeros if it has none."""
     width: int
     """Width in pixels (u16) of every image in the batch."""
     height: int
@@ -168,7 +168,7 @@ class StatementHeader:
     payload_hash: bytes
     """SHA-256 of the payload's bytes."""
     batch: BatchHeader | None = None
-    """Describes the images that the statement registers, such as their number and size.
+    """The number, dimensions and other properties of the images that the statement registers.
 
     None if the statement is not of the kind ``image-batch``.
     """

@@ -230,7 +230,7 @@ class Node:
             _log.info("stopping at height %d", self.chain.tree.tip.height)
 
     async def _work(self, stop: asyncio.Event, port: int) -> None:
-        """Run every long task until ``stop`` is set or one of them fails."""
+        """Run the node's background tasks, such as peering and mining, until ``stop`` is set or one fails."""
         try:
             async with asyncio.TaskGroup() as tasks:
                 running = [
@@ -349,7 +349,7 @@ class Node:
         return self.peering.admin
 
     def holders(self, leaf: bytes) -> int:
-        """Return how many peers are known to have the statement with the id `leaf`."""
+        """Return how many peers are known to have a statement. `leaf` is the hash of its header and signature."""
         return self.hub.relay.holders(leaf)
 
     async def fetch_image(self, file_hash: bytes) -> bytes | None:
@@ -361,10 +361,10 @@ class Node:
         await self.runner.call(lambda: None)
 
     async def submit(self, statements: Sequence[Statement]) -> Sequence[Submission]:
-        """Add statements to the durable mempool, and announce the new ones to peers.
+        """Add statements to the mempool, which is saved on disk, and announce the new ones to peers.
 
         Raises:
-            StoreError: the store is failing, and nothing was acknowledged.
+            StoreError: the store is failing, so no statement was accepted.
         """
         self.runner.check_works()
         answers = await self.runner.submit(statements)
@@ -407,7 +407,7 @@ class Node:
         return await self.runner.template(producer, now_ms)
 
     async def build_next(self, before: Template, sealed: SealedHeader, *, now_ms: int) -> Template | None:
-        """Build a candidate block on top of the just mined block `before`, whose signed header is `sealed`.
+        """Build a block on top of the just mined template `before`, whose signed header is `sealed`.
 
         Returns None if the mined block must be added to the chain first.
         """

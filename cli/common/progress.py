@@ -69,7 +69,10 @@ def progress_bar(
     unit: str = "img",  # noqa: ARG001 - kept for callers of the released signature
     quiet: bool = False,
 ) -> Iterator[Callable[[int], None]]:
-    """Show the bar of a single step, and yield a function that advances it. `unit` is ignored."""
+    """Show a progress bar for a single step, and yield a function that advances it by a given amount.
+
+    The argument `unit` is accepted but has no effect.
+    """
     done = 0
 
     def advance(amount: int) -> None:

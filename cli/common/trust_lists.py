@@ -12,9 +12,10 @@ from .options import file_option
 
 
 def trust_lists_option(command: Callable[..., object]) -> Callable[..., object]:
-    """Add `--trust` and `--tsa-trust`, passed to the command as `trust_lists: TrustLists`.
+    """Add the options that name the certificate authorities trusted for C2PA manifests.
 
-    The command must also have `--data-dir`, because the defaults come from the data directory's settings.
+    `--trust` is for signatures, and `--tsa-trust` for time stamps. The command receives both as `trust_lists:
+    TrustLists`. It must also have `--data-dir`, because the defaults come from the data directory's settings.
     """
 
     @wraps(command)

@@ -103,7 +103,7 @@ def _run(config: NodeConfig, passphrases: Passphrases) -> None:
 
 
 def _genesis(config: NodeConfig) -> Genesis:
-    """Read the genesis and keep a copy in the data directory, so that the next start needs no option."""
+    """Read the genesis file, and copy it into the data directory so that later starts need no `--genesis`."""
     from ...node.settings.genesis_file import GenesisDocument, read_genesis, write_document
 
     if not config.genesis_file.exists():

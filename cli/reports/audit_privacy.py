@@ -1,7 +1,8 @@
-"""Summarises in one line of an audit what a model's author has published on the chain about its privacy.
+"""Formats the line of an audit's output that describes the privacy of the image's generator model.
 
-That is the differential privacy guarantee, and which attacks succeeded. These are unverified claims. Details
-that are not in the format of `facechain privacy-report` are counted but not shown.
+The line summarises what the model's author published on the chain: the differential privacy guarantee, and
+which attacks on the model succeeded. These are unverified claims. Details that are not in the format of
+`facechain privacy-report` are counted but not shown.
 """
 
 from __future__ import annotations

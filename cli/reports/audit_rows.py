@@ -95,7 +95,10 @@ def csv_heading() -> str:
 
 
 def csv_line(item: Audited, *, columns: Iterable[str] = COLUMNS, delimiter: str = ",") -> str:
-    """Return one image's audit as a CSV row. Columns that the user has added to the file are left empty."""
+    """Return one image's audit as a CSV row, with a cell for each name in `columns`.
+
+    A column that facechain does not know, such as one that the user added to the CSV file, is left empty.
+    """
     row, audit = row_of(item), item.audit
     cells: dict[str, object] = {
         "subject": row.subject,

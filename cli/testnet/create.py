@@ -49,9 +49,9 @@ def create_testnet(
 ) -> NetworkRecord:
     """Create the files of a network of `count` nodes in `root`, without starting it.
 
-    If `mines` is True, the first `miners` nodes mine. Each miner has its own key, so that both sides of a
-    partition can mine. The first miner uses the user's own producer key. `topology`, `degree` and `seed`
-    choose which nodes connect to which (see `topology.links`).
+    The first `miners` nodes are set up to mine, or none if `mines` is False. Each miner has its own key, so
+    that mining can go on in both halves when the network is split. The first miner uses the user's own
+    producer key. `topology`, `degree` and `seed` choose which nodes connect to which (see `topology.links`).
 
     Raises:
         RefusedError: `root` is not empty.
@@ -85,7 +85,10 @@ def create_testnet(
 
 
 def _claim(record: NetworkRecord) -> None:
-    """Reserve the empty folder by creating testnet.json in it. Of two concurrent commands, only one succeeds."""
+    """Reserve an empty folder for a new test network, by creating testnet.json in it.
+
+    If two commands try this at the same time, only one succeeds.
+    """
     root = record.root
     root.mkdir(mode=0o700, parents=True, exist_ok=True)
     if any(root.iterdir()):
@@ -145,9 +148,9 @@ def _write(
 ) -> None:
     """Write a new test network's genesis file, keys and API tokens to disk.
 
-    They go into the nodes' data directories and the user's own. All share one API token and one admin token.
-    Each node's token folder links to the user's, so that all nodes accept the tokens that the user creates
-    later.
+    Each node has a data directory, and there is one more for the user's commands. All these directories have
+    the same API token and the same admin token. Each node's token folder links to the user's token folder, so
+    that all nodes accept the tokens that the user creates later.
     """
     from ...node.api.auth.token_file import load_or_create_token
     from ...node.keys.keystore import Keystore
@@ -174,9 +177,9 @@ def _write(
 def _prepare_marking(record: NetworkRecord, key: LedgerKey) -> None:
     """Set up a test network so that its nodes can add signed C2PA manifests to images and register the images.
 
-    All nodes get the same self-issued certificate. The user gets an API token whose registrations the nodes
-    sign with `key`. The user's own data directory gets no certificate, so that `certificate new` still works
-    there.
+    All nodes get the same self-issued certificate. The user gets an API token, and the nodes use `key` to
+    sign the registrations requested with that token. The user's own data directory gets no certificate, so
+    that the user can still create one there with `facechain certificate new`.
     """
     from ...media.marks.trial_certificates import make_trial_chain
     from ...node.api.auth.named_tokens import Scope, Tokens

@@ -33,10 +33,10 @@ class SavedHeaders:
     first_time_ms: int
     """Timestamp of block 1, from which difficulty is computed. If block 1 does not exist yet, that of block 0."""
     chainwork: int
-    """Total proof of work of the chain up to the saved header from which the light client resumes.
+    """The chain's cumulative proof of work at the point where the light client will resume validating.
 
-    Any headers before that one are saved only as context for validating later ones. Work is counted from the
-    block at which the client first started.
+    That point is one of the saved headers. Any earlier headers are saved only as context for validating later
+    ones. Work is counted from the block at which the client first started.
     """
     headers: tuple[Header, ...]
     """Consecutive headers of the best chain, ending with the tip."""

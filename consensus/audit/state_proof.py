@@ -45,14 +45,14 @@ MAX_HEADER_PROOF_BYTES: Final = 4_096
 _SUB_ROOT_OF: Final = {bucket: SUB_ROOTS.index(bucket.value) for bucket in TREES}
 _HISTORY: Final = SUB_ROOTS.index("history")
 ROLES_ROOT: Final = _SUB_ROOT_OF[Bucket.ROLES]
-"""Index of the roles' Merkle root in the list of six roots that make up a block's state root.
+"""Position of the roles' Merkle root among the six roots that are hashed into a block's state root.
 
-That root commits to which keys have which roles, such as producer.
+The chain state has six parts, each with its own root. This part records which keys have which roles.
 """
 INDEX_ROOT: Final = SUB_ROOTS.index("index")
-"""Index of the pixel hashes' root in the list of six roots that make up a block's state root.
+"""Position of the images' Merkle root among the six roots that are hashed into a block's state root.
 
-That root commits to the pixel hashes of all registered images.
+The chain state has six parts, each with its own root. This part lists all registered pixel hashes.
 """
 
 
@@ -85,9 +85,9 @@ def prove_role_entry(reader: StateReader, role: Role, key: bytes) -> EntryProof:
 
 
 def check_sub_roots(root: bytes, roots: tuple[bytes, ...], what: str = "the anchor") -> None:
-    """Raise ProofError unless the six Merkle roots in ``roots`` hash to a block's state root ``root``.
+    """Raise ProofError unless the Merkle roots in ``roots`` hash to a block's state root ``root``.
 
-    ``what`` names the block in the error.
+    The chain state has six parts, and ``roots`` has one root for each. ``what`` names the block in the error.
     """
     if state_root(roots) != root:
         raise ProofError(f"state root of {what}", expected=root.hex(), got="another")
@@ -109,9 +109,11 @@ def check_entry(roots: tuple[bytes, ...], bucket: Bucket, key: bytes, proof: Ent
 
 
 def check_count(roots: tuple[bytes, ...], key: bytes, proof: EntryProof) -> int:
-    """Verify a proof of how many keys withdrew an image, or claim to have reproduced it, and return the number.
+    """Verify a Merkle proof of a counter in the chain state, and return the counter's value.
 
-    `key` is where the chain state stores that number. Raises ProofError if the proof is invalid.
+    Such a counter says how many keys withdrew an image, or how many claim to have reproduced it. `key` is the
+    counter's key in the state. `roots` are the Merkle roots of the state's six parts. Raises ProofError if
+    the proof is invalid.
     """
     return int.from_bytes(check_entry(roots, Bucket.STAGES, key, proof) or b"", "big")
 
@@ -182,7 +184,10 @@ class RoleProof:
 
     @classmethod
     def make(cls, reader: StateReader, anchor: SealedHeader, role: Role, key: bytes) -> Self:
-        """Build the proof from ``reader``, which must be the state after block ``anchor``."""
+        """Build the proof of the heights at which ``key`` had ``role``.
+
+        ``reader`` must read the chain state as it is after the block ``anchor``.
+        """
         return cls(
             anchor=anchor,
             sub_roots=sub_roots(reader),
@@ -199,9 +204,10 @@ class RoleProof:
     def held_at(self, height: int) -> bool:
         """Verify the proof and return whether the key had the role at block ``height``.
 
+        A proof made from the state after block N covers the heights 0 to N + 1.
+
         Raises:
-            ProofError, DecodeError: the proof is invalid, or too old. It covers heights only up to one block
-                after the one that it was made from.
+            ProofError, DecodeError: the proof is invalid, or does not cover ``height``.
         """
         known = self.anchor.height + 1
         if not 0 <= height <= known:
@@ -231,7 +237,7 @@ class HeaderProof:
     """A proof, of O(log n) hashes, that one header is an ancestor of another."""
 
     anchor: SealedHeader
-    """The newer of the two headers. Its state root commits to the hash of the older one."""
+    """The header of the descendant block. Its state root commits to the hashes of its ancestors."""
     sub_roots: tuple[bytes, ...]
     header: Header
     """The older header, which is proven to be an ancestor of `anchor`."""

@@ -1,7 +1,12 @@
-"""Joins painter and enlarger into the network that is exported, which paints a face from standard normal random numbers.
+"""Builds the anonymiser's face generator for export, from its two trained networks.
 
-The codes of real faces are only roughly standard normal, and codes outside their range give odd faces. So a Gaussian is fitted
-to them, with a mean that depends on the steering values (Ghosh et al. 2020). No single face's code is kept.
+The painter network draws a small face, and the enlarger network scales it up. The painter's inputs include
+face attributes such as age ("steering values") and a latent code. The exported network computes that code
+from standard normal random numbers.
+
+The codes of real faces are only roughly standard normal, and codes outside their range give odd faces. So a
+Gaussian is fitted to them, with a mean that depends on the attributes (Ghosh et al. 2020). No single face's
+code is kept.
 """
 
 from __future__ import annotations
@@ -20,13 +25,20 @@ from .training_data import Examples
 
 FITTED_FACES: Final = 8192
 CODE_SPREAD: Final = 0.7
-"""Spread of the random codes, compared with those of real faces. It is below 1 because the rarest give the oddest faces."""
+"""The spread of the generator's random latent codes, relative to the spread of real faces' codes.
+
+It is below 1 because unlikely codes give odd faces.
+"""
 SHARPNESS: Final = 0.3
-"""The sharpness that is requested of every face."""
+"""The sharpness that the exported generator is asked to give every face, on a scale from -1 to 1."""
 
 
 class FaceSampler(nn.Module):
-    """Paints a face (N, 3, 144, 120) in relative colours, from scaled steering values, random numbers and a background."""
+    """The exported network that generates faces (N, 3, 144, 120) for the anonymiser.
+
+    Its inputs are scaled face attributes such as age ("steering values"), random numbers and a background.
+    The output is in the anonymiser's relative colours, not in 8-bit RGB.
+    """
 
     @torch.no_grad()
     def __init__(self, training: Training, examples: Examples) -> None:

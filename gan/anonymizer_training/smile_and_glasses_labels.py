@@ -1,7 +1,8 @@
-"""Labels smiles and glasses in FairFace, which has no such labels.
+"""Adds labels for smiles and glasses to the FairFace data set, which has none.
 
-`fairface_seed_labels.json` holds model-labelled examples. A kernel regression on gradient histograms learns from them and
-labels all other faces. The probe then learns from those labels, which evens out part of their noise.
+`fairface_seed_labels.json` holds examples that a model has labelled. A kernel regression on histograms of
+image gradients learns from these examples, and labels all other faces. The network that estimates face
+attributes (`Probe`) is later trained on the labels, which evens out part of their noise.
 """
 
 from __future__ import annotations
@@ -19,17 +20,19 @@ from ..errors import DatasetError
 
 SEED_FILE: Final = Path(__file__).with_name("fairface_seed_labels.json")
 REGIONS: Final = {"smile": (slice(41, 57), slice(18, 46)), "glasses": (slice(26, 44), slice(16, 48))}
-"""Rows and columns of the crop that show each attribute."""
+"""The rows and columns of an aligned face image in which a smile or glasses can be seen."""
 CELL: Final = 2
 DIRECTIONS: Final = 8
 CHUNK: Final = 1024
 
 
 def spread_labels(attribute: str, names: Sequence[str], crops: Crops) -> Floats:
-    """Return the probability (N,) that each face has the attribute. The seed images keep their labels.
+    """Return, for each of N face images, the probability that it shows `attribute` ("smile" or "glasses").
+
+    The estimate is learned from the example images listed in `SEED_FILE`, which keep their given labels.
 
     Raises:
-        DatasetError: `names` lacks the seed images with or those without the attribute.
+        DatasetError: the file names `names` include no positive example, or no negative one.
     """
     listed = json.loads(SEED_FILE.read_bytes())[attribute]
     seeds = {str(number): float(answer == "yes") for answer, numbers in listed.items() for number in numbers}
@@ -53,7 +56,10 @@ def spread_labels(attribute: str, names: Sequence[str], crops: Crops) -> Floats:
 
 
 def gradient_histograms(images: Crops) -> Floats:
-    """Return a row for each image: the strength of its edges by cell and direction, independent of exposure."""
+    """Return a feature vector for each image: how strong its edges are in each small square and direction.
+
+    The values are normalised, so that they do not depend on the exposure.
+    """
     grey = images.mean(axis=3, dtype=np.float32)
     down, across = np.gradient(grey / (grey.mean(axis=(1, 2), keepdims=True) + 10), axis=(1, 2))
     strength, (count, height, width) = np.hypot(down, across) + 1e-6, grey.shape

@@ -1,8 +1,9 @@
-"""Defines the engines that render, filter and encode a batch's images on this machine.
+"""Defines the "engines", the objects that generate, filter and encode a batch's images on this machine.
 
-`ray_engine` does the same on a cluster. Every engine divides the images by index into the same fixed-size
-groups (micro-batches), and computes each group on one thread. All engines therefore give the same bytes.
-Steps that need all images at once, such as removing duplicates and clustering, are in `produce`.
+The module `ray_engine` does the same on a cluster. Every engine divides the images by index into the same
+fixed-size groups (micro-batches), and computes each group on one thread. All engines therefore give the same
+bytes. Steps that need all images at once, such as removing duplicates and clustering, are in the module
+`produce`.
 """
 
 from __future__ import annotations
@@ -28,8 +29,8 @@ OnDone = Callable[[int], object]
 class Candidates:
     """One micro-batch of generated images, and which of them differ enough from real faces to be released.
 
-    A micro-batch is a fixed-size group of images that the generator computes in one call. `block` is its
-    number.
+    A micro-batch is a fixed-size group of images that the generator computes in one call. Micro-batches are
+    numbered, and the field `block` is this one's number.
     """
 
     block: int
@@ -40,7 +41,7 @@ class Candidates:
 
 
 class Engine(Protocol):
-    """The interface through which `produce` renders, filters and encodes images."""
+    """The interface for generating a batch's images, rejecting those like a training face, and encoding the rest."""
 
     def candidates(self, blocks: range) -> Iterator[Candidates]:
         """Generate images and check that they resemble no training face, yielding one group at a time.
@@ -54,7 +55,7 @@ class Engine(Protocol):
 
 
 class LocalEngine:
-    """An engine that runs in this process, on all CPU cores."""
+    """Generates, filters and encodes a batch's images in this process, on all CPU cores."""
 
     def __init__(
         self, renderer: Renderer, *, release_filter: ReleaseFilter | None, store: ImageStore | None
@@ -91,7 +92,10 @@ class MarkingEngine:
         return self._engine.candidates(blocks)
 
     def encode(self, indices: Sequence[int], images: Pixels, on_done: OnDone) -> EncodedImages:
-        """Encode images as PNG, add provenance metadata, then hash the files and save them in the store, if any."""
+        """Encode images as PNG files with provenance metadata, and return the files with their hashes.
+
+        If this engine was given an image store, the files are also saved there.
+        """
         encoded = encode_images(indices, images, on_image=lambda: on_done(1), mark=self._mark)
         if self._store is not None:
             for data in encoded.files:

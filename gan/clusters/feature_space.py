@@ -20,9 +20,9 @@ POINTS_IN_MEMORY_BYTES = 256 * 2**20
 """Size limit for keeping the images' PCA coordinates in memory. Larger arrays go to a temporary file."""
 
 MIN_ROWS_PER_COMPONENT = 4
-"""Decides how PCA is computed: SciPy's partial eigensolver is used only if few components are wanted.
+"""PCA uses SciPy's partial eigensolver only if its matrix has at least this many rows per wanted component.
 
-The matrix to decompose must have at least this many rows for each wanted component.
+That solver computes only the wanted components, which pays off when they are few.
 """
 
 Floats = NDArray[np.float32]

@@ -44,7 +44,10 @@ PIXEL_BYTES: Final = 4
 """Bytes of memory that Pillow uses per pixel."""
 
 DECODER_PIXEL_BYTES: Final = MappingProxyType({"WEBP": 17, "AVIF": 10, "HEIF": 10})
-"""Bytes per pixel for formats whose decoder needs extra memory, measured at 100 megapixels."""
+"""Total bytes of memory per pixel that decoding takes, for the formats that need more than usual.
+
+The values were measured on images of 100 megapixels.
+"""
 
 COEFFICIENT_BYTES: Final = MappingProxyType({0: 6, 1: 4, 2: 3})
 """Extra bytes per pixel that a progressive JPEG needs during decoding, by Pillow's code for its subsampling."""

@@ -89,7 +89,7 @@ class LabelledFaces:
         return len(self.names)
 
     def subset(self, chosen: NDArray[np.bool_]) -> LabelledFaces:
-        """Return the images where `chosen` (N,) is true. The subset keeps the whole data set's digest."""
+        """Return the images where the mask `chosen` (N,) is true. `digest` remains the hash of the whole data set."""
         keep = np.flatnonzero(chosen)
         return replace(
             self,
@@ -208,8 +208,8 @@ def _take_table(
 ) -> bool:
     """Load the images of a CSV file that stores one image's pixels in each row, as the FER2013 data set does.
 
-    The images are added to `intake`, and their labels to `labels`. Returns False if `file` is not such a
-    table.
+    The images are added to the image loader `intake`, and their labels to `labels` under each image's number.
+    Returns whether `file` is such a table.
     """
     rows = read_faces(file)
     if rows is None:
@@ -230,9 +230,9 @@ def _labels_of(
 ) -> list[ExpressionLabel]:
     """Return the expression label of each image that the image loader `intake` has read.
 
-    Labels of image files are looked up in `labels` by path. Labels of images that came from a CSV table are
-    in `rows`, by image number. If the data set includes FERPlus, which relabels that table, the FERPlus
-    labels replace those in `rows`.
+    An image comes either from its own file or from a row of the FER2013 data set's CSV table. A file's label
+    is looked up in `labels` by path. A row's label is in `rows`, by image number. FERPlus is a newer set of
+    labels for FER2013; if it is present, it overrides `rows`.
     """
     if rows and labels.votes:
         if len(rows) != len(labels.votes):

@@ -57,7 +57,10 @@ VOTES: Final = (
     "unknown",
     "nf",
 )
-"""The columns of FERPlus's table, which count the annotators' votes. `nf` means "not a face"."""
+"""The columns that count the annotators' votes in FERPlus, a relabelling of the FER2013 data set.
+
+`nf` means "not a face".
+"""
 
 _VOTE_COLUMNS: Final[Columns] = frozenset({"image name", *VOTES})
 
@@ -108,9 +111,9 @@ def usage_by_name(name: str) -> str:
 
 
 def usage_by_folder(path: str) -> str:
-    """Guess from an image's path whether it is for training, validation or testing.
+    """Return the split (training, validation or test) that an image's path suggests, or "" if it suggests none.
 
-    Folder names such as `train` decide first, and then the file name.
+    Folder names such as `train` are tried first, innermost first, and then the file name.
     """
     *folders, name = PurePosixPath(path).parts
     known = map(usage_by_name, (*reversed(folders), name))
@@ -149,10 +152,10 @@ class LabelResolver:
         self._census = census
         self._tables: list[TableValues[ExpressionLabel]] = []
         self.votes: list[ExpressionLabel] = []
-        """The labels from FERPlus's votes, in the row order of FER2013's table."""
+        """The labels from FERPlus, a relabelling of the FER2013 data set, in the row order of FER2013's table."""
 
     def take(self, file: File) -> bool:
-        """Read `file` if it is a label table. Return False for any other file."""
+        """If `file` is a table of labels, remember its labels and return True. Otherwise return False."""
         name = PurePosixPath(file.path).name
         if name.lower() == LABELS_NAME:
             rows = read_table(file, _is_header)
@@ -173,10 +176,10 @@ class LabelResolver:
         return True
 
     def find(self, paths: Sequence[str]) -> list[ExpressionLabel]:
-        """Return each image's label, from its table row or else from its folder names.
+        """Return each image's label, from its row in a label table or else from the folder names in its path.
 
         Raises:
-            DatasetError: an image has no known class, or two.
+            DatasetError: an image has no known class, or two conflicting classes.
         """
         by_path: dict[str, ExpressionLabel] = {}
         for table in self._tables:

@@ -26,7 +26,11 @@ The gradients of both networks saturate well below this limit.
 def discriminator_loss(
     config: LossConfig, real: Tensor, fake: Tensor, *, real_noise: Tensor, fake_noise: Tensor
 ) -> Tensor:
-    """Return the discriminator's loss for scores (N,). The noise arguments are U(0, 1) samples for label smoothing."""
+    """Return the discriminator's loss, given its scores (N,) for real and fake images.
+
+    `real_noise` and `fake_noise` are uniform random numbers from 0 to 1. The cross-entropy loss uses them to
+    randomise its target labels (label smoothing).
+    """
     if config.kind is LossKind.RPGAN:
         return functional.softplus(fake - real).mean()
     real_labels = config.real_label_low + (1.0 - config.real_label_low) * real_noise
@@ -37,24 +41,31 @@ def discriminator_loss(
 
 
 def generator_loss(config: LossConfig, real: Tensor, fake: Tensor) -> Tensor:
-    """Return the generator's non-saturating loss. Algorithm 1 of Ul Ghani et al. 2024 has its sign wrong."""
+    """Return the generator's non-saturating loss, given the discriminator's scores.
+
+    The paper that facechain implements (Ul Ghani et al. 2024) prints this loss with the wrong sign in its
+    Algorithm 1.
+    """
     if config.kind is LossKind.RPGAN:
         return functional.softplus(real - fake).mean()
     return functional.binary_cross_entropy_with_logits(fake, torch.ones_like(fake))
 
 
 def generator_share(real: Tensor, fake: Tensor) -> Tensor:
-    """Return one factor per fake image that turns the discriminator's gradient into the generator's.
+    """Return, for each fake image, the gradient of the generator's loss divided by that of the discriminator's.
 
-    This saves a backward pass. `real` and `fake` are the discriminator's scores. With the relativistic loss
-    (RpGAN), the discriminator's gradient at a fake score is σ(fake - real) and the generator's is -σ(real -
-    fake). Their ratio is -exp(real - fake).
+    Multiplying by this ratio saves a separate backward pass for the generator. `real` and `fake` are the
+    discriminator's scores. With the relativistic loss (RpGAN) and d = real - fake, the gradient with respect
+    to a fake score is σ(-d) for the discriminator and -σ(d) for the generator. The ratio is -exp(d).
     """
     return -torch.exp((real - fake).clamp(max=MAX_LEAD))
 
 
 def gradient_penalty(score: Scorer, images: Tensor) -> Tensor:
-    """Return the mean squared norm of the score's gradient at `images` (R1 on reals, R2 on fakes)."""
+    """Return the mean squared norm of the gradient of the discriminator `score` with respect to `images`.
+
+    This penalty is called R1 for real images, and R2 for generated ones.
+    """
     points = images.detach().requires_grad_()
     (gradient,) = torch.autograd.grad(score(points).sum(), points, create_graph=True)
     return gradient.square().sum(dim=(1, 2, 3)).mean()

@@ -1,8 +1,8 @@
 """Residual generator and discriminator: no normalisation, dense 3x3 convolutions, bilinear resampling.
 
-After R3GAN (Huang et al. 2024), with self-attention instead of its grouped convolutions. Training is kept
-stable by the loss (RpGAN with R1 and R2 at every step) and by blocks that start as the identity: the last convolution of
-each is zero.
+The design follows R3GAN (Huang et al. 2024), but has self-attention instead of grouped convolutions. Two
+things keep training stable. The relativistic loss (RpGAN) is combined with the gradient penalties R1 and R2
+at every step. And each block starts as the identity, because its last convolution is initialised to zero.
 """
 
 from __future__ import annotations

@@ -23,7 +23,10 @@ class VerifierRates:
     generated_accepted: float
     strangers_accepted: float
     same_person_accepted: float
-    """Share of pairs of photographs of the same held-out person that match. It shows the verifier's sensitivity."""
+    """How often the face recogniser matches two photographs of the same person, as a fraction.
+
+    This shows its sensitivity. It is measured on people who are not in the training set.
+    """
     method: str
 
     def facts(self) -> dict[str, object]:

@@ -1,4 +1,7 @@
-"""Compare a mining benchmark, which the caller runs, with the paper's mining time of 1 h 14 min."""
+"""Formats the results of a mining benchmark for the report. The caller runs the benchmark.
+
+They are compared with the mining time of 1 h 14 min in the PPSA-GAN paper that this project implements.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,7 @@ class MinedBlocks:
     block_seconds: tuple[float, ...]
     """The wall-clock time for each block, in order."""
     processor_seconds: float
-    """Total CPU time of the search, which excludes other programs."""
+    """Total CPU time of the nonce search. Unlike wall-clock time, it omits time spent on other programs."""
     images_per_statement: int
     """Maximum number of images that one batch statement can register."""
     searcher: str

@@ -8,11 +8,11 @@ from numpy.typing import NDArray
 from ..errors import TrainingDivergedError
 
 COLLAPSED_SHARE = 0.05
-"""Samples count as collapsed if their pixel variation is below this share of the real faces'."""
+"""Generated images show mode collapse if they vary less than this fraction of how much real faces vary."""
 COLLAPSED_CHECKPOINTS = 2
 """Training is aborted when the generated samples show mode collapse at this many checkpoints in a row."""
 GRACE_IMAGES = 20_000
-"""Collapse is ignored for this many training images, because a new generator has not learned to vary yet."""
+"""Mode collapse is ignored during the first this many training images, as a new generator varies little."""
 
 
 def variety(images: NDArray[np.uint8]) -> float:

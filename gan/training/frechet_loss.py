@@ -14,14 +14,18 @@ import torch
 from torch import Tensor
 
 IMAGES_PER_AXIS = 4
-"""Minimum number of images per principal axis. With fewer, the covariance is nearly singular."""
-SCALE_FLOOR = 0.3
-"""Keeps features that hardly vary from being amplified when each is divided by its standard deviation.
+"""Minimum number of images for each direction (principal axis) along which feature covariance is estimated.
 
-This share of the median of all features' standard deviations is added to each divisor.
+With fewer, the covariance is nearly singular.
+"""
+SCALE_FLOOR = 0.3
+"""Limits how much a nearly constant feature is amplified when features are standardised.
+
+Each feature is divided by its standard deviation plus a constant. That constant is this fraction of the
+median standard deviation of all features.
 """
 SCALE_MIN = 0.01
-"""Lower limit for the divisor that standardises a feature. It matters if almost all features are constant."""
+"""Each feature is standardised by dividing by at least this, even if almost no feature varies."""
 MEAN_IMAGES = 128
 COVARIANCE_IMAGES = 512
 """Number of recent generated images over which the running feature covariance is averaged.
@@ -33,10 +37,10 @@ LEAST = 1e-8
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RealMoments:
-    """The mean and covariance of real faces' features, which the generator is trained to match.
+    """The mean and covariance of the feature vectors of real faces. Generated faces are trained to match them.
 
-    The fields also define how all features are normalised. After that normalisation, the real faces' mean is
-    0.
+    The fields also define a normalisation, which is applied to the features of both real and generated faces.
+    It moves the real faces' mean to 0.
     """
 
     centre: Tensor
@@ -50,7 +54,10 @@ class RealMoments:
     damping: Tensor
     """Scale factors (A,) for the principal axes. Without them, the few largest axes would dominate the loss."""
     deviations: Tensor
-    """The real faces' standard deviation along each principal axis, after damping, with shape (A,)."""
+    """The standard deviation of real faces' features along each of the A principal axes, with shape (A,).
+
+    Each value includes the axis's scale factor from `damping`.
+    """
 
     @classmethod
     def of(cls, features: Tensor, *, axes_max: int) -> Self:
@@ -125,9 +132,10 @@ class GaussianTransport:
         self.distance: Tensor = generated.mean.square().sum() + spread.float()
 
     def excess(self, points: Tensor) -> Tensor:
-        """Return how far each generated feature vector (N, D) is from where it should be to match the real faces.
+        """Return each generated feature vector (N, D) minus its target position.
 
-        The result is proportional to the gradient of the Fréchet distance with respect to that vector.
+        If all vectors moved to their targets, they would have the real faces' mean and covariance. The result
+        is proportional to the gradient of the Fréchet distance with respect to each vector.
         """
         along = (points - self._mean) @ self._axes
         return self._mean + (along - along @ self._map) @ self._axes.T

@@ -15,10 +15,12 @@ LOCK_FILE: Final = "run.lock"
 
 @contextmanager
 def lock_run_folder(folder: Path) -> Iterator[None]:
-    """Create a run folder if necessary, and lock it until the block or the process ends.
+    """Create a training run's folder if necessary, and lock it for the duration of the `with` statement.
+
+    The lock is also released if the process ends.
 
     Raises:
-        ConfigError: another process trains into the folder.
+        ConfigError: another training process is using the folder.
     """
     folder.mkdir(parents=True, exist_ok=True)
     try:

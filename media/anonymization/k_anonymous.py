@@ -1,9 +1,11 @@
 """Releases a k-anonymous set: one synthetic face for each group of at least k different people.
 
-Every person is in exactly one group and counts once in it, however many images show them. A released face is drawn from the
-mean steering values of its group alone. It has no real pixel, and nothing in the folder names a person or an image.
+Every person is in exactly one group and counts once in it, however many images show them. A group's face is
+generated only from its members' mean attributes, such as age. It has no real pixel, and nothing in the output
+folder names a person or an image.
 
-Source: the grouping is MDAV (Domingo-Ferrer and Torra 2005, doi:10.1007/s10618-005-0007-5), one group at a time.
+Source: the grouping is MDAV (Domingo-Ferrer and Torra 2005, doi:10.1007/s10618-005-0007-5), one group at a
+time.
 """
 
 from __future__ import annotations
@@ -30,12 +32,12 @@ if TYPE_CHECKING:
 
 GROUPS_FILE: Final = "groups.csv"
 CHUNK: Final = 64
-"""Number of crops that are passed to `FacePainter.describe` at a time."""
+"""Number of face images whose attributes, such as age, are estimated in one call."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Group:
-    """One group of a k-anonymous set: its members, and the file of the synthetic face that represents them."""
+    """A group of at least k similar people, and the file of the one synthetic face that represents them all."""
 
     face: Path
     people: tuple[str, ...]
@@ -54,16 +56,16 @@ def release_k_anonymous(
     """Write one synthetic face for each group of k to 2k - 1 similar people, and a table of the groups' sizes.
 
     Args:
-        images: aligned face crops, (N, 64, 64, 3) RGB of 8 bits.
+        images: aligned face crops, as 8-bit RGB with the shape (N, 64, 64, 3).
         people: the name of the person in each image.
         out: a new or empty folder.
-        k: the least number of different people in a group.
+        k: the minimum number of different people in a group.
         marker: signs each face as generated.
-        painter: as in `anonymize_image`.
+        painter: the model that generates the faces; by default, the one that comes with facechain.
 
     Raises:
         ConfigError: an image has no person's name, or there are fewer than k people.
-        TargetExistsError: `out` holds files.
+        TargetExistsError: `out` is not empty.
     """
     folder, painter, rng = Path(out), painter or shipped_painter(), np.random.default_rng()
     _check_arguments(images, people, k)
@@ -92,7 +94,10 @@ def release_k_anonymous(
 
 
 def group_points(points: Array, k: int) -> list[Array]:
-    """Split at least k points (N, D) into groups of k neighbours; the last has up to 2k - 1. Returns their indices."""
+    """Split points (N, D) into groups of k nearby points, and return the indices in each group.
+
+    N must be at least k. The last group takes the remainder, so it has k to 2k - 1 points.
+    """
     left, groups = np.arange(len(points)), []
     while len(left) >= 2 * k:
         rest = points[left]

@@ -19,7 +19,7 @@ MODEL_HINT: Final = "name a folder that `facechain train-anonymizer` has finishe
 
 
 class OnnxNetwork:
-    """A network with one output. Several threads may share it; they take turns."""
+    """A callable ONNX neural network with one output. It is thread-safe, and runs one call at a time."""
 
     def __init__(self, content: bytes) -> None:
         self._lock = threading.Lock()

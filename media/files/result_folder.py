@@ -20,7 +20,7 @@ from .image_finder import FoundImage
 from .locks import FOLDER_FLAGS, acquire
 
 RESULT_GROWTH_MAX: Final = 2
-"""When an existing output file is read back, it may be this many times as large as the size limit for input images.
+"""The size limit for reading back an output file, as a multiple of the size limit for input images.
 
 Outputs can outgrow their inputs, because they are re-encoded or gain signed metadata.
 """
@@ -36,7 +36,10 @@ class ResultFolder:
 
     @contextmanager
     def locked(self, *, wait: bool = True) -> Iterator[None]:
-        """Create the folder and lock it against other processes. Without `wait`, a busy folder is an error."""
+        """Create the output folder and lock it against other processes.
+
+        If another process has the lock and `wait` is False, raise TargetExistsError.
+        """
         self.path.mkdir(parents=True, exist_ok=True)
         try:
             held = acquire(self.path, FOLDER_FLAGS, wait=wait)

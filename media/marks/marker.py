@@ -91,7 +91,7 @@ class MarkedImageData:
 
 
 class Marker:
-    """Marks images as AI-generated in the name of one signer. Calling it turns an unmarked file into a marked one."""
+    """Marks image files as AI-generated, by adding a C2PA manifest that is signed with one signer's key."""
 
     def __init__(
         self,
@@ -111,11 +111,12 @@ class Marker:
         return self.mark(data, watermark, seed=seed).data
 
     def mark(self, data: bytes, watermark: bytes | None = None, *, seed: bytes | None = None) -> EditedFile:
-        """Return the marked file, with notes on what could not be preserved. An already marked file is unchanged.
+        """Mark an image file as AI-generated. Return the new file, with notes on what could not be preserved.
 
-        `watermark` is an 8-byte code to embed in the pixels before they are hashed. `seed` is the seed from
-        which that code was derived, and is published in the C2PA manifest. Never pass the seed that the
-        images were generated from: with it, anyone who has the generator could recreate them.
+        A file that is already marked is returned unchanged. `watermark` is an 8-byte code to embed in the
+        pixels before they are hashed. `seed` is the random value from which that code was derived, and is
+        published in the C2PA manifest. It must not be the generator's seed: anyone who has that seed and the
+        generator could recreate the images.
 
         Raises:
             MarkError: the format cannot be marked, or the file's metadata states a conflicting origin.
@@ -191,7 +192,10 @@ class Marker:
         return other
 
     def for_replaced_faces(self, model: Model, stand_ins: str | None = None) -> Marker:
-        """Return a marker with the same signer for photographs whose faces `model` or a set of stand-ins replaced."""
+        """Return a marker with the same signer, for photographs in which `model` has replaced the faces.
+
+        `stand_ins` is the SHA-256, in hex, of the set of synthetic portraits that supplied faces, if any.
+        """
         origin = replace(self._origin, model=model, has_replaced_faces=True, stand_ins=stand_ins)
         return self.using(origin, MarkOptions(source_type=SourceType.COMPOSITE))
 
@@ -229,10 +233,11 @@ class Marker:
             return None
 
     def _satisfies_options(self, marked: bytes, store: C2paStore, source: str) -> bool:
-        """Return whether an already marked file is as this marker's options require.
+        """Return whether an already marked file meets this marker's options.
 
-        If the options set a source type (wholly or partly generated), the file's manifest must declare
-        `source`. If they ask to remove text prompts, the file's metadata must contain none.
+        If the options say whether images are wholly or partly generated, the file's manifest must declare the
+        matching IPTC term, `source`. If the options ask to remove text prompts, the file's metadata must
+        contain none.
         """
         actions = (action for content in store.says(ACTIONS) for action in maps_in(content, "actions"))
         if self._options.source_type and all(action.get("digitalSourceType") != source for action in actions):
@@ -281,9 +286,9 @@ class Marker:
     def _is_own_manifest(self, store: C2paStore, registration: dict[str, str], *, is_marked: bool) -> bool:
         """Return whether a file's newest C2PA manifest was signed by this marker and has the expected content.
 
-        `registration` holds the fields, such as hashes, that facechain's entry in the manifest must have. One
-        of them is the hash of the file before marking. Pass `is_marked` if only the marked file was
-        available, so that this hash is not compared.
+        `registration` holds the fields, such as hashes, that facechain's entry in the manifest must have.
+        With `is_marked`, the hash of the file before marking is not compared, because the caller has only the
+        marked file.
         """
         signature = store.active.get("signature_info", {})
         expected = dict(registration)

@@ -30,13 +30,16 @@ def term_of(address: str) -> str:
 
 
 def read_sources(data: bytes) -> tuple[str, ...]:
-    """Return each Digital Source Type in an image's XMP, with IPTC's terms normalised to full URIs."""
+    """Return the values of the XMP field that says how an image was made (IPTC's Digital Source Type).
+
+    A short term such as `digitalCapture` is expanded to its full URI.
+    """
     terms = (term_of(value) for packet in find_packets(data) for value in read_property(packet, FIELD))
     return tuple(dict.fromkeys(SOURCES + term if term.isalnum() else term for term in terms))
 
 
 def read_source(data: bytes) -> str | None:
-    """Return the first Digital Source Type in an image's XMP, or None."""
+    """Return the first value of the XMP field that says how an image was made, or None if there is none."""
     return next(iter(read_sources(data)), None)
 
 

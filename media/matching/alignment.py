@@ -70,7 +70,7 @@ QUARTER_TURN: Final = np.array([[0.0, -1, 1], [1, 0, 0], [0, 0, 1]])
 
 
 def placements(image: WorkingCopy, reference: WorkingCopy) -> Iterator[Placement]:
-    """Lazily yield distinct affine transforms that may align the reference with the image."""
+    """Lazily yield distinct affine transforms that may align `image` with its suspected original, `reference`."""
     found: list[Placement] = []
     for proposal in _proposals(image, reference):
         placement: Placement | None = proposal

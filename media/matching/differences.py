@@ -1,6 +1,6 @@
 """Finds where two aligned images differ by more than re-encoding, scaling and recolouring can explain.
 
-The thresholds were tuned on different images from those that docs/matching.md reports on.
+docs/matching.md reports the accuracy, measured on images that were not used to tune the thresholds.
 """
 
 from __future__ import annotations
@@ -62,9 +62,12 @@ class Differences:
     changed_share: float
     """The fraction of the overlapping area that differs."""
     agreeing_share: float
-    """The fraction of the textured area that is unchanged."""
+    """The fraction of the area with visible detail in which the two images agree. Flat areas do not count."""
     mismatch: float
-    """The relative difference of fine detail in the unchanged area: 0 for a copy, about 1 for unrelated images."""
+    """How much the two images' fine detail differs, outside the regions that were found to be edited.
+
+    It is 0 for a copy, and about 1 for unrelated images.
+    """
 
 
 def find_differences(overlay: AlignedImages) -> Differences:
@@ -123,8 +126,8 @@ def _recoloured(reference: Array, image: Array, area: _Area, contrast: Array) ->
     """Return what the reference image would look like with the colours and sharpness of `image`.
 
     This keeps a global change, such as a colour filter, from counting as an edit. The fit gives little weight
-    to areas that disagree, so a local edit does not distort it. The result is slightly blurred, as `image`
-    must already be.
+    to areas that disagree, so a local edit does not distort it. The caller must have blurred `image` with the
+    sigma `SMOOTHING`, and the result has the same blur.
     """
     colours = reference / 128 - 1
     bends = (np.maximum(0, colours - knee) for knee in TONE_KNEES)
@@ -163,10 +166,10 @@ def _regions(excess: Array) -> Array:
 
 
 def _mismatch(luma: Array, expected: Array, area: _Area, counted: Array) -> float:
-    """Return how much the fine detail of two luma planes differs within the mask `counted`.
+    """Return how much the fine detail of two greyscale images differs within the mask `counted`.
 
-    The result is 0 for a copy, and about 1 for unrelated images. Strong edges are down-weighted, so that a
-    shared outline alone does not decide.
+    The result is 0 for a copy, and about 1 for unrelated images. Strong edges are down-weighted, so that two
+    images do not match merely because they share an outline.
     """
     if not counted.any():
         return 1.0

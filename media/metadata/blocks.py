@@ -41,7 +41,7 @@ BLOCKS_MAX: Final = 1_024
 """Maximum number of metadata blocks read from one file."""
 
 _DIGEST_END: Final = len(JPEG_EXTENDED_XMP) + 32
-"""The offset just past the MD5 (32 hex digits) in the header of a JPEG segment that holds overflow XMP metadata."""
+"""Length of the fixed start of a JPEG segment with overflow XMP: an identifier and 32 hex digits of MD5."""
 _PART_BYTES: Final = 65_400
 
 
@@ -319,9 +319,10 @@ def _in_media(data: bytes) -> Iterator[MetadataBlock]:
 
 
 def _replace_item(data: bytes, item: HeifItem, head: bytes, content: bytes) -> list[Splice]:
-    """Return the byte edits that replace one metadata block of an AVIF or HEIC file with `head + content`.
+    """Return the byte edits that replace one metadata block of an AVIF or HEIC file.
 
-    New data that does not fit into the old place is appended to the end of the file.
+    The new block is the prefix `head` followed by `content`. If it does not fit into the old block's place,
+    it is appended to the end of the file.
     """
     content, splices = head + content, []
     if len(content) <= sum(extent.length.value for extent in item.extents):

@@ -21,7 +21,11 @@ SIDE_PIXELS: Final = 1_024
 
 
 def black_as_white(samples: Samples) -> Samples | None:
-    """Return a small copy of an RGB image with black replaced by white, or None unless most of its edge is black."""
+    """Return a small copy of an RGB image in which a black background is replaced by white.
+
+    This helps to match a transparent image that was saved on black. Return None unless most of the image's
+    edge is black.
+    """
     import numpy as np
 
     if (_edge(samples).max(axis=1) <= BLACK_MAX).mean() < BLACK_EDGE_SHARE_MIN:

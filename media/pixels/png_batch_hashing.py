@@ -14,7 +14,10 @@ from .png_batch_decoder import decode_png_batch
 
 
 def hash_png_batch(files: Sequence[bytes]) -> Iterator[tuple[int, Pixels, bytes]]:
-    """Yield (index, pixels, perceptual hash) for each file that `png_batch_decoder` can decode, and skip the others."""
+    """Decode and hash PNG files in bulk, yielding (position in `files`, pixels, perceptual hash).
+
+    Files that the bulk decoder does not support are skipped.
+    """
     for positions, images in decode_png_batch(files):
         height, width = images.shape[1:3]
         for position, samples, perceptual in zip(positions, images, perceptual_hashes(images), strict=True):

@@ -21,7 +21,10 @@ WRITERS: Final[Mapping[Format, Callable[[bytes, Edit], EditedFile]]] = MappingPr
 
 
 def reencode(data: bytes, edit: Edit) -> EditedFile:
-    """Apply a pixel edit to a file, dropping its C2PA manifest. `decode_image` must have accepted the file."""
+    """Apply `edit` to an image file's pixels, and return the re-encoded file without any C2PA manifest.
+
+    The caller must already have validated the file by decoding it with `decode_image`.
+    """
     found = format_of(data)
     if found is None or found not in WRITERS:
         raise ValueError("this image format cannot be re-encoded")

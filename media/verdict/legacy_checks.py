@@ -1,4 +1,8 @@
-"""Detection functions of release a9bab1c, kept for compatibility. New code uses `rules.make_verdict`."""
+"""Old functions that check whether an image's metadata declares it AI-generated.
+
+They are kept for code written against an earlier release (commit a9bab1c). New code uses
+`rules.make_verdict`.
+"""
 
 from __future__ import annotations
 
@@ -14,9 +18,10 @@ from .results import SignalResult
 
 
 def hear_marks(data: bytes, *, roots: bytes = b"") -> tuple[SignalResult, SignalResult]:
-    """Check whether a file's metadata says that it is AI-generated.
+    """Check whether a file's metadata says that the image is AI-generated.
 
-    Return two results: one for its signed C2PA manifest, and one for its unsigned metadata.
+    Return two results: one for the signed C2PA manifest, and one for the unsigned metadata. `roots` are the
+    PEM certificates that are trusted for the manifest's signature.
     """
     file = read_facts(data, trust=TrustLists(signers=roots))
     return check_manifest(file.manifest), check_metadata(file)

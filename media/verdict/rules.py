@@ -1,4 +1,7 @@
-"""Combines the detection signals into one verdict. `RULES` ranks them, as described in ``docs/detect.md``."""
+"""Combines the results of checks, such as watermark and metadata, into a verdict on whether AI made an image.
+
+The table `RULES` says which result takes priority, as described in ``docs/detect.md``.
+"""
 
 from __future__ import annotations
 
@@ -54,10 +57,10 @@ HEADLINES: Final[Mapping[Finding, str]] = MappingProxyType(
         Finding.NOT_FOUND: "No sign of AI generation was found, which does not prove that a camera took this image.",
     }
 )
-"""The default headline for each finding, used when the deciding signal has none."""
+"""The default one-line summary for each kind of verdict, used if the deciding check supplies none."""
 
 _NO_MARK: Final = frozenset({Finding.OTHERWISE, Finding.CANNOT_TELL})
-"""The findings whose headline may be preceded by a warning, for example about a broken signature.
+"""The kinds of verdict whose summary may be preceded by a warning, for example about a broken signature.
 
 OTHERWISE means that the file states an origin other than AI. CANNOT_TELL means that the checks were
 inconclusive.
@@ -130,7 +133,7 @@ def verdict_by_metadata(file: FileFacts, rejected: ImageRejected) -> Detection |
 
 
 def omitted_watermarks(image: AuditedImage, found: Watermark | None, *, reads_trustmarks: bool) -> list[str]:
-    """Return sentences that say which watermarks were not checked, for the verdict's `not_checked`."""
+    """Return sentences that tell the user which kinds of watermark an image was not checked for."""
     if not image.may_have_watermark:
         return ["The image is too small to carry a watermark."]
     if found is not None:

@@ -36,14 +36,14 @@ class _JpegTrial:
     quality: int
     reduction: int = 1
     margin: float = 0.0
-    """The fraction of the image that is cropped off each side."""
+    """The fraction of the test JPEG copy that is ignored on each side, to imitate cropping."""
     errors: float = 0.22
-    """The maximum fraction of the watermark's coded bits that may be wrong in the test JPEG copy."""
+    """The maximum fraction of the watermark's bits that may be wrong in the test copy, before error correction."""
     agreement: float = 6.0
     """How clearly the watermark's synchronisation pattern must stand out in the test copy, in standard deviations.
 
-    The reader uses this fixed pattern to locate the watermark. A test with a cropped copy needs a higher
-    limit, because the reader must then search for the position.
+    The watermark reader uses this fixed pattern to locate the watermark. A test with a cropped copy demands a
+    higher value, because the reader must then search for the position.
     """
     amplitude: float = 0.0
     """The minimum mean strength that the watermark's wave pattern must keep in the test copy.
@@ -53,7 +53,7 @@ class _JpegTrial:
 
 
 LEAST_SIDE: Final = 256
-"""The shortest side, in pixels, that can be watermarked. Smaller images have too little detail to hide a robust one."""
+"""Minimum width and height, in pixels, for watermarking. A smaller image cannot hide a robust watermark."""
 
 ASPECT_RATIO_MAX: Final = 8
 """The largest aspect ratio that can be watermarked. Beyond it, the pattern does not fit into the shorter side."""
@@ -75,8 +75,9 @@ TRIAL_ERRORS: Final = 0.25
 FLAT_SHARES: Final = (1.0, 0.85, 0.7, 0.55)
 """The factors by which the watermark may be weakened in flat regions, such as skies, where it is most visible.
 
-The smallest factor with which the watermark still survives the test JPEG copies is used. Even 1.0 weakens it
-slightly, by removing the extra strength that it gets next to lines and edges.
+The smallest factor with which the watermark still survives the test JPEG copies is used. Each factor scales
+the watermark's base strength, without the extra that it normally gets next to lines and edges. So even 1.0
+weakens it slightly.
 """
 FLAT_TRIALS: Final = (
     _JpegTrial(quality=75, margin=0.2, agreement=7.0, amplitude=0.0026),
@@ -91,7 +92,10 @@ smaller image.
 """
 
 STRONGEST: Final = 30.0
-"""Local contrast above this value does not hide a watermark any better."""
+"""The watermark gets stronger with an image's local contrast, but only up to this contrast.
+
+More contrast does not hide a watermark any better.
+"""
 SIMILARITY_FLOOR: Final = 58.5
 """The constant C2 of the structural similarity (SSIM): (0.03 * 255)^2."""
 
@@ -180,8 +184,9 @@ def _weakened(grey: Image.Image, host: _HostImage, ratio: float, loss: float, ma
 class _HostImage:
     """An image that was analysed so that a watermark can be embedded in it.
 
-    It holds a resized grey copy, the local contrast, and the present and wanted amplitudes of the watermark's
-    waves. Amplitudes are stored as rows of floats, with real and imaginary parts interleaved.
+    The watermark is a sum of faint waves of brightness. This object holds a resized grey copy of the image,
+    its local contrast, and each wave's present amplitude and wanted sign. The complex amplitudes are stored
+    as rows of floats, with real and imaginary parts interleaved.
     """
 
     size: tuple[int, int]
@@ -201,9 +206,10 @@ class _HostImage:
 
     @classmethod
     def of(cls, grey: Image.Image, code: bytes) -> _HostImage:
-        """Analyse a grey image, and choose the encoding of the watermark `code` that needs the least change to it.
+        """Analyse a grey image in preparation for embedding the watermark `code`.
 
-        Raise MarkError if the image already has a watermark.
+        Many bit patterns represent the same code, and the one that changes the image least is chosen. Raise
+        MarkError if the image already has a watermark.
         """
         light = working_copy(grey)
         detail, strength = normalized_detail(light)
@@ -237,8 +243,9 @@ class _HostImage:
         `ratio` is the minimum PSNR in dB, and `loss` the maximum loss of SSIM. The pattern is strongest where
         texture hides it.
 
-        `flatness` is 1 in the image's flat regions. There, the pattern is weakened to the fraction `share` of
-        its usual minimum strength. It is not made stronger elsewhere to compensate.
+        `flatness` is a map of the image that is 1 in flat regions, such as skies. In those regions, the
+        pattern's strength is `share` times its usual minimum. It is not made stronger elsewhere to
+        compensate.
         """
         envelope = np.sqrt(np.minimum(self.strength, STRONGEST))
         psnr_cost = float(np.mean(envelope**2)) / (255**2 / 10 ** (ratio / 10))
@@ -254,7 +261,7 @@ class _HostImage:
         return (envelope * tiled[:height, :width]).astype(np.float32, copy=False)
 
     def errors(self, mark: LumaPlane) -> float:
-        """Return the fraction of watermark bits that would be wrong in a JPEG copy after adding the pattern `mark`."""
+        """Add the watermark pattern `mark`, make a JPEG copy, and return the fraction of bits read wrongly from it."""
         image = Image.fromarray((self.light + mark).clip(0, 255).astype(np.uint8))
         if self.size[0] < image.width:
             image = image.resize(self.size, Image.Resampling.BICUBIC)
@@ -264,14 +271,17 @@ class _HostImage:
     def may_outlast(self, mark: LumaPlane, trial: _JpegTrial) -> bool:
         """Return whether the watermark pattern `mark` meets the error limits of `trial` without any JPEG compression.
 
-        This cheap check comes before the real JPEG test in `outlasts`. For most images it already fails,
-        which saves that test.
+        This cheap check comes before the real JPEG test in `outlasts`. For most images the result is False,
+        so the JPEG test can be skipped.
         """
         carriers = _carriers(normalized_detail(self.light + mark)[0], self.tile, trial.margin)
         return self._passes(carriers, trial)
 
     def outlasts(self, marked: Image.Image, trial: _JpegTrial) -> bool:
-        """Return whether the watermark in a grey image survives a trial's JPEG copy."""
+        """Make a JPEG copy of the grey image `marked`, and return whether enough of the watermark survives.
+
+        `trial` gives the copy's size and quality, and the limits to meet.
+        """
         detail = self._detail_of_copy(marked.reduce(trial.reduction), trial.quality)
         return self._passes(_carriers(detail, self.tile, trial.margin), trial)
 

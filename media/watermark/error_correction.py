@@ -1,13 +1,13 @@
-"""Adds error correction to a watermark's 8-byte code, so that it can be read from a degraded copy.
+"""Adds error correction to a watermark's 8 bytes, so that they can be read from a degraded copy.
 
-The bits to protect are called a "word": the 8 bytes, a checksum, and some free bits that the embedder chooses
-so that the image needs less change. A convolutional code expands the word into 672 values of +1 or -1. The
-code is tail-biting: it treats the word as a circle, so the first and last bits are as well protected as the
-others.
+The bits to protect are called a "word": the 8 bytes, a checksum, and some free bits. The free bits carry no
+information, and are chosen so that the image needs less change. A convolutional code expands the word into
+672 values of +1 or -1. It is tail-biting: it treats the word as a circle, so the first and last bits are as
+well protected as the others.
 
-Source: the code is the best one of rate 1/3 and memory 10 (K. J. Larsen, "Short convolutional codes with
-maximal free distance for rates 1/2, 1/3 and 1/4", IEEE Transactions on Information Theory 19, 1973), sent
-twice: free distance 44.
+Source: the convolutional code is the best one of rate 1/3 and memory 10 (K. J. Larsen, "Short convolutional
+codes with maximal free distance for rates 1/2, 1/3 and 1/4", IEEE Transactions on Information Theory 19,
+1973). Its output is embedded twice, which gives a free distance of 44.
 """
 
 from __future__ import annotations
@@ -35,7 +35,10 @@ CODED: Final = BITS * len(GENERATORS)
 """The number of bits in a watermark after error-correction coding. Each is embedded as a sign, +1 or -1."""
 
 UNSET_BIT: Final = -1
-"""The placeholder for a watermark bit that the embedder is free to choose, and has not chosen yet."""
+"""The placeholder for a watermark bit whose value has not been chosen yet.
+
+Such bits carry no information. Embedding later sets them so that the image needs less change.
+"""
 
 _CHECK_TAG: Final = "facechain/watermark/v1"
 _STATES: Final = 1 << MEMORY
@@ -47,9 +50,9 @@ Signs = NDArray[np.float32]
 
 
 def word_of(code: bytes) -> Word:
-    """Return the bits to embed for an 8-byte watermark code, including its check value.
+    """Return the bits of an 8-byte watermark code and its checksum, before error-correction coding.
 
-    The bits that the embedder is free to choose are set to `UNSET_BIT`.
+    The result also has filler bits, set to `UNSET_BIT`. Embedding later chooses them to suit the image.
     """
     word = np.full(BITS, UNSET_BIT, np.int8)
     word[_GIVEN] = np.unpackbits(np.frombuffer(code + _check_value(code), np.uint8))
@@ -68,7 +71,10 @@ def _check_value(code: bytes) -> bytes:
 
 
 def encode(word: Word) -> Signs:
-    """Convolutionally encode a watermark's bits into signs of +1 and -1. No bit may still be `UNSET_BIT`."""
+    """Add error correction to a watermark's bits with a convolutional code, and return values of +1 and -1.
+
+    Every bit must be 0 or 1; none may still be the placeholder `UNSET_BIT`.
+    """
     taps = np.array([[generator >> age & 1 for age in range(MEMORY + 1)] for generator in GENERATORS])
     history = np.stack([np.roll(word, age) for age in range(MEMORY + 1)])
     return (taps @ history % 2 * 2 - 1).T.ravel().astype(np.float32)
@@ -77,12 +83,12 @@ def encode(word: Word) -> Signs:
 def nearest_words(soft: NDArray[np.float32], wanted: Word | None = None) -> Word:
     """Correct the errors in watermark bits that were read from an image, and return the most likely original bits.
 
-    Each row of `soft` is one reading of the 672 embedded values. A value's sign is the bit that was read, and
-    its size is the confidence. `wanted` can fix bits of the result in advance; its entries of -1 leave a bit
-    open.
+    A watermark is embedded as 672 values of +1 or -1, and each row of `soft` is one measurement of them all.
+    A value's sign is the bit that was read, and its size is the confidence. `wanted` has an entry for each
+    bit of the result: 0 or 1 forces that bit, and -1 leaves it open.
 
-    This is the Viterbi algorithm. The code treats the bits as a circle without a known start, so the
-    algorithm goes around twice, and the first lap finds the start state.
+    This is the Viterbi algorithm. The bits were encoded as a circle without a known start, so the algorithm
+    goes around twice, and the first lap finds the start state.
     """
     rows = len(soft)
     gains = soft.reshape(rows, BITS, len(GENERATORS)).transpose(1, 0, 2) @ _outputs().T

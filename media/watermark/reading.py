@@ -1,8 +1,8 @@
 """Reads facechain's watermark from an image, without the original, a key or a trained model.
 
-Most copies were only re-encoded or scaled, so the unshifted pattern is tried first. Then `geometric_search`
-looks for a cropped or rotated pattern. That search is repeated at twice the resolution, in case the
-watermarked image fills only part of the input, as in a screenshot of a page.
+Most copies were only re-encoded or scaled, so the watermark is first looked for in its original position.
+Then the module `geometric_search` allows for cropping and rotation. That search is repeated at twice the
+resolution, in case the watermarked image fills only part of the input, as in a screenshot of a page.
 """
 
 from __future__ import annotations
@@ -83,14 +83,17 @@ def read_in_file(data: bytes, pixels: Pixels, reader: Callable[[Pixels], Result 
 
 
 def read_whole(pixels: Pixels) -> Found | None:
-    """Read the watermark of an image that was not cropped or rotated. This is much faster than `read`."""
+    """Return the watermark of an image that was not cropped or rotated, or None if none is found.
+
+    This is much faster than `read`, which also allows for cropping and rotation.
+    """
     return read_upright(normalized_detail(working_copy(grey_of(pixels)))[0])
 
 
 def read_upright(detail: LumaPlane) -> Found | None:
-    """Read the watermark of an image that was not cropped or rotated, or return None.
+    """Return the watermark of an image that was not cropped or rotated, or None if none is found.
 
-    `detail` is the image after resizing and high-pass filtering with `normalized_detail`.
+    `detail` is the resized image after a high-pass filter, as the function `normalized_detail` returns it.
     """
     for tile in (TILE, SMALL_TILE):
         carriers = fold(detail, tile)
@@ -125,9 +128,10 @@ def pilot_correlation(carriers: Carriers) -> float:
 
 
 def decode(rows: Carriers) -> Found | None:
-    """Decode a watermark from rows of wave amplitudes, one row per attempt.
+    """Decode a watermark from the measured amplitudes of the waves that make up its pattern.
 
-    Return the first result whose check value matches, or None.
+    Each row is an alternative measurement, such as for another guess at the image's rotation. Return the
+    first result whose checksum matches, or None.
     """
     every = np.stack([signs_of(carriers / local_amplitudes(carriers)) for carriers in rows])
     for signs, word in zip(every, nearest_words(every), strict=True):

@@ -42,14 +42,18 @@ def code_in(payload: str) -> bytes | None:
 
 
 def binding_of(code: bytes) -> str:
-    """Return the text by which a C2PA manifest names the TrustMark watermark with this code: `2*` and 68 bits."""
+    """Return the text by which a C2PA manifest names the TrustMark watermark that carries `code`.
+
+    The text is the number of TrustMark's error correction schema (2), an asterisk, and 68 binary digits.
+    """
     return f"{SCHEMA}*{payload_of(code)}"
 
 
 def code_of_binding(value: str) -> bytes | None:
-    """Extract facechain's 8-byte code from the text by which C2PA names a TrustMark watermark (`2*` and 68 bits).
+    """Extract facechain's 8-byte code from the text by which a C2PA manifest names a TrustMark watermark.
 
-    Return None if the text has another form, or the watermark is not one of facechain's.
+    The text must be the schema number 2, an asterisk, and 68 binary digits. Return None if it has another
+    form, or the watermark is not one of facechain's.
     """
     schema, _, payload = value.partition("*")
     return code_in(payload) if schema == str(SCHEMA) else None

@@ -21,7 +21,10 @@ from numpy.typing import NDArray
 from .error_correction import CODED, Signs
 
 TILE: Final = 80
-"""The side length of the watermark's repeating tile, in pixels of the resized image (see `high_pass.SIDE`)."""
+"""The side length in pixels of the square tile that repeats across an image to form the watermark.
+
+It applies after the image is resized to the standard area for watermarking (see `high_pass.SIDE`).
+"""
 
 SMALL_TILE: Final = 96
 """The side length in pixels of the watermark's repeating tile for small images.
@@ -34,7 +37,7 @@ SMALL_SIDE: Final = 400
 
 SLOWEST: Final = 6
 FASTEST: Final = 18.3
-"""The upper bound on the waves' frequencies, in cycles per tile."""
+"""The highest frequency of the brightness waves that form the watermark, in cycles per repeat of the pattern."""
 
 DATA: Final = CODED // 2
 """The number of watermark waves that carry data. The remaining waves, the pilots, serve for synchronisation."""

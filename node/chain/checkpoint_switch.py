@@ -61,16 +61,19 @@ class CheckpointSwitch:
         return PendingCheckpoint(block_hash=node.hash, node=node, is_away=is_away, is_refused=is_refused)
 
     def refused(self, final: BlockPlace | None, lowest_fork: int) -> tuple[HeaderNode, ...]:
-        """Return the header of the checkpoint block `final`, in a tuple, if this node refuses to switch to its branch.
+        """Return `(header,)` for the checkpoint block `final` if this node refuses to switch to it, otherwise `()`.
 
-        The node refuses if that branch forks below the height `lowest_fork`, or deeper than the operator
-        allows. Without a refusal, the tuple is empty.
+        The node refuses if the block's branch forks below the height `lowest_fork`, or if switching would
+        undo more blocks than the operator allows.
         """
         call = self.look(final, lowest_fork)
         return () if call is None or call.node is None or not call.is_refused else (call.node,)
 
     def held(self, final: BlockPlace | None) -> int:
-        """Return the height of the checkpoint `final` if it is on the active chain, otherwise 0."""
+        """Return the height of the checkpoint block `final` if it is on the active chain, otherwise 0.
+
+        `final` is the block's (height, hash), or None if there is no checkpoint.
+        """
         node = None if final is None else self._tree.get(final[1])
         return 0 if node is None or not self._tree.is_active(node) else node.height
 

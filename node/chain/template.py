@@ -36,7 +36,10 @@ class Template:
     dropped: tuple[tuple[Statement, RuleViolation], ...]
     """The statements that were left out of the block as invalid, each with the rule that it breaks."""
     changes: Overlay | None = None
-    """The block's changes to its parent's state, needed to build a child before this block is stored."""
+    """The changes that this block makes to the ledger state, if they are available.
+
+    They allow the next block to be built before this one is stored.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,7 +54,10 @@ class TemplateBase:
     versions: Container[int] = SUPPORTED_VERSIONS
     """Protocol versions that this node knows."""
     records: RunSource | None = None
-    """The index of the images registered up to the parent block, for computing the new block's state root."""
+    """The index of all pixel hashes registered up to the parent block, if available.
+
+    The new block's state root commits to this index.
+    """
 
     def transition(self, producer: bytes | None = None) -> Transition:
         """Return a `Transition`, which applies the new block's statements to the ledger state one by one.

@@ -108,8 +108,9 @@ def examine(data: bytes) -> Upload:
 def audit(snapshot: ChainSnapshot, upload: Upload, asked: Search | None = None) -> dict[str, Any]:
     """Look up an uploaded image by its hashes alone, and return the template values for the result page.
 
-    No pixels are compared, so a similar registered image is never confirmed as the original. This function is
-    kept for code written against release a9bab1c; the explorer itself uses `check_upload`.
+    No pixels are compared, so a similar registered image is never confirmed as the original. The explorer now
+    uses `check_upload` instead. This function is kept for code written against an earlier release (commit
+    a9bab1c).
     """
     judgement = judge_hashes(
         snapshot, Subject(pixel_hash=upload.pixel_hash, file_hash=upload.file_hash), asked

@@ -20,9 +20,9 @@ from ..api.base.chain_snapshot import ChainSnapshot
 from ..store.schema import Table
 
 BLOCKS_READ_MAX: Final = 200
-"""Maximum number of new blocks that are read one by one to update the gallery's list of batches.
+"""The gallery updates its cached list of batches by reading the new blocks, if there are at most this many.
 
-If more blocks have arrived, the list is rebuilt from the chain's current state instead.
+If there are more, it rebuilds the list from the chain's current state.
 """
 
 _ID_BYTES: Final = 32

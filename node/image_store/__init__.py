@@ -1,5 +1,6 @@
 """Stores the image files of registered batches by hash, and exchanges them with peers.
 
-The chain contains only hashes. Files reach a node by upload (`uploaded`) or from peers (`fetching`, into the
-cache `fetched_cache`). They are served unless the operator hides them or the chain says that they must be withheld.
+The chain contains only hashes. A node gets the files from clients' uploads (module `uploaded`), or downloads
+them from peers (`fetching`) into a cache (`fetched_cache`). It serves a file unless the operator hides it or
+the chain says that it must be withheld.
 """

@@ -35,7 +35,7 @@ from .missing import MissingImages
 from .storage_locations import ImageFolders
 
 SEARCHES_MAX: Final = 4
-"""Maximum number of lists of missing images that the node asks its peers for at the same time.
+"""Maximum number of searches among peers that run at the same time. Each is for a group of missing images.
 
 The images of a newly arrived block are requested even beyond this limit.
 """
@@ -200,7 +200,7 @@ class ImageFetcher:
             self._pause(error)
 
     def _pause(self, error: Exception) -> None:
-        """Pause fetching for `FIT_SECONDS` after an error, and schedule all blocks to be examined again."""
+        """Pause fetching images for a minute after an error, and schedule all blocks to be checked again afterwards."""
         _log.warning("fetching images is paused for %g s: %s", FIT_SECONDS, error)
         self._paused_until = time.monotonic() + FIT_SECONDS
         self._fetch.drop(range(self._runner.chain.tree.tip.height + 1))
@@ -273,7 +273,10 @@ class ImageFetcher:
         )
 
     def _forget(self, wanted: WantedFiles) -> None:
-        """Stop downloading the images of all blocks up to height `wanted.height`, because the cache is full."""
+        """Stop downloading the images of the block at `wanted.height` and of all older blocks.
+
+        This is called when the cache is full, because newer images have priority.
+        """
         self._agenda.forget(wanted.height + 1)
         self._fetch.drop(range(wanted.height + 1))
 

@@ -30,7 +30,7 @@ BATCH_BYTES_MIN: Final = 256
 """A block body smaller than this cannot register any image, so the search for missing images skips it."""
 
 CLAIMS_MAX: Final = 16
-"""Maximum number of registrations of one file that are considered."""
+"""Maximum number of a file's registrations that are read to see whether it belongs to a pruned batch."""
 
 REFUSED_MAX: Final = 65_536
 """Maximum number of file hashes remembered as not being images, so that the files are not fetched again."""
@@ -52,7 +52,7 @@ class MissingImages:
             del self._refused[next(iter(self._refused))]
 
     def at(self, height: int) -> tuple[WantedFiles, ...]:
-        """Return the image files of the active block at `height` that this node lacks, grouped into requests."""
+        """Return download requests for the image files that this node lacks from its chain's block at `height`."""
         images = self._images(height) if self._may_have_files(height) else None
         return () if images is None else self._missing(images)
 
@@ -67,8 +67,8 @@ class MissingImages:
     def newest(self, lowest: int, highest: int) -> tuple[tuple[WantedFiles, ...], int]:
         """Search from the height `highest` down to `lowest` for a block whose image files this node lacks.
 
-        Returns the missing files of the first such block, and the next height to examine. At most
-        `BLOCKS_PER_SEARCH` blocks are examined per call.
+        Returns (download requests for the first such block, height at which to continue the search). The
+        requests are empty if no block was found. At most `BLOCKS_PER_SEARCH` blocks are examined per call.
         """
         first = max(lowest, highest - BLOCKS_PER_SEARCH + 1)
         for height in self._with_bodies(first, highest):
@@ -78,7 +78,10 @@ class MissingImages:
         return (), first - 1
 
     def _with_bodies(self, lowest: int, highest: int) -> list[int]:
-        """Return the heights of blocks large enough to contain a batch, highest first. Many blocks are empty."""
+        """Return the heights from `highest` down to `lowest` of the blocks that could register images.
+
+        Only the size of each body is checked, which quickly rules out the many empty blocks.
+        """
         with self._chain.store.read() as reader:
             active = reader.scan(
                 Table.ACTIVE, start=height_key(lowest), stop=height_key(highest + 1), reverse=True
@@ -90,7 +93,7 @@ class MissingImages:
             ]
 
     def one(self, digest: bytes) -> WantedFiles | None:
-        """Return a request with which to download the image with this file hash from peers.
+        """Return a download request for a single image, the one with the file hash `digest`.
 
         Returns None if the image is not registered, was hidden by this node's operator, or may not be
         distributed.
@@ -165,18 +168,20 @@ class MissingImages:
         return heights
 
     def _drop_withdrawn(self, digests: Collection[bytes]) -> None:
-        """Remove withdrawn files from the cache of fetched images.
+        """Remove withdrawn files from the cache of images that were fetched from peers.
 
-        A file stays if only a later, duplicate registration of it was withdrawn.
+        A file can be registered more than once. It stays if only a later registration was withdrawn, not the
+        first.
         """
         held = self._folders.fetched.among(digests)
         if held:
             self._folders.fetched.remove(held.difference(self.allowed(held)))
 
     def _pruned(self, chain: ChainReader, place: Place, record: int | None) -> list[bytes]:
-        """Return the hashes of the cached files that belong to the pruned batch at `place`.
+        """Return the hashes of the cached files that belong to a batch whose image records were pruned.
 
-        If `record` is given, only the image at that index in the batch counts.
+        `place` is the batch's block height and position in the block. If `record` is given, only the image at
+        that index in the batch counts.
         """
         sealed = chain.sealed_header(chain.block_hash(place.height) or b"")
         names = [] if sealed is None else self._folders.fetched.dated(sealed.header.time_ms // 1_000)

@@ -1,6 +1,7 @@
-"""Routes peers' messages about image files to `serving` and `fetching`, and runs the background tasks.
+"""Passes peers' messages about image files to the code that serves or fetches them, and runs the background tasks.
 
-A node that does not fetch images still answers requests.
+Those tasks fetch missing images and delete erased ones. A node that does not fetch images still answers
+requests.
 """
 
 from __future__ import annotations
@@ -35,7 +36,10 @@ class ImageExchange:
         is_behind: Callable[[], bool],
         perform: Callable[[Iterable[Action]], None],
     ) -> None:
-        """`folders` is None if the node stores no images. The other arguments are as for `ImageFetcher`."""
+        """Set up serving and fetching. `folders` holds the node's image files, and is None if it stores none.
+
+        The other arguments are passed on to `ImageFetcher`.
+        """
         self.server = ImageServer(folders, runner.chain.block)
         self.fetcher: ImageFetcher | None = None
         self._eraser: Eraser | None = None

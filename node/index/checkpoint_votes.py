@@ -1,7 +1,8 @@
 """Reads from the active chain the votes with which administrators declare a block final (a checkpoint).
 
 It also reads changes of the quorum, the number of administrators who must agree. The votes for a block are
-recorded in later blocks. A block's undo data shows whether it contains votes, so few bodies have to be read.
+recorded in later blocks. Few bodies have to be read to find them, because each block's undo data (its list of
+state changes) shows whether it changed a vote count.
 """
 
 from __future__ import annotations
@@ -39,8 +40,8 @@ def voted_blocks(chain: ChainReader, *, newest: int | None = None) -> Iterator[E
 def votes_above(chain: ChainReader, height: int, block_hash: bytes) -> Iterator[tuple[Statement, ...]]:
     """Yield the administrators' votes for making the block `block_hash` at `height` a checkpoint.
 
-    Votes are recorded in later blocks, so one tuple is yielded for each of those, often empty. The search
-    stops at the tip, or at the first block without undo data.
+    Each later block yields one tuple of the votes that it contains, which is often empty. The search stops at
+    the tip, or at the first block whose list of state changes (undo data) is not stored.
     """
     entry = endorsement_key(height, block_hash)
     payload = Checkpoint(height=height, block_hash=block_hash).encode()

@@ -72,7 +72,10 @@ def public_bytes(key: X25519PrivateKey) -> bytes:
 
 
 def write_view_key(path: Path, key: X25519PrivateKey, passphrase: bytes | None) -> None:
-    """Write a view key to a new file with mode 0600. Raises KeyRefused if `path` already exists."""
+    """Write a viewer's private X25519 key to a new file with mode 0600, encrypted unless `passphrase` is None.
+
+    Raises KeyRefused if `path` already exists.
+    """
     try:
         create_private_file(path, pkcs8.encode_pem(key, passphrase).encode())
     except FileExistsError as error:

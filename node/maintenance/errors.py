@@ -50,7 +50,7 @@ class MaintenanceRefused(CodedError):
 
 
 def short_hex(value: bytes | None) -> str:
-    """Format a value as hex for an error message, shortened if it is long."""
+    """Format a value as hex for an error message, shortened if it is long. None becomes "nothing"."""
     if value is None:
         return "nothing"
     text = value.hex()

@@ -17,9 +17,9 @@ from ..store.interface import Reader
 from ..store.record_runs.absence_proof_trees import rows_of
 
 KEPT_ROWS_MAX: Final = rules.MAX_RUN_ROWS // rules.MERGE_FAN_IN
-"""Maximum number of pixel hashes in a sorted run that the replay keeps in memory.
+"""While `db verify` replays the chain, it keeps a sorted list of pixel hashes in memory only up to this length.
 
-Larger runs are unlikely to be needed again for a merge.
+A list is needed again when it is merged with newer ones, which is unlikely for longer lists.
 """
 
 
@@ -30,7 +30,7 @@ class ReplayedRuns:
     """
 
     def __init__(self, reader: Reader) -> None:
-        """Start with no records. `reader` reads the store that contains the whole chain."""
+        """Start with an empty index of pixel hashes. `reader` reads the store that is being verified."""
         self._reader = reader
         self._live: list[Run] = []
         self._hashes: dict[int, bytes] = {}
@@ -58,11 +58,11 @@ class ReplayedRuns:
             )
 
     def runs(self) -> Sequence[Run]:
-        """Return the sorted lists of pixel hashes (runs) that make up the index at this point, oldest first."""
+        """Return the sorted lists of pixel hashes (runs) for the blocks replayed so far, oldest first."""
         return tuple(self._live)
 
     def root(self, run: Run) -> bytes:
-        """Return the Merkle root over the pixel hashes in `run`."""
+        """Return the Merkle root of `run`, one of the sorted lists of pixel hashes that make up the index."""
         return run_root(self._hashes.get(run.first) or self._read(run))
 
     def _evict_large_run(self) -> None:

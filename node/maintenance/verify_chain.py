@@ -1,4 +1,4 @@
-"""Implements levels 1 and 2 of `db verify`, which check the hashes and signatures of headers and bodies."""
+"""Checks the hashes and signatures of stored headers and bodies, for `facechain db verify` at levels 1 and 2."""
 
 from __future__ import annotations
 
@@ -57,7 +57,11 @@ def _read_header(key: bytes, row: bytes) -> tuple[SealedHeader, int]:
 
 
 def _check_one(job: VerifyContext, tree: BlockTree, sealed: SealedHeader, flags: int) -> None:
-    """Check one header. If its parent is not stored, only its own work, signature and flags are checked."""
+    """Check one stored header, and that its block's body is stored if `flags` says so.
+
+    If the parent header is not stored, the rules that depend on earlier blocks are skipped. The proof of work
+    and the signature are still checked.
+    """
     check_seal(sealed, job.genesis.network_id)
     parent = tree.get(sealed.header.previous)
     if parent is not None:
@@ -70,7 +74,10 @@ def _check_one(job: VerifyContext, tree: BlockTree, sealed: SealedHeader, flags:
 
 
 def _has_body(job: VerifyContext, header: Header) -> bool:
-    """Return whether the store has a block's body. For a block that should be pruned, the pruned form counts."""
+    """Return whether the store has a block's body.
+
+    For a block below the pruning height, a body without its image records is enough.
+    """
     if job.reader.get(Table.BODIES, header.hash) is not None:
         return True
     was_pruned = 0 < header.height < job.report.pruned_below
@@ -97,9 +104,10 @@ def _check_active(job: VerifyContext, headers: dict[bytes, tuple[SealedHeader, i
 
 
 def _check_marks(job: VerifyContext, tree: BlockTree) -> None:
-    """Check the cumulative work that the store records at regular heights, against the sum over the headers.
+    """Check the store's saved totals of proof of work, by adding up the work of the headers again.
 
-    Values left over from disconnected blocks are ignored.
+    The store saves such a total at fixed intervals of height. Totals left over from disconnected blocks are
+    ignored.
     """
     for key, value in job.reader.scan(Table.META, start=WORK_PREFIX, stop=prefix_stop(WORK_PREFIX)):
         height = int.from_bytes(key[len(WORK_PREFIX) :], "big")
@@ -173,7 +181,7 @@ def _checkpoint_height(statement: Statement) -> set[int]:
 
 
 def _check_pruned(job: VerifyContext) -> None:
-    """Check that each pruned body matches its header's body root, and that its signatures are valid."""
+    """Check the blocks whose image records were pruned: what remains must match the header and be validly signed."""
     expected = max(job.report.pruned_below - 1, 0)
     check_count = job.reader.count(Table.PRUNED)
     if check_count != expected:
@@ -218,9 +226,9 @@ def _check_signature(job: VerifyContext, author: bytes, signature: bytes, statem
 
 
 def _check_checkpoint(job: VerifyContext, named: set[int]) -> None:
-    """Check the stored height of the highest checkpoint that was ever in force.
+    """Check the store's record of the highest checkpoint (block declared final) that was ever in force.
 
-    That height must lie between the ledger state's current checkpoint and the tip, inclusive.
+    The recorded height must be at least that of the current checkpoint, and at most that of the tip.
     """
     value = job.reader.get(Table.META, CHECKPOINT_KEY)
     stored = 0 if value is None else int.from_bytes(value, "big")

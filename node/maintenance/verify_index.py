@@ -1,4 +1,4 @@
-"""Implements the index check of `db verify` level 3, which finds missing, wrong and extra index rows."""
+"""Finds missing, wrong and extra rows in the store's lookup tables (indexes), for `db verify` at level 3."""
 
 from __future__ import annotations
 
@@ -38,7 +38,10 @@ def decoded(body: Body) -> list[CheckedStatement]:
 
 
 def pruned_rows(height: int, block_hash: bytes, body: PrunedBody) -> Iterator[IndexRow]:
-    """Yield the index rows that can still be derived from a pruned block: all but those with image hashes."""
+    """Yield the rows that the store's lookup tables should have for a pruned block.
+
+    Rows with image hashes are left out, because pruning deleted the image records that they came from.
+    """
     yield Table.ACTIVE, height_key(height), block_hash
     for index, stub in enumerate(body.stubs):
         place = Place(height, index).encode()
@@ -64,7 +67,7 @@ def read_body(reader: Reader, block_hash: bytes) -> Body:
 
 
 def check_indexes(job: VerifyContext) -> None:
-    """Recompute every index row from the bodies and compare it, then check that the tables have no extra rows."""
+    """Check that the store's lookup tables have exactly the rows that can be recomputed from the block bodies."""
     counted: Counter[str] = Counter()
     runs = RunsCheck(job)
     last = len(job.active)
@@ -87,10 +90,10 @@ def check_indexes(job: VerifyContext) -> None:
 
 
 def _block_rows(job: VerifyContext, height: int, block_hash: bytes, runs: RunsCheck) -> Iterable[IndexRow]:
-    """Return the index rows that the store should have for a block.
+    """Return the rows that the store's lookup tables should have for a block.
 
-    The rows that find images by pixel or file hash are not returned. The block's images are passed to `runs`,
-    which checks those rows.
+    The tables that find images by pixel or file hash are left out. A separate checker, `runs`, covers those,
+    and this function passes the block's images to it.
     """
     with damage_at(f"index rows of block {block_hash.hex()}"):
         if 0 < height < job.report.pruned_below:
@@ -116,8 +119,9 @@ def _check_rows(reader: Reader, height: int, rows: Iterable[IndexRow]) -> Counte
 def _check_dropped(job: VerifyContext, found: RowSum) -> Counter[str]:
     """Check the index rows of pruned images, which cannot be rebuilt, against the checksum saved at pruning.
 
-    `found` is the checksum of those images' rows for pixel and file hashes. This function adds their rows for
-    perceptual hashes before comparing. It returns how many rows it added, by table.
+    The saved checksum covers the rows for pixel, file and perceptual hashes. `found` is the recomputed
+    checksum of the first two kinds, and this function adds the third. Returns the number of rows that it
+    added, by table.
     """
     counted: Counter[str] = Counter()
     if not job.report.pruned_below:

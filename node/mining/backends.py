@@ -23,19 +23,19 @@ class MiningBackend(StrEnum):
     """An implementation of the nonce search."""
 
     AUTO = "auto"
-    """The fastest installed CPU backend. It never picks the GPU, which a producer needs for other work."""
+    """Use the fastest installed CPU backend. The GPU is never chosen, so that it stays free for generating images."""
     HASHLIB = "hashlib"
     """A Python loop over `hashlib.sha256`."""
     COMPILED = "compiled"
-    """Machine code generated for this CPU. Needs the `mining` extra."""
+    """Search for nonces with machine code generated for this CPU. Needs `facechain-node[mining]`."""
     CUDA = "cuda"
-    """Search for nonces with a kernel on an NVIDIA GPU. Needs the `producer` extra."""
+    """Search for nonces with a kernel on an NVIDIA GPU. Needs `facechain-node[producer]`."""
 
 
 COMPILERS: Final[Mapping[MiningBackend, str]] = MappingProxyType(
     {MiningBackend.COMPILED: "llvmlite", MiningBackend.CUDA: "triton"}
 )
-"""The compiler package that each compiled backend needs."""
+"""For each mining backend that generates machine code, the Python package that compiles that code."""
 
 
 def backend_from_setting(setting: str) -> MiningBackend:

@@ -1,7 +1,7 @@
-"""The nonce search as machine code that LLVM generates for this CPU (needs the `mining` extra).
+"""Searches for nonces with machine code that LLVM generates for this CPU. Needs `facechain-node[mining]`.
 
-This module picks the best variant from :mod:`.sha256_llvm`, compiles it and calls it through ctypes, which
-releases the GIL during the search.
+This module picks the fastest SHA-256 implementation from :mod:`.sha256_llvm`, compiles it and calls it
+through ctypes, which releases the GIL during the search.
 """
 
 from __future__ import annotations
@@ -64,8 +64,8 @@ class CompiledSearch(FirstWordSearch):
     def words(self, prefix: bytes) -> Sequence[int]:
         """Precompute the part of a block header's hash that is the same for every nonce, using the compiled code.
 
-        `prefix` is the header up to its nonce. The result has 14 words of 32 bits: 8 for the SHA-256 state
-        after the first 128 bytes, then the remaining 6 of `prefix`.
+        `prefix` is the 152 bytes of the header before its nonce. The result has 14 words of 32 bits. The
+        first 8 are the SHA-256 state after hashing 128 bytes. The other 6 are the remaining 24 bytes.
         """
         words, state = _PREFIX.unpack(prefix), _STATE(*INITIAL)
         for start in range(0, TAIL // 4, 16):

@@ -28,10 +28,13 @@ MODULE: Final = "facechain.node.mining.worker"
 IMPORT_ROOT: Final = str(Path(__file__).parents[3])
 """Folder from which `facechain` was imported; the workers import it from there too."""
 END_SECONDS: Final = 2.0
-"""Time that a worker gets to exit after its input is closed, before it is killed. It checks about every 30 ms."""
+"""Seconds that a mining worker gets to exit after its standard input is closed, before it is killed.
+
+A worker notices the closed input within about 30 ms.
+"""
 
 CRASHES_IN_A_ROW_MAX: Final = 5
-"""Maximum number of times in a row that a mining worker is restarted after crashing without reporting progress."""
+"""A crashed mining worker is restarted at most this many times in a row. A progress report resets the count."""
 PASSED_ON: Final = ("PATH", "HOME", "SYSTEMROOT", "LD_LIBRARY_PATH", "PYTHONHOME", "CUDA_VISIBLE_DEVICES")
 """The only environment variables that worker processes inherit, which keeps the node's secrets from them."""
 
@@ -56,7 +59,7 @@ class _Slot:
 
 
 class MiningWorkerPool:
-    """A pool of `count` mining processes, for any backend. Use it as an async context manager to start and stop it."""
+    """A pool of worker processes that search for nonces. Use it as an async context manager to start and stop it."""
 
     def __init__(self, count: int, backend: MiningBackend = MiningBackend.HASHLIB) -> None:
         """Configure the pool without starting it.

@@ -1,6 +1,7 @@
 """Opens outbound connections and records the results in the address book.
 
-`rules.outbound` chooses the addresses, and `hub` serves each connection once it is established.
+The module `rules.outbound` chooses the addresses. Each established connection is handed to the `PeerHub`,
+which reads and answers its messages.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from .rules.outbound import Dial, DialKind, Outbound, OutboundPlan
 POLL_SECONDS = 0.25
 
 FRUITLESS_SEARCHES = 4
-"""Number of consecutive searches that find nothing to dial, after which the dialer searches less often."""
+"""After looking in the address book this many times in a row without finding a peer to dial, look less often."""
 
 QUIET_SECONDS = 2.0
 """Seconds between searches for a peer to dial, once several searches in a row have found none.
@@ -85,7 +86,7 @@ class Dialer:
         self._busy: dict[peer_entry.Endpoint, DialKind] = {}
         self._own: set[peer_entry.Endpoint] = set()
         self._last_state: object = None
-        """The open connections, connection attempts and number of known addresses when a peer to dial was last sought.
+        """The open connections, attempts and number of known addresses, as of the last search for a peer.
 
         While these stay the same, the dialer searches less often.
         """
@@ -158,7 +159,10 @@ class Dialer:
         return dial
 
     async def _dial(self, dial: Dial) -> None:
-        """Connect to an address and serve the connection. A peer's failure ends only this attempt."""
+        """Connect to an address, and serve the connection until it ends.
+
+        A connection error is not raised, so one failing peer does not stop the dialer.
+        """
         host, port = dial.endpoint
         self._book.on_tried(host, port, self._clock_ms())
         started = time.monotonic()

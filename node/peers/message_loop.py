@@ -1,9 +1,9 @@
 """Reads and answers the messages on all open peer connections.
 
-Each message goes through `message_dispatch` to the code for its part of the protocol, which returns actions
-such as sending a reply. The hub carries out those actions. `admission` decides which peers may connect,
-`dialer` opens outbound connections, and `chain_bridge` passes received blocks and statements to the chain and
-the mempool.
+The module `message_dispatch` passes each message to the code for its part of the protocol. That code returns
+actions, such as sending a reply, and this module's `PeerHub` carries them out. Among the neighbouring
+modules, `admission` decides which peers may connect, `dialer` opens outbound connections, and `chain_bridge`
+passes received blocks and statements to the chain and the mempool.
 """
 
 from __future__ import annotations
@@ -50,10 +50,10 @@ Requests continue because a new statement may displace one in the mempool.
 """
 
 PROBE_SECONDS = 5.0
-"""Seconds within which an existing connection must respond after the same peer has opened a second one."""
+"""When a peer opens a second connection, its first one counts as dead unless it responds within this many seconds."""
 
 SMALL_BYTES = 64 * 2**10
-"""When more than this many bytes wait to be sent to one peer, the node checks the limit for all peers together."""
+"""If more than this many bytes wait to be sent to one peer, the node checks its memory limit for all unsent data."""
 
 _log = logging.getLogger(__name__)
 
@@ -71,10 +71,10 @@ class PeerHub:
         own_address: Endpoint | None = None,
         folders: ImageFolders | None = None,
     ) -> None:
-        """Create the protocol state machines that keep the node's chain in step with its peers.
+        """Create the components that exchange blocks, statements and images with peers.
 
-        `runner` is the object that writes the chain and the mempool. `own_key` is this node's public key,
-        `own_address` its reachable address if known, and `folders` the image files to share.
+        `runner` writes the chain and the mempool. `own_key` is this node's public key. `own_address` is where
+        peers can reach this node, if known. `folders` holds the image files to share.
         """
         self._runner = runner
         self._door = door
@@ -146,11 +146,11 @@ class PeerHub:
             tasks.create_task(self.images.run(), name="images")
 
     async def submit_block(self, block: Block) -> ChainUpdate:
-        """Connect and announce a block that this node mined; see `ChainBridge.submit_blocks`."""
+        """Add a block that this node mined to the chain, and announce it to peers."""
         return await self.work.submit_block(block)
 
     async def submit_blocks(self, blocks: Sequence[Block]) -> ChainUpdate:
-        """Connect and announce consecutive blocks that this node mined; see `ChainBridge.submit_blocks`."""
+        """Add consecutive blocks that this node mined to the chain, and announce them to peers."""
         return await self.work.submit_blocks(blocks)
 
     def announce_statements(self, statements: Iterable[Statement]) -> None:
@@ -299,7 +299,7 @@ class PeerHub:
             await asyncio.wait(tuple(self._closing))
 
     def perform(self, actions: Iterable[Action]) -> None:
-        """Carry out the actions that a protocol state machine returned."""
+        """Carry out the actions that the protocol code asks for, such as sending a message or punishing a peer."""
         for action in actions:
             link = self.links.get(action.peer)
             match action:

@@ -34,10 +34,10 @@ class SharedProofParts:
     before: bytes
     after: bytes
     counted_at: bytes | None
-    """Hash of the block as of which a proof file shows its image's withdrawals and attestations.
+    """Hash of the block at which a proof file counts how often its image was withdrawn or attested.
 
     An attestation is a claim to have reproduced the image. The hash is None in protocol version 1, which
-    cannot prove these.
+    cannot prove these counts.
     """
 
     @property
@@ -48,10 +48,10 @@ class SharedProofParts:
 
 @dataclass(slots=True, kw_only=True)
 class CachedBatch:
-    """A decoded batch of the active chain, with cached results that are valid at one tip."""
+    """A decoded batch of images, with cached parts of API answers about them. Those parts expire with the tip."""
 
     tip: bytes
-    """Hash of the tip at which this entry is valid."""
+    """Hash of the chain's tip when this cache entry was made. Its cached API answers are stale at any other tip."""
     block_hash: bytes
     statement: Statement
     """The batch statement, without its payload."""
@@ -60,17 +60,22 @@ class CachedBatch:
     named: frozenset[int]
     """Positions in the batch of the images that were individually withdrawn, erased or attested (reproduced).
 
-    The cached results apply only to the other images.
+    The JSON and proof bytes that are cached for the whole batch must not be used for these images.
     """
     claim: dict[str, Any] | None = None
-    """The API's JSON for one image's registration. For other images of the batch, only their own fields are replaced."""
+    """The API's JSON for the registration of one image in this batch, or None if it is not cached yet.
+
+    It serves as a template for the batch's other images, which differ only in a few fields.
+    """
     told: tuple[str, str] | None = None
-    """Cached JSON text that describes a registration in this batch: the text before and after the image's fields."""
+    """The JSON text that all registrations in this batch share, or None if it is not cached yet.
+
+    The pair holds the text before, and the text after, the fields that differ between images.
+    """
     around: dict[bool, SharedProofParts] = field(default_factory=dict)
     """The cached bytes that the proof files of this batch's images have in common.
 
-    There are up to two entries: under True for proof files requested with a checkpoint chain, and under False
-    for those without.
+    The key says whether the proof files were requested with the administrators' checkpoints included.
     """
     _tree: Tree | None = None
     _growing: Lock = field(default_factory=Lock, compare=False)
@@ -90,7 +95,7 @@ class CachedBatch:
         return _OWN_BYTES + 2 * len(self.records.packed) + files
 
     def at(self, tip: bytes, named: frozenset[int]) -> CachedBatch:
-        """Return a copy of this cached batch for another tip, without the results that depend on the tip.
+        """Return a copy of this cached batch for a new tip, without the cached JSON and proof bytes, which are stale.
 
         `named` has the positions of the batch's images that, at the new tip, have been individually
         withdrawn, erased or attested (reproduced).
@@ -108,7 +113,10 @@ class BatchCache:
         self._lock = Lock()
 
     def open(self, chain: ChainReader, place: Place) -> CachedBatch | None:
-        """Return the batch at a place of the active chain; None when there is none, or its records were pruned."""
+        """Return the decoded batch at `place` (block height and position in the block), and cache it.
+
+        Return None if the active chain has no batch there, or if the batch's image records were pruned.
+        """
         tip, kept = chain.tip_hash(), self._cached(place)
         if kept is not None and kept.tip == tip:
             return kept
@@ -118,7 +126,7 @@ class BatchCache:
         return opened
 
     def at_hand(self, chain: ChainReader, place: Place) -> CachedBatch | None:
-        """Return the batch at `place` only if it is already cached for the current tip, otherwise None."""
+        """Return the batch at `place` (block height and position) if it is cached for the current tip, else None."""
         kept = self._cached(place)
         return kept if kept is not None and kept.tip == chain.tip_hash() else None
 

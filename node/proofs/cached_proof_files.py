@@ -28,11 +28,11 @@ class ProofFiles:
         self._batches = batches or BatchCache()
 
     def prove(self, chain: ChainReader, place: RecordPlace, *, linked: bool) -> bytes:
-        """Return the proof file for the image registered at `place`.
+        """Return a file that proves the registration of the image at `place` (block, batch and position).
 
-        The file proves that the image is in the chain that ends at the tip. With `linked`, the proven chain
-        ends at the newest final block (checkpoint) instead, provided that the image was registered by then.
-        The file then includes the checkpoints from the genesis to that one.
+        By default, the file proves that the image is in the chain up to the tip. With `linked`, it proves
+        this up to the newest checkpoint (a block that administrators declared final), and includes the
+        checkpoints since the genesis. An image that is newer than that checkpoint gets the default proof.
 
         Raises:
             EvidenceUnavailable: no image is registered at `place`, or its block's body was pruned.
@@ -53,15 +53,16 @@ class ProofFiles:
         return evidence.encode()
 
     def at_hand(self, chain: ChainReader, place: RecordPlace, *, linked: bool) -> bytes | None:
-        """Return a record's proof file if it can be assembled from cached parts, otherwise None."""
+        """Return the same proof file as `prove` if it can be assembled from cached parts, otherwise None."""
         opened = self._batches.at_hand(chain, place.place)
         return None if opened is None else self._assemble(chain, opened, place.record, linked=linked)
 
     def _assemble(self, chain: ChainReader, opened: CachedBatch, index: int, *, linked: bool) -> bytes | None:
-        """Assemble the proof file for image `index` of the batch `opened`, reusing the bytes that its images share.
+        """Assemble the proof file for image `index` of the batch `opened`, from cached parts.
 
-        `linked` selects the kind of proof that includes the administrators' checkpoints. Returns None if the
-        shared bytes are not cached or do not apply to this image.
+        Most of a proof file is the same for all images of a batch. Returns None if that part is not cached or
+        does not apply to this image. `linked` selects the kind of proof that includes the administrators'
+        checkpoints.
         """
         around = None if index in opened.named else opened.around.get(linked)
         if around is None:
@@ -77,7 +78,10 @@ class ProofFiles:
         return around.before + pack(record.values()) + around.after + counts
 
     def _state(self, chain: ChainReader, block_hash: bytes) -> StateReader | None:
-        """Return the state after `block_hash` if that is the tip or the cached newest checkpoint, otherwise None."""
+        """Return the ledger state after the block `block_hash`, or None if that state is not readily available.
+
+        It is available only for the tip, and for the newest checkpoint if that one's state is cached.
+        """
         if block_hash == chain.tip_hash():
             return chain.reader
         return self._links.state_at_hand(chain, block_hash)

@@ -20,7 +20,7 @@ from ..index.chain_index import ChainReader, Place
 from .related_statements import RelatedStatements
 
 CLAIMS_MAX: Final = 64
-"""Maximum number of registrations of one file that are considered, oldest first."""
+"""Only this many of a file's registrations, the oldest, are read to decide whether it may be served."""
 BATCHES_KEPT: Final = 4_096
 
 
@@ -35,8 +35,8 @@ class BatchChoice:
     def of(cls, chain: ChainReader, header: StatementHeader, model: Statement | None = None) -> BatchChoice:
         """Read who signed a batch, and whether its files are to be served openly, encrypted or not at all.
 
-        The choice is recorded in the batch's header and in the statement that registers its generator model.
-        Pass that statement as `model` if it is not on the chain yet.
+        How the files are served depends on the batch's `header`, and on the statement that describes its
+        generator model. That statement is read from the chain; if it is not there yet, pass it as `model`.
         """
         batch = header.batch
         if model is None and batch is not None and batch.public and batch.model != ABSENT:
@@ -70,7 +70,7 @@ class _BatchStatus:
 
 
 class FileStates:
-    """Looks up by hash whether a file is public, private, unpublished, withdrawn or erased. Thread-safe.
+    """Looks up by hash whether an image file may be served openly, only encrypted, or not at all. Thread-safe.
 
     The facts about the batches that register the files are cached.
     """
@@ -105,14 +105,18 @@ class FileStates:
         return FileStatus(state=state, author=author)
 
     def state(self, chain: ChainReader, digest: bytes) -> FileState | None:
-        """Return whether a file is public, private, unpublished, withdrawn or erased; None if it is not registered."""
+        """Return whether and how the file with the hash `digest` may be served, or None if it is not registered.
+
+        A file is public, private (served only encrypted), unpublished (kept by no node), withdrawn or erased.
+        """
         found = self.status(chain, digest)
         return None if found is None else found.state
 
     def publication_at(self, chain: ChainReader, place: Place) -> Publication:
-        """Return whether the batch at `place` asks for its files to be served openly, encrypted or not at all.
+        """Return whether a batch asks for its files to be served openly, encrypted or not at all.
 
-        Other batches that register the same files are ignored.
+        `place` is the batch's block height and position in the block. Other batches that register the same
+        files are ignored.
         """
         return self._batch(chain, place).choice.publication
 

@@ -36,7 +36,7 @@ class StoreClosed(StoreMisuse):
 
 
 class StoreBusy(StoreError):
-    """The store cannot be used right now, for example because reads stayed open while it had to grow or close."""
+    """The store cannot be used right now. For example, it must grow or close, but read transactions are still open."""
 
     code = "store-busy"
 

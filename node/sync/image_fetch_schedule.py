@@ -19,8 +19,8 @@ FIRST_PAUSE_SECONDS: Final = 0.5
 SECONDS_PER_FILE: Final = 1e-3
 """Seconds that a block's producer is assumed to need to upload one image.
 
-Before asking peers for a block's images again, the node also waits at least this long per missing file. Each
-attempt makes this node and its peers look on disk for every missing file.
+The value has a second use: before it retries a block, the node waits at least this long per missing file.
+That limits the load, since each retry makes this node and its peers look on disk for every missing file.
 """
 PAUSE_SECONDS_MAX: Final = 600.0
 TRIES_MAX: Final = 20
@@ -45,7 +45,7 @@ class _Retry:
 
 
 class ImageFetchSchedule:
-    """Schedules the blocks whose images are fetched next. Times are monotonic seconds."""
+    """Decides when to fetch each block's missing images from peers. Times are seconds on the monotonic clock."""
 
     def __init__(self) -> None:
         self._new_blocks: list[tuple[float, int, int]] = []
@@ -69,8 +69,8 @@ class ImageFetchSchedule:
         """Plan to fetch the images of the new blocks at heights `lowest` to `highest`, after a short wait.
 
         The wait gives the producer time to upload the images. It ends when the highest block is
-        `UPLOAD_SECONDS` old; `age` is that block's present age in seconds. The waits of earlier blocks are
-        shortened, if necessary, so that they end by then too.
+        `UPLOAD_SECONDS` old; `age` is that block's present age in seconds. Any earlier blocks that are still
+        waiting become due no later than these.
         """
         due = now + min(max(UPLOAD_SECONDS - age, 0.0), UPLOAD_SECONDS)
         self._new_blocks = [
@@ -93,7 +93,7 @@ class ImageFetchSchedule:
     def on_blocks(self, lowest: int, highest: int) -> None:
         """Queue the blocks at heights `lowest` to `highest` to have their missing images fetched.
 
-        Ranges and retries that were queued before for height `lowest` or above are discarded.
+        This replaces any blocks and retries that are already queued at height `lowest` or above.
         """
         for height in [height for height in self._retries if height >= lowest]:
             del self._retries[height]

@@ -1,7 +1,7 @@
 """Works out which block bodies this node lacks on the way to each peer's best block.
 
-It also decides whether a peer's chain is worth downloading and whether the peer can supply it. Headers alone
-are not enough, because a peer can withhold the bodies.
+It also decides whether a peer's chain is worth downloading, and whether the peer can supply it. A peer may
+announce headers and then withhold the bodies, so its headers alone do not show that.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class ChainPath:
                 yield node
 
     def is_longer_than(self, limit: int) -> bool:
-        """Return whether more than `limit` blocks remain on this chain, counting from the first missing body."""
+        """Return whether there are more than `limit` blocks from the first missing body up to the target block."""
         self._skip()
         return len(self._nodes) - self._position > limit
 
@@ -86,7 +86,10 @@ class ChainPaths:
         return next((node for node in good if node.chainwork >= least and not self.is_refused(node)), None)
 
     def is_refused(self, node: HeaderNode) -> bool:
-        """Return whether a fully downloaded chain is rejected because it forks below a checkpoint."""
+        """Return whether the chain that ends at the block `node` is rejected for forking below a checkpoint.
+
+        The result is False until all of that chain's bodies have been downloaded.
+        """
         lowest = self._chain.lowest_fork
         if not node.linked or not lowest:
             return False
@@ -106,7 +109,7 @@ class ChainPaths:
     def windows(self, peers: Iterable[SyncPeer]) -> Iterator[HeaderNode]:
         """Yield the blocks that are next in line for download from any of `peers`.
 
-        As a side effect, cached results for chains that no peer has any more are discarded.
+        This also removes from this object's caches the chains that no peer has any more.
         """
         states = tuple(peers)
         alive = {node for state in states for node in (state.best, state.shown)}

@@ -22,9 +22,9 @@ def cut_body_chunk(
 ) -> BodyChunk:
     """Build one reply to a peer that is downloading a block, with as many statements as fit into a message.
 
-    `statements` are all statements of the block, and the reply begins with number `start`. `leaves` has the
-    hashes of all of them if the peer asked for those, and is otherwise empty. Raises ValueError if `start` is
-    past the last statement.
+    `statements` are all statements of the block, and the reply begins with `statements[start]`. `leaves` is
+    empty unless the peer asked for the hashes of all the statements. Raises ValueError if `start` is past the
+    last statement.
     """
     if start and start >= len(statements):
         raise ValueError(f"start: expected less than {len(statements)}, got {start}")
@@ -69,7 +69,7 @@ def _count_fitting(items: Sequence[bytes], start: int, budget_bytes: int) -> int
 
 
 def cut_files(asked: GetFiles, read: Callable[[bytes], bytes | None]) -> Files:
-    """Build the reply to the peer's request `asked` for image files.
+    """Build the reply to a peer's request for image files (`asked`), with as much of them as fits in one message.
 
     `read` returns a file's contents by hash, or None if this node does not have it.
     """

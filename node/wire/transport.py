@@ -171,10 +171,10 @@ class Listener:
             total=limits.max_pending_inbound, per_source=limits.max_pending_per_source
         )
         self._admissions: dict[int, asyncio.Task[None]] = {}
-        """The asyncio task that handles each inbound socket during its handshake, keyed by the socket's ticket number.
+        """The asyncio task that runs each inbound socket's handshake, by a number that identifies the socket.
 
-        The number comes from `PendingSockets`, which uses it to say which socket to close when there are too
-        many.
+        `PendingSockets` assigns the numbers. When too many handshakes are in progress, it names the socket to
+        close.
         """
         self._connections: set[PeerConnection] = set()
         self._socket: socket.socket | None = None

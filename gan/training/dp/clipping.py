@@ -24,7 +24,7 @@ from torch.nn.grad import conv2d_weight
 from ...errors import ConfigError
 
 STABLE: Final = 1e-6
-"""Added to gradient norms, as in Opacus, to avoid dividing by zero."""
+"""Added to gradient norms to avoid dividing by zero, as in Opacus, PyTorch's library for private training."""
 
 Loss = Callable[[Tensor], Tensor]
 
@@ -146,6 +146,9 @@ def _padding(layer: nn.Conv2d) -> tuple[int, ...]:
 
 
 def _gram(columns: Tensor) -> Tensor:
-    """Return the float64 Gram matrices (N, T, T) of the columns of (N, C, T)."""
+    """Return the dot products between all pairs of columns (Gram matrices), as float64 (N, T, T).
+
+    `columns` has the shape (N, C, T): for each of N images, T columns of length C.
+    """
     exact = columns.double()
     return torch.bmm(exact.transpose(1, 2), exact)

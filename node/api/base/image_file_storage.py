@@ -93,8 +93,9 @@ class ObjectFolder:
         self.promises = 0
         """A counter that rises whenever a client may have been told that one of its files is already stored here.
 
-        That client will not upload the file again, so the file must not be deleted as unused. `remove`
-        therefore deletes nothing if the counter has changed since the files were chosen.
+        That client will not upload the file again, so the file must not be deleted as unused. A clean-up
+        notes the counter before it picks the files to delete, and `remove` deletes nothing if the counter has
+        changed since.
         """
 
     @classmethod

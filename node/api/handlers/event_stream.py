@@ -1,4 +1,4 @@
-"""Streams the node's events, such as new tips and receipts, as server-sent events.
+"""Streams the node's events, such as a new tip or a change in a statement's status, as server-sent events.
 
 A stream starts with the current tip, so a client that reconnects can read whatever it missed from the API.
 The format is https://html.spec.whatwg.org/multipage/server-sent-events.html.
@@ -103,7 +103,10 @@ async def _stream(
 
 
 async def _next_chunk(subscription: Subscription, wanted: bytes | None) -> bytes | None:
-    """Return the next encoded event, a keep-alive comment after a quiet period, or None when the stream ends."""
+    """Return the next encoded event, a keep-alive comment after a quiet period, or None when the stream ends.
+
+    If `wanted` is a statement id, events about other statements are skipped.
+    """
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(EVENT_KEEPALIVE_SECONDS):
             while (event := await subscription.next()) is not None:

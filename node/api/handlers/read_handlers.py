@@ -217,9 +217,9 @@ async def get_batches_by_root(request: web.Request) -> web.Response:
 async def _query_image(context: ApiContext, compute: Callable[[ChainSnapshot, Search | None], T]) -> T:
     """Run the image lookup `compute` on a snapshot of the chain, and return its result.
 
-    The first attempt is a cheap one that allows only a few database reads. If the lookup needs more, it is
-    run again in a thread. Only that second call gets a `Search` object, which says how up to date this node
-    is. An answer of "not found" must include that information.
+    The first attempt is a cheap one that allows only a few database reads, and its second argument is None.
+    If that gives no result, `compute` is run again in a thread. It then gets a `Search`, which says how up to
+    date this node is, because an answer of "not found" must include that.
     """
     result = await context.reader.look(lambda snapshot: compute(snapshot, None))
     if result is not None:

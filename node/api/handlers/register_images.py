@@ -1,7 +1,7 @@
 """Handles `POST /v1/images`, which registers uploaded images for clients that do not sign statements themselves.
 
-The node signs with the key attached to the client's token. This module checks access and limits concurrency;
-the server's `Registrar` builds and submits the batch.
+The node signs with the key attached to the client's token. This module only checks access and limits
+concurrency. A separate service, the `Registrar`, builds and submits the batch.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Parses the base64 values of C2PA soft binding queries: ISCC fingerprints and TrustMark watermarks.
+"""Parses the base64 values by which clients search for an image's C2PA manifest ("soft bindings").
 
-A malformed value is rejected with 400. A well-formed value that matches nothing is not an error.
+A value is an ISCC (International Standard Content Code) fingerprint or a TrustMark watermark. A malformed
+value is rejected with 400. A well-formed value that matches nothing is not an error.
 """
 
 from __future__ import annotations
@@ -46,7 +47,8 @@ def read_iscc(value: object) -> tuple[bytes, ...]:
 def read_fingerprints(value: object) -> tuple[bytes, ...]:
     """Return the visual fingerprints in a client's base64 ISCC (International Standard Content Code).
 
-    These are the parts of the type "Image-Code". Their type headers are removed.
+    An ISCC can combine several kinds of fingerprint. Only those of the kind "Image-Code" are returned,
+    without the header that names their kind.
     """
     return read_image_codes(b"".join(read_iscc(value)))
 

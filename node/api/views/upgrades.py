@@ -1,4 +1,4 @@
-"""Builds the JSON for the active, scheduled and requested protocol versions."""
+"""Builds the JSON about protocol versions: the active one, any scheduled upgrade, and open upgrade requests."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ KEY_BYTES = 32
 
 
 def scheduled_view(scheduled: tuple[int, int] | None, versions: Collection[int]) -> JsonObject | None:
-    """Return the JSON for a scheduled protocol upgrade, given as (version, height), or None if there is none."""
+    """Return the JSON for a scheduled protocol upgrade, given as (version, height), or None if there is none.
+
+    `versions` are the protocol versions that this node supports.
+    """
     if scheduled is None:
         return None
     version, height = scheduled

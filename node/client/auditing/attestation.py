@@ -1,7 +1,7 @@
-"""Builds the attestation that an auditor has reproduced a registered image.
+"""Builds an attestation: a statement in which an auditor confirms having reproduced a registered image.
 
-The caller generates the image again (`gan.faces.reproduction`); this module checks that its registration is
-valid.
+The caller generates the image again, with `gan.faces.reproduction`. This module checks that the image's
+registration is valid.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ _REFUSALS: Final = {
 
 
 def draft_attestation(found: Audit, *, claim: int, note: str) -> tuple[Provenance, Attestation]:
-    """Build the unsigned statement that an auditor generated a registered image again and got the same pixels.
+    """Build an unsigned attestation, in which an auditor says that regenerating an image gave the same pixels.
 
-    An image can be registered several times; `claim` selects the registration by its position in
-    `found.claims`. Return that registration's provenance and the statement's payload.
+    `found` is the image's audit. An image can be registered several times, and `claim` is the position of the
+    registration in `found.claims`. Return (that registration's verified details, the attestation).
     """
     story = _verified_provenance(found, claim)
     payload = Attestation(
@@ -45,9 +45,9 @@ def draft_attestation(found: Audit, *, claim: int, note: str) -> tuple[Provenanc
 
 
 def _verified_provenance(found: Audit, number: int) -> Provenance:
-    """Return the provenance of the registration at index `number` of the audit's `claims`.
+    """Return the verified details of one of an audited image's registrations, `found.claims[number]`.
 
-    Raise a ClientError if the audit or that registration is not verified, or if the index is too large.
+    Raise a ClientError if the audit or that registration is not verified, or if `number` is too large.
     """
     if found.result is not Result.VERIFIED:
         kind, reason = _REFUSALS[found.result]

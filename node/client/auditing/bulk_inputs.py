@@ -34,7 +34,7 @@ class AuditInput:
     """One image or hash to audit, not yet read."""
 
     name: str
-    """A display name: the path including any folder or archive, the hash, or "image N" for input N given as bytes."""
+    """The name shown for this input: a file's full path, or a hash. Raw image bytes are called "image N"."""
     read: Callable[[], ImageFile | bytes]
     """A blocking function that returns the image file or the parsed hash, or raises UsageError."""
 

@@ -35,7 +35,7 @@ class PerceptualMatch:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PerceptualSearch:
-    """The result of a perceptual hash search, from `GET /v1/looks/{look}`."""
+    """A node's answer to a search for registered images with a similar perceptual hash."""
 
     matches: tuple[PerceptualMatch, ...]
     """The matches, by ascending Hamming distance. Images of batches that the node has pruned are omitted."""
@@ -75,18 +75,18 @@ class Registration:
     block_hash: bytes
     confirmations: int
     from_ms: int
-    """The earliest time at which the registration's block can have been mined, in Unix milliseconds."""
+    """A lower bound on when the block with this registration was mined, in Unix milliseconds."""
     until_ms: int
     author: bytes | None
     """The key that registered the image; None if the node has pruned the batch."""
     batch: bytes | None
     record: int | None
-    """Number of the image in the batch, from 0."""
+    """The image's position in its batch, from 0; None if the node did not report it."""
     pixel_hash: bytes | None
     file_hash: bytes | None
     is_retracted: bool
     is_disputed: bool
-    """Whether administrators have since declared the author's key compromised from before this registration."""
+    """Whether administrators later declared that the author's key was already compromised at this registration."""
     content: Mapping[str, Any]
     """The registration's complete JSON object."""
 

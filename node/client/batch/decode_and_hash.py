@@ -44,7 +44,10 @@ class ImageFacts:
     model: Model | None = None
     """The generator model that the image's C2PA manifest names."""
     stand_ins: str | None = None
-    """The digest of the stand-in portraits that the image's C2PA manifest names."""
+    """For an anonymised photograph, the hash of the set of synthetic portraits that supplied its new faces.
+
+    It comes from the image's C2PA manifest, and is None if the manifest names no such set.
+    """
     disclosures: tuple[str, ...] = ()
     """Descriptions of the kinds of private data found in the image's metadata."""
 

@@ -29,7 +29,7 @@ DECODERS: Final = min(8, (os.cpu_count() or 1) + 1)
 
 GROUP_IMAGES: Final = 256
 SMALL_BYTES: Final = 2**14
-"""Images whose files average fewer bytes than this are treated as small, and decoded in bulk."""
+"""If the mean size of a batch's files is below this many bytes, they count as small and are decoded in bulk."""
 
 GROUPS_EACH: Final = 4
 """A folder's images are split into at least this many work units for each thread, so that all threads get work."""

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from ....media.marks.generator_model import Model
 
 MODEL_LABEL: Final = "model"
-"""The name by which a batch refers to its unsigned statement about the model that generated its images."""
+"""The temporary label of the statement that describes a batch's generator model, used until it is signed."""
 STAGES_MAX: Final = 64
 """Maximum number of provenance stages (such as training or filtering) in one batch."""
 
@@ -92,7 +92,7 @@ def mark_unpublished(stages: tuple[StageDraft, ...], model: str | None) -> tuple
     stage's label; if it is None, a stage for an unnamed model is created. Return all stages and the label.
 
     Raises:
-        BatchRejected: the model's stage is already on the chain, or has no space for another detail.
+        BatchRejected: the model's stage is already on the chain, or has no room for the flag.
     """
     if model is None:
         model = "unpublished-files"
@@ -117,7 +117,10 @@ def mark_unpublished(stages: tuple[StageDraft, ...], model: str | None) -> tuple
 
 
 def read_stage_list(value: object, what: str) -> tuple[StageDraft, ...]:
-    """Parse and validate a JSON list of stage records. `what` names the file in a BatchRejected error."""
+    """Parse a JSON list of the steps (stages) that made a batch's images, such as training the model.
+
+    Raises BatchRejected if the list is invalid. `what` names the file in that error.
+    """
     if not isinstance(value, list) or len(value) > STAGES_MAX:
         raise BatchRejected(f"{what}: stages must be a list of at most {STAGES_MAX}, not {repr(value)[:80]}")
     found: dict[str, StageDraft] = {}

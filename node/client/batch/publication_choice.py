@@ -1,4 +1,4 @@
-"""Applies the submitter's choice of publication (published, unpublished or private) to a batch."""
+"""Applies to a batch the submitter's choice of whether nodes serve its files openly, encrypted or not at all."""
 
 from __future__ import annotations
 
@@ -22,9 +22,11 @@ DISCLOSED: Final = (
 def apply_publication(folder: BatchFolder, *, private: bool, unpublished: bool, upload: bool) -> BatchFolder:
     """Prepare a batch for the level of privacy that the submitter chose.
 
-    For a published batch, nodes serve the files to anyone, so warnings about private metadata in them are
-    added. For an unpublished batch (perceptual hashes on the chain, but no files on nodes) or a private one
-    (neither), the images are renumbered 0, 1, 2, ... if their numbers came from their file names.
+    - Published: nodes serve the files to anyone. Warnings about personal data in their metadata are added.
+    - Unpublished: the perceptual hashes go on the chain, but nodes keep no files.
+    - Private: no perceptual hashes go on the chain, and nodes keep the files only in encrypted form.
+
+    In the last two cases, image numbers that came from file names are replaced by 0, 1, 2, ...
 
     Raises:
         BatchRejected: the batch is to be unpublished, but its seed lets anyone generate the images again.

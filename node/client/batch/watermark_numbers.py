@@ -1,9 +1,9 @@
 """Works out how watermarked images must be registered, so that their watermarks can be looked up later.
 
-A watermark encodes a few bytes derived from a random seed, and the image's number. A node finds the image
-only if it is registered with that same seed and number. The seeds are taken from the images' C2PA manifests,
-and from the list of watermarks (a "sidecar" file) that `facechain mark` writes into its output folder. A
-watermark that a node will not be able to look up causes a warning.
+A watermark has two parts: a few bytes derived from a random seed, and a serial number for the image. A node
+finds the image only if it is registered with that same seed and number. The seeds are taken from the images'
+C2PA manifests, and from the list of watermarks (a "sidecar" file) that `facechain mark` writes into its
+output folder. The user is warned about any watermark that a node will not be able to look up.
 """
 
 from __future__ import annotations
@@ -54,7 +54,10 @@ class WatermarkNumbers:
     """
 
     by_name: Mapping[str, tuple[bytes, int]]
-    """Maps an image's file name to the seed and the number from which its watermark was made, if both are known."""
+    """Maps an image's file name to the (random seed, serial number) from which its watermark was made.
+
+    An image is left out unless both are known.
+    """
     warnings: tuple[str, ...]
 
 
@@ -70,7 +73,10 @@ class _SidecarEntry:
 
     @property
     def code(self) -> bytes | None:
-        """The watermark that `facechain mark` recorded for this file name, or None. The file may have changed since."""
+        """The 8-byte watermark code that `facechain mark` listed for this file name, or None if it listed none.
+
+        The file is not read, so it may have a different watermark by now.
+        """
         return self.numbering.code_of(self.name) if self.name in self.numbering.numbers else None
 
 
@@ -108,10 +114,10 @@ def find_numbers(path: Path, source: Source, images: Sequence[ImageFacts]) -> Wa
 
 
 def indices_of(names: Sequence[str], numbers: Mapping[str, int]) -> list[int]:
-    """Return the number under which each of the files `names` is registered.
+    """Return the serial number that each of the files `names` gets in its batch.
 
-    A watermarked image keeps the number that its watermark encodes, as given in `numbers`. The other images
-    are numbered consecutively after the highest of those.
+    A watermark contains its image's serial number, so a watermarked image keeps the one given in `numbers`.
+    The other images are numbered consecutively after the highest of those.
     """
     following = count(max(numbers.values()) + 1)
     return [numbers[name] if name in numbers else next(following) % len(NUMBERS) for name in names]
@@ -133,7 +139,7 @@ def numbered(path: Path, source: Source, names: Sequence[str]) -> tuple[bytes, l
 
 
 def _code_prefix(seed: bytes) -> bytes:
-    """Return the leading bytes that are the same in all watermark codes made from `seed`."""
+    """Return the leading bytes shared by all watermark codes that are derived from the random value `seed`."""
     return split_code(watermark_code(seed, 0))[0]
 
 
@@ -163,7 +169,7 @@ def _code_of(
 def _sidecars(
     path: Path, source: Source, names: Sequence[str]
 ) -> tuple[list[Numbering], dict[str, _SidecarEntry]]:
-    """Load the lists of watermarks that `facechain mark` wrote in a batch's folder, or above or below it.
+    """Load the lists of watermarks that `facechain mark` wrote in a batch's folder, subfolders or parent folders.
 
     Return the lists, and a mapping from each image's name to the nearest list that covers the image's folder.
     """
@@ -185,9 +191,10 @@ def _sidecars(
 
 
 def _entries(numbering: Numbering, below: Mapping[str, str]) -> dict[str, _SidecarEntry]:
-    """Link each image to the list of watermarks `numbering`, if that list names any file in the image's folder.
+    """Return an entry, by image name, for each image that the list of watermarks `numbering` covers.
 
-    `below` maps the images' names to their paths relative to the list's file.
+    The list covers an image if it names any file in the image's folder. `below` maps the images' names to
+    their paths relative to the list's file.
     """
     folders = {name.rpartition("/")[0] for name in numbering.numbers}
     return {

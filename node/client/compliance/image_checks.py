@@ -34,19 +34,19 @@ class ImageMarks:
     """The findings about one image's C2PA manifest and watermark, for the compliance report."""
 
     manifest: dict[str, Any] | None
-    """The image's C2PA manifest, as `media.marks.mark_summary` reports it."""
+    """A summary of the image's C2PA manifest, or None if it has no readable manifest."""
     has_watermark: bool
     is_recovered: bool
-    """Whether the image can still be traced after it was saved as a JPEG without metadata.
+    """Whether the image can still be traced to its origin after it is saved as a JPEG without metadata.
 
-    For an image whose file the nodes serve, the node must find its C2PA manifest from that JPEG. For any
-    other image, a search as in `facechain detect` must find its registration.
+    If the image is published on the nodes, a node is given the JPEG and must find the image's C2PA manifest.
+    Otherwise, a search for the JPEG, as in `facechain detect`, must find the image's registration.
     """
     has_self_made_signer: bool = False
     """Whether the signer's certificate does not come from a public authority."""
     has_earlier_marks: bool = False
     has_lost_marks: bool = False
-    """Whether a manifest from before the image was marked is missing or was changed."""
+    """Whether marking the image as AI-generated removed or changed a C2PA manifest that it already had."""
     has_original: bool = False
     """Whether the image was compared with its original from before marking."""
 
@@ -78,12 +78,12 @@ async def check_image_marks(
     """Check the C2PA manifest and the watermark of each registered image in `records`, and yield the findings.
 
     The files come from `folder` or from the node; images that neither has are skipped. `originals` is a
-    folder with the same files from before marking. `roots` are PEM certificates to trust in addition to
-    `trust`.
+    folder with the same files from before marking. `trust` lists the trusted certificate authorities, and
+    `roots` adds more, as PEM.
 
-    Each image is also saved as a JPEG without metadata, to test whether it can still be traced. If a `tracer`
-    is given, it must find the JPEG's registration. Otherwise the JPEG is uploaded, and the node must find the
-    image's manifest.
+    Each image is also saved as a JPEG without metadata, to test whether it can still be traced. If `tracer`
+    is given, that object searches for the JPEG and must find its registration. Otherwise the JPEG is
+    uploaded, and the node must find the image's manifest.
     """
     from ....consensus.base.hashing import sha256
 
@@ -153,8 +153,8 @@ def _read_manifests(
 ) -> tuple[ImageMarks, Collection[str]]:
     """Check a file's C2PA manifests, and return the findings and the manifests' ids ("labels").
 
-    `expected` holds the ids of the manifests that the file had before it was marked as AI-generated, or None
-    if they are unknown.
+    `expected` holds the ids of the manifests that the file had before it was marked as AI-generated, which
+    must all still be there. It is None if they are unknown.
     """
     from ....media.errors import MarkError
     from ....media.marks.facts.unverified_manifest import read_signer_chain
@@ -225,9 +225,9 @@ def _originals(folder: Path, names: Sequence[str]) -> dict[str, frozenset[str]]:
 def _files(folder: Path, records: Sequence[Record], *, is_public: bool) -> dict[bytes, tuple[str, bytes]]:
     """Find the files of registered images in a folder or archive. Return {pixel hash: (file name, bytes)}.
 
-    Files are matched with `records` by their file hash. A private batch may have registered the hashes of
-    encrypted files, so its images are matched by their pixels too. If several files have the same pixels, the
-    registered file or one with a C2PA manifest is preferred.
+    Files are matched with `records` by their file hash. In a private batch, that hash may belong to an
+    encrypted copy, so the files are also matched by their pixel hash. If several files have the same pixels,
+    the registered file or one with a C2PA manifest is preferred.
     """
     from ....consensus.base.hashing import sha256
     from ....media.marks.manifest_parser import find_store

@@ -28,13 +28,19 @@ class MarkedImage:
 
     @property
     def handle(self) -> str:
-        """The file's SHA-256 in hex, which can be passed to `receipt` later, also in another process."""
+        """The file's SHA-256 in hex. Pass it to `MarkingClient.receipt` to get the registration's status.
+
+        This also works later, in another process.
+        """
         return self.file_hash.hex()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImageReceipt:
-    """The registration status of one marked image, as the node reports it. Use an audit to verify it."""
+    """The registration status of one marked image, as the node reports it.
+
+    The status is not verified. To get proof of the registration, audit the image.
+    """
 
     handle: str
     level: str = PENDING
@@ -44,9 +50,9 @@ class ImageReceipt:
     peer has it too), `sealed` (in a block) and `confirmed` (enough blocks have followed).
     """
     batch: bytes | None = None
-    """The id of the batch statement that registers the image."""
+    """The id of the statement that registers the image's batch; None while it is not known."""
     record: int | None = None
-    """The image's position in its batch."""
+    """The image's position in its batch; None while it is not known."""
     height: int | None = None
     confirmations: int = 0
 

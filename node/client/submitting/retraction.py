@@ -22,11 +22,12 @@ async def find_retracted(
 ) -> tuple[bytes, int | None]:
     """Work out which registration the user wants to withdraw.
 
-    Return a statement's id, and the image's position in it (None for the whole statement). If the target is
-    an image with several registrations, choose the oldest one by `key`, or else the oldest of all.
+    Return a statement's id, and the image's position in it (None for the whole statement). `key` is the
+    user's public key. If the target is an image with several registrations, choose the oldest that this key
+    signed, or else the oldest of all.
 
     Raises:
-        UsageError: a record number is given together with an image.
+        UsageError: `record` (a position in a batch) is given, but the target is an image.
         RefusedError: the key did not register the image and is not an administrator's.
     """
     claims = await claims_of(client, target)

@@ -27,7 +27,7 @@ class Author:
 
     key: LedgerKey
     network_id: bytes | None
-    """The expected network. If it is None, as without a genesis file, the node's network is accepted."""
+    """The id of the network that the node must be on. None accepts any network, and is used without a genesis file."""
 
     async def greet(self, client: NodeApi) -> NodeStatus:
         """Fetch the node's status. Raise RefusedError if the node is not on the expected network."""
@@ -42,7 +42,10 @@ class Author:
     async def say(
         self, client: NodeApi, kind: Kind, payload: AnyPayload, *, wait: int, timeout: float
     ) -> StatementStatus:
-        """Sign and submit a statement; with `wait` > 0, return once that many blocks confirm it."""
+        """Sign a statement, submit it to the node, and return its status.
+
+        If `wait` is above 0, first wait until the statement has that many confirmations.
+        """
         from ....consensus.statement import sign_statement
 
         status = await self.greet(client)
@@ -62,7 +65,7 @@ class Author:
 
 
 def known_network(data_dir: DataDir) -> bytes | None:
-    """Return the network id of the data directory's genesis, None when it holds none."""
+    """Return the network id from the data directory's genesis file, or None if there is no such file."""
     from ...settings.genesis_file import read_genesis
 
     try:

@@ -28,9 +28,9 @@ ANSWER_DRAWS = 1_000
 """Maximum number of addresses examined for one `GetAddresses` reply, to keep the request cheap."""
 
 FAILURES_OFFLINE_MAX = 2
-"""Highest value to which failed attempts raise an address's failure count while this node has no connections.
+"""While this node has no connections at all, an address's count of failed attempts stops rising at this value.
 
-The fault may then lie with this node's own network, so good addresses should not be dropped for it.
+This node's own network may then be down, and good addresses should not be dropped because of that.
 """
 
 
@@ -86,7 +86,8 @@ class AddressBook:
     def to_store(self) -> tuple[AddressEntry, ...]:
         """Return the addresses to save for the next run of the node.
 
-        A peer from the configuration is saved as an ordinary address, not as one that the operator added.
+        A peer from the configuration is saved without its `manual` flag. It thus gets no special treatment if
+        it is later removed from the configuration.
         """
         kept = []
         for entry in self._entries.values():
@@ -126,8 +127,8 @@ class AddressBook:
     def add_manual(self, host: str, port: int, *, lasting: bool = True) -> bool:
         """Add an address to the peers that the operator wants this node to stay connected to.
 
-        Returns True if the address was not among them before. Pass `lasting=False` for a peer from the
-        configuration, so that it is not remembered as such after a restart.
+        Returns True if the address was not among them before. With `lasting=False`, it stays among them only
+        until the node restarts. That is meant for peers from the configuration.
         """
         endpoint = (host, port)
         known = self._entries.get(endpoint, AddressEntry(host=host, port=port))

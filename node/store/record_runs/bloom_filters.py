@@ -40,13 +40,16 @@ class RunFilter:
     __slots__ = ("bits", "run", "size")
 
     def __init__(self, run: DirectoryRun) -> None:
-        """Create an empty Bloom filter for `run`. It cannot be used until `read` has filled it."""
+        """Create an empty Bloom filter for `run`, a sorted list of image hashes. Call `read` to fill it before use."""
         self.run = run
         self.size = BITS_PER_ROW * run.rows
         self.bits = b""
 
     def may_have(self, words: Sequence[int]) -> bool:
-        """Return whether this Bloom filter may contain a hash that starts with the 32-bit `words`. Call `read` first."""
+        """Return whether this Bloom filter may contain an image hash. Call `read` first.
+
+        `words` are the hash's leading bytes, as 32-bit integers.
+        """
         for word in words:
             place = word % self.size
             if not self.bits[place >> 3] >> (place & 7) & 1:
@@ -91,9 +94,10 @@ class RunFilters:
         self._lock = Lock()
         self._building = Lock()
         self._kept: dict[tuple[Table, int, bytes], RunFilter] = {}
-        """The cached Bloom filters. Each is keyed by its table, and by the range of blocks that it covers.
+        """The cached Bloom filters, by (database table, height of first block, hash of last block).
 
-        The range is given as the first height and the last block's hash, which determines all images in it.
+        Each filter covers the image hashes in a range of blocks. The last block's hash determines all images
+        in that range.
         """
         self._present: dict[Table, _TableFilters] = {}
 
@@ -102,7 +106,7 @@ class RunFilters:
     ) -> list[DirectoryRun]:
         """Return the runs (sorted lists of hashes) in `table` that may contain the image hash `digest`, oldest first.
 
-        The runs are stored in pieces, called chunks. Raises RunsDamaged if the table has too many or too few.
+        The table stores the runs in chunks. Raises RunsDamaged if it has the wrong number of chunks.
         """
         words = _FIRST_WORDS.unpack_from(digest)
         possible, without_bits = list[DirectoryRun](), list[RunFilter]()
