@@ -366,7 +366,7 @@ class BlockTree:
 
     @staticmethod
     def _relink(parent: HeaderNode, dropped: Collection[HeaderNode]) -> None:
-        """Remove the dropped children from a parent's linked list in one pass, since there may be many."""
+        """Remove the headers ``dropped`` from ``parent``'s linked list of children, in one pass for speed."""
         stay = [child for child in parent.children() if child not in dropped]
         parent.newest_child = None
         for child in stay:
@@ -378,8 +378,9 @@ class BlockTree:
     ) -> HeaderNode | None:
         """Return the tip of the fully downloaded branch to switch to, or None if the active chain has the most work.
 
-        A branch is skipped if it forks off below ``checkpoint_height``, or if switching would disconnect more
-        than ``max_reorg`` blocks. Branches with too little work are ignored until a block extends them.
+        A branch is skipped if it forks off below ``checkpoint_height``, or would disconnect over
+        ``max_reorg`` blocks. A branch with no more work than the active chain is forgotten until a block
+        extends it.
         """
         work = self.tip.chainwork
         self._candidates = {node for node in self._candidates if node.chainwork > work}
@@ -477,7 +478,7 @@ class BlockTree:
         )
 
     def locate(self, locator: tuple[bytes, ...]) -> HeaderNode:
-        """Return the first block of a locator that is on the active chain, or block 0 if there is none."""
+        """Return the first block in a peer's list of hashes (``locator``) on the active chain, or else block 0."""
         for block_hash in locator:
             node = self.get(block_hash)
             if node is not None and self.is_active(node):
@@ -485,7 +486,7 @@ class BlockTree:
         return self.active[0]
 
     def after(self, node: HeaderNode, *, limit: int, stop: bytes = b"") -> tuple[HeaderNode, ...]:
-        """Return up to ``limit`` active blocks after ``node``, ending early with the block whose hash is ``stop``."""
+        """Return up to ``limit`` blocks that follow ``node`` on the active chain, but none after the hash ``stop``."""
         blocks = []
         for item in self.active[node.height + 1 : node.height + 1 + limit]:
             blocks.append(item)

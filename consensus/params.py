@@ -29,15 +29,15 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 PROTOCOL_DRAFT = 2
-"""The number that a genesis contains to say that its network starts with protocol version 1.
+"""The code for protocol version 1 in an encoded genesis.
 
-A genesis does not store the version itself, but the number of the specification draft that defined it.
+The code is 2 because the second draft of the protocol specification defined version 1.
 """
 
 DRAFTS: Mapping[int, int] = MappingProxyType({FIRST_VERSION: PROTOCOL_DRAFT, SECOND_VERSION: 3})
-"""For each protocol version that a network can start with, the number that stands for it in the genesis.
+"""Maps each protocol version that a network can start with to its code in the encoded genesis.
 
-That number is the draft of the specification that defined the version. It is part of the network id.
+The code is the number of the specification draft that defined the version. The network id depends on it.
 """
 
 GENESIS_TAG = "facechain/genesis/v1"
@@ -46,9 +46,10 @@ MAX_ADMINISTRATORS = 64
 MAX_GRANTS = 1_024
 MAX_NETWORK_NAME_BYTES = 64
 GRANTED_ROLES = frozenset({Role.PRODUCER, Role.SUBMITTER})
-"""Roles that a genesis may grant besides ``admin``.
+"""The roles that a genesis may grant besides ``admin``: mining blocks and registering images.
 
-The viewer role needs an encryption key, which only a later role proposal can carry.
+A genesis cannot grant the role of viewer, which allows access to encrypted images. That role needs an
+encryption key, and only a later role proposal has a field for one.
 """
 
 MEDIAN_TIME_SPAN = 11
@@ -89,7 +90,7 @@ class Params:
     fixed_digits: int = 4
     """Number of zero hex digits that a block hash must start with, on a network with fixed difficulty.
 
-    This is the proof of work of the PPSA-GAN paper.
+    This form of proof of work comes from the PPSA-GAN paper that this project implements.
     """
     heartbeat_ms: int = 9_000
     """Minimum time between an empty block and its parent.
@@ -231,7 +232,7 @@ class Genesis:
     administrators: tuple[bytes, ...]
     """Public keys of the first administrators, strictly ascending."""
     grants: tuple[Grant, ...]
-    """Initial producers and submitters, strictly ascending by (role, key)."""
+    """The keys that may mine blocks or register images from the start. Sorted by (role, key), without duplicates."""
     version: int = FIRST_VERSION
     """The protocol version that the network starts with, and keeps until the administrators upgrade it.
 
@@ -242,9 +243,10 @@ class Genesis:
 
     @property
     def draft(self) -> int:
-        """The number that stands for the network's first protocol version in the encoded genesis.
+        """The code with which the encoded genesis names the protocol version that the network starts with.
 
-        It is the number of the specification draft that defined that version.
+        The code is 2 for version 1, and 3 for version 2: the number of the specification draft that defined
+        each.
         """
         return DRAFTS[self.version]
 
@@ -293,7 +295,7 @@ class Genesis:
         """Return a copy of the genesis signed by all its administrators.
 
         Raises:
-            DecodeError: ``keys`` are not exactly the administrators' keys.
+            DecodeError: ``keys`` lacks an administrator's key, or includes any other key.
         """
         by_public = {key.public: key for key in keys}
         if tuple(sorted(by_public)) != self.administrators:
@@ -336,10 +338,10 @@ def _read_unsigned(data: bytes, signatures: tuple[bytes, ...]) -> Genesis:
 
 
 def version_of_draft(draft: int) -> int:
-    """Return the protocol version that a network starts with, given the `draft` number in its genesis.
+    """Convert the version code in an encoded genesis (`draft`) to the protocol version that it stands for.
 
-    A genesis names that version by the draft of the specification that defined it. Raises DecodeError for an
-    unknown number.
+    The code is the number of the specification draft that defined the version. Raises DecodeError for an
+    unknown code.
     """
     for version, known in DRAFTS.items():
         if draft == known:
@@ -368,7 +370,10 @@ def _read_grant(item: object) -> Grant:
 
 
 def check_genesis(genesis: Genesis) -> None:
-    """Check that a genesis has valid parameters, sorted administrators and grants, and all administrators' signatures.
+    """Check that a genesis is valid.
+
+    Its parameters must be in range, its lists of administrators and granted roles must be sorted, and every
+    administrator must have signed it.
 
     Raises:
         DecodeError: names the invalid part, its allowed values and its actual value.

@@ -1,4 +1,7 @@
-"""The errors that the producer's pipeline raises. The command line prints them and uses their exit codes."""
+"""Defines the errors raised while training a model or generating images.
+
+The command line prints such an error's message and ends with its exit code.
+"""
 
 from __future__ import annotations
 

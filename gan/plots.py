@@ -40,7 +40,7 @@ def cluster_scatter(
     *,
     axes_names: tuple[str, str] = ("principal component 1", "principal component 2"),
 ) -> None:
-    """Plot points in the plane (N, 2), by default the first two principal components, coloured by cluster."""
+    """Write a scatter plot of the 2-D `points` to `path`, with one colour for each cluster in `labels`."""
     figure, (axes,) = _figure(1)
     axes.scatter(points[:, 0], points[:, 1], c=labels, cmap="nipy_spectral", s=4, linewidths=0)
     axes.set_xlabel(axes_names[0])
@@ -50,7 +50,7 @@ def cluster_scatter(
 
 
 def size_histogram(sizes: NDArray[np.int64], path: Path) -> None:
-    """Write a histogram of the cluster sizes to `path`."""
+    """Write a histogram to `path` that shows how many faces the clusters of similar faces contain."""
     figure, (axes,) = _figure(1)
     axes.hist(sizes, bins=min(40, max(1, int(sizes.max() - sizes.min()) + 1)))
     axes.set_xlabel("faces in the cluster")

@@ -1,8 +1,8 @@
 """Tunes glibc's malloc so that a long-running node returns freed memory to the system.
 
-Block bodies of many MiB are allocated and freed in several threads. By default glibc then raises its mmap
-threshold to 32 MiB and gives each thread an arena, so freed memory stays with the process in fragments (489
-MiB instead of 243 in `bench_node_memory`).
+Block bodies of many MiB are allocated and freed in several threads. By default, glibc then raises its mmap
+threshold to 32 MiB and gives each thread its own arena. Freed memory thus stays with the process in
+fragments. In the benchmark `bench_node_memory`, a node used 489 MiB without this tuning and 243 MiB with it.
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ M_ARENA_MAX: Final = -8
 """The parameter number with which mallopt(3) limits the number of malloc arenas."""
 
 LARGE_BYTES: Final = 384 * 2**10
-"""The mmap threshold: allocations of at least this size get their own mapping.
+"""malloc's mmap threshold: each allocation of at least this many bytes gets its own memory mapping.
 
-It is above the 256 KiB buffer that asyncio allocates for each TLS read, which would cost 23 µs instead of 0.4
-if mapped.
+The threshold is above the 256 KiB buffer that asyncio allocates for each TLS read. Mapping that buffer would
+take 23 µs per read instead of 0.4 µs.
 """
 
 SETTINGS: Final = (

@@ -189,7 +189,7 @@ def _group(out: Path, device: str) -> "Iterator[ProcessGroup]":
 
 
 def _finish(run: "TrainingRun", checkpoint_images: int, evaluate: int, *, as_json: bool) -> bool:
-    """Run the training and print its result in the leading process. Return False if it was interrupted."""
+    """Run the training, and return False if it was interrupted. Of several processes, only rank 0 prints."""
     if run.group.leads:
         _announce(run)
     result = _run(run, checkpoint_images)

@@ -31,7 +31,7 @@ def absence_json(found: JudgedAbsence) -> dict[str, Any]:
 
 
 def absence_lines(found: JudgedAbsence) -> list[str]:
-    """Return a checked proof of absence as text lines."""
+    """Return the text lines that report on a proof that an image is not registered, after it was checked."""
     from ...consensus.audit.not_found_reliability import format_iso_time
 
     word = Result(found.result.value).value.upper().replace("-", " ")

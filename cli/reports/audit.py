@@ -35,7 +35,7 @@ HEADLINES: Final = {
     Result.NOT_FOUND: "not registered on this network",
     Result.FAILED: "the evidence is not valid",
 }
-"""The default one-line summary for each audit result. An audit with a `judgement` uses the summary in that."""
+"""The one-line summary for each audit result. It is used only if the audit has no summary of its own."""
 
 _VERIFIED: Final = re.compile(
     f"(?P<claim>claimed synthetic|{REPLACED_FACES})(?P<reproduced> and reproduced [^:]+)?: registered, verified"
@@ -205,7 +205,10 @@ def _is_covered(story: Provenance) -> bool:
 
 
 def audit_lines(audit: Audit, *, trust_option: str = "--trust-network") -> list[str]:
-    """Return an audit as text lines. `trust_option` is the calling command's option for the trusted network."""
+    """Return the result of auditing an image as text lines.
+
+    `trust_option` is the command-line option that the text suggests for naming the network to trust.
+    """
     first = plain_headline(headline(audit))
     if audit.primary is not None and audit.primary.story is not None:
         original = audit.primary.story.record.pixel_hash.hex()
@@ -379,7 +382,11 @@ def _provenance_rows(story: Provenance, *, trust: str) -> Iterator[tuple[str, ob
 
 
 def _stand_ins_line(stage: Stage) -> str:
-    """Say where stand-ins came from. Batches are read from the stage's inputs, which the chain has checked to exist."""
+    """Return a phrase that says where the generated portraits that replaced real faces came from.
+
+    `stage` is the statement that records the anonymisation. If the portraits are registered, its inputs name
+    their batches. The chain has checked that those batches exist.
+    """
     if not stage.inputs:
         return "from stand-in portraits that the author declared synthetic"
     batches = ", ".join(batch.hex() for batch in stage.inputs)

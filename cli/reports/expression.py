@@ -39,7 +39,7 @@ def scores_content(scores: "Scores", faces: "LabelledFaces", loaded: "LoadedClas
 
 
 def headline(scores: "Scores") -> dict[str, Any]:
-    """Return an evaluation's main figures: sample size, accuracy and macro-F1, with 95% intervals."""
+    """Return an expression classifier's sample size, accuracy and macro-F1, the last two with 95% intervals."""
     return {
         "n": scores.n,
         "accuracy": round(scores.accuracy, DIGITS),
@@ -50,7 +50,7 @@ def headline(scores: "Scores") -> dict[str, Any]:
 
 
 def score_lines(scores: "Scores", content: dict[str, Any]) -> list[str]:
-    """Return an evaluation as text: the scores of each class, the confusion matrix and a summary."""
+    """Return an expression classifier's scores as text: a row per expression, the confusion matrix and a summary."""
     names = [item.name for item in scores.per_class]
     classes = columns(
         ("class", "n", "precision", "recall", "F1"),

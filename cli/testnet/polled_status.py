@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeSnapshot:
-    """One node at the time of a poll: its record, whether its process was running, and its API status."""
+    """The result of polling one test network node: whether its process was running, and what its API reported."""
 
     node: NodeRecord
     is_running: bool

@@ -24,9 +24,9 @@ IMPORT_ROOT: Final = str(Path(__file__).parents[3])
 SETTINGS_PREFIX: Final = "FACECHAIN_"
 """Environment variables with this prefix would change a child's settings, so they are not passed on."""
 START_TIME_FIELD: Final = 22 - 3
-"""Where a process's start time is among the fields of /proc/PID/stat that follow the command name.
+"""The index of a process's start time in /proc/PID/stat, counting from 0 after the command name.
 
-It is field 22 of the whole line, and field 3 is the first after the name.
+The manual proc(5) calls the start time field 22, and the first field after the command name field 3.
 """
 ENDED_STATES: Final = frozenset("ZXx")
 _GUARD: Final = ("sh", "-c", 'read -r word && exit 0; exec "$@"', "sh")
@@ -155,7 +155,7 @@ def interrupt_on_termination() -> Iterator[None]:
 
 
 def send(process: ProcessId, number: signal.Signals, *, argument: str) -> bool:
-    """Signal a process if it is running with `argument` on its command line, and return whether it was.
+    """Send a signal to a process. Return False, and send none, unless it runs with `argument` on its command line.
 
     A pidfd is opened before the check, so that the PID cannot be reused in between. SIGKILL goes to the whole
     process group, so that no child survives.

@@ -65,7 +65,7 @@ class AuthoredRegistration(Protocol):
 
     @property
     def author(self) -> str:
-        """The author's name or shortened key, as returned by `author_label`."""
+        """The name that administrators gave the author's key or, if there is none, the key's first hex digits."""
         ...
 
 
@@ -80,7 +80,7 @@ class LocalRegistration:
     is_reproduced: bool = False
     """Whether a key other than the author's attests that it generated the same pixels again."""
     author: str = ""
-    """The author's name or shortened key, as returned by `author_label`."""
+    """The name that administrators gave the author's key or, if there is none, the key's first hex digits."""
     has_replaced_faces: bool = False
 
 
@@ -96,7 +96,7 @@ class Outcome:
     severity: Severity
     headline: str
     reasons: tuple[Reason, ...]
-    """Problems such as a withdrawal or a disputed key, most severe first."""
+    """Problems with the registration, such as a withdrawal or a compromised signing key, most severe first."""
 
 
 def outcome_of(registrations: Sequence[LocalRegistration]) -> Outcome:
@@ -120,7 +120,11 @@ def outcome_of(registrations: Sequence[LocalRegistration]) -> Outcome:
 
 
 def result_of(reasons: Sequence[Reason]) -> Result:
-    """Return WITHDRAWN, DISPUTED or VERIFIED for a registration on a trusted chain, given its problems."""
+    """Decide the result for an image's registration, given the problems (`reasons`) that were found with it.
+
+    Only serious problems count. With none, the result is VERIFIED. If the only one is a compromised signing
+    key, it is DISPUTED. Otherwise it is WITHDRAWN. The caller must already trust the chain.
+    """
     grave = {reason.cause for reason in reasons if reason.severity is Severity.BAD}
     if grave - {Cause.KEY_DISPUTED}:
         return Result.WITHDRAWN

@@ -94,9 +94,9 @@ class Anchored(Protocol):
 
     @property
     def links(self) -> Sequence[CheckpointLink]:
-        """Checkpoints signed by administrators, which show that the block `anchor` is final.
+        """The checkpoints, signed by administrators, that lead from the genesis to the block that this proof is about.
 
-        They lead from the genesis to that block. Empty if the administrators have not signed that block.
+        They show that the block is final. Empty if the administrators have not signed that block.
         """
         ...
 
@@ -122,7 +122,7 @@ class JudgedClaim:
 
     @property
     def author(self) -> str:
-        """The author's name or shortened key, for use in a sentence. Empty if a check failed."""
+        """The author's name or shortened key, for use in a sentence. Empty if the registration's proof is invalid."""
         return "" if self.story is None else author_label(self.story.author, self.story.author_name)
 
     @property
@@ -314,8 +314,9 @@ def covering_trust_anchor(
 ) -> TrustAnchorKind | None:
     """Return how the auditor knows that a valid proof comes from the real chain, or None if it cannot know.
 
-    `own` is what the auditor already trusts: a block hash, block headers or a network id. Pass `headers` only
-    if the proof was checked against that light client.
+    `own` is what the auditor already trusts: a block hash, block headers or a network id. `headers` is the
+    light client whose verified headers the proof was checked against. It must be None if no such check was
+    made.
     """
     if own.block == evidence.anchor.hash:
         return TrustAnchorKind.BLOCK
@@ -327,8 +328,8 @@ def covering_trust_anchor(
 def has_trusted_checkpoints(evidence: Anchored, own: TrustAnchors) -> bool:
     """Return whether a valid proof's newest block was signed as final by administrators that the auditor trusts.
 
-    The auditor must have named its network in `own`. If it has saved an earlier checkpoint, the proof's
-    checkpoints must continue from that one.
+    `own` is what the auditor already trusts. The result is False unless it has a network id. If it also has a
+    checkpoint from an earlier audit, the proof's checkpoints must continue from that one.
     """
     if not evidence.links or own.network_id is None:
         return False

@@ -28,7 +28,7 @@ OTHER_NODE: Final = "ask another node"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Search:
-    """A search that did not find an image, described by the node's status at that time.
+    """The status of a node at the time when it was searched for an image and did not find it.
 
     The status shows whether the node may have missed a registration.
     """
@@ -48,7 +48,7 @@ class Search:
     """Whether the node has the only producer's key, so that it cannot miss blocks even without peers."""
     syncing: bool = False
     pruned_below: int = 0
-    """Height below which the node has pruned image records. 0 or 1 if it has pruned none."""
+    """Block height below which the node has deleted its lists of registered images. 0 or 1 if it has deleted none."""
     clock_trouble: str = ""
     """A description of what is wrong with the node's clock. Empty if nothing is."""
     unproven: str = ""

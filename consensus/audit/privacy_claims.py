@@ -1,26 +1,27 @@
-"""Decides whether the differential privacy ε stated in a training or privacy stage can be relied on.
+"""Decides whether the differential privacy bound ε that an author states for a model can be relied on.
 
-Earlier releases trained in a way that did not establish the stated ε. Producers now add a marker to the
-stage's details, which audits, the explorer and the privacy report read. Like ε itself, the marker is only the
-author's claim.
+Earlier releases made training's random choices in a way that did not establish the stated ε. The provenance
+statement that gives ε therefore now has a field that says how those choices were made. Audits, the explorer
+and the privacy report read that field. Like ε itself, it is only the author's claim.
 """
 
 from collections.abc import Mapping
 from typing import Final
 
 DRAWS: Final = "dp_draws"
-"""Name of the field in a training statement that says how the training made its random choices.
+"""Name of the field, in the statement about a model's training, that says how random choices were made.
 
-These are the flips, shifts and labels drawn for each image. The stated differential privacy ε is valid only
-if they were drawn separately per training image.
+Training randomly flips and shifts each image, and picks a random target label for the discriminator. The
+stated differential privacy bound ε is valid only if these choices were made separately per training image.
 """
 
 PER_RECORD: Final = "per record"
 BY_POSITION: Final = "by position in the batch"
 """Describes a flawed way of drawing the random flips, shifts and labels for training images.
 
-Releases 7d22a30 and a9bab1c drew them by an image's position in its batch, which breaks the differential
-privacy bound ε. Training statements from those releases do not say how they were drawn.
+The facechain releases at commits 7d22a30 and a9bab1c drew them by an image's position in its batch, which
+breaks the differential privacy bound ε. Training statements from those releases do not say how they were
+drawn.
 """
 
 NOT_COVERED: Final = "dp_not_covered"

@@ -113,7 +113,7 @@ class Delta:
 
     @classmethod
     def decode(cls, data: bytes) -> Delta:
-        """Decode a delta. Raises DecodeError if it is malformed, out of order or not canonical."""
+        """Decode one block's state changes. Raises DecodeError if they are malformed, unsorted or not canonical."""
         rows = as_list(unpack(data, max_bytes=len(data), max_items=len(data)), "delta", max_items=len(data))
         changes = tuple(_change_from(row) for row in rows)
         _check_order(changes)

@@ -1,6 +1,7 @@
-"""The optimizer Muon (Jordan et al. 2024), which steps along the orthogonalised momentum of each convolution kernel.
+"""Implements Muon (Jordan et al. 2024), an optimiser that orthogonalises its momentum before each step.
 
-`torch.optim.Muon` does not serve here: it takes only matrices, and computes in bfloat16, which is slow on most CPUs.
+`torch.optim.Muon` is not used, because it accepts only matrices and not convolution kernels. It also computes
+in bfloat16, which is slow on most CPUs.
 """
 
 from __future__ import annotations
@@ -18,12 +19,19 @@ _ITERATIONS: Final = 4
 
 
 def is_hidden_kernel(parameter: nn.Parameter) -> bool:
-    """Return whether Muon suits a parameter. Biases, first and last layers and large matrices are left to Adam."""
+    """Return whether a parameter is a convolution kernel with at least 24 input and 24 output channels.
+
+    Only these are trained with the Muon optimiser. Adam trains biases, first and last layers, and linear
+    layers.
+    """
     return parameter.ndim == 4 and min(parameter.shape[:2]) >= 24
 
 
 class Muon(torch.optim.Optimizer):
-    """Optimises convolution kernels. The learning rate is about the spectral norm of a step."""
+    """The Muon optimiser for convolution kernels: SGD with momentum, in which each update is orthogonalised.
+
+    An update's spectral norm therefore roughly equals the learning rate.
+    """
 
     def __init__(self, kernels: Iterable[nn.Parameter], *, decay: float) -> None:
         super().__init__(kernels, {"lr": 0.0, "decay": decay})

@@ -1,11 +1,15 @@
-"""The networks of the face anonymizer.
+"""Defines the neural networks with which the anonymiser paints a new face in place of a real one.
 
-`Probe` estimates the steering values of a real face. `Painter` paints a small face from those values and a random code, and
-`Enlarger` adds the detail. These three are exported. `Encoder` and `Critic` exist only during training: the painter is the
-decoder of a conditional variational autoencoder, and in the last stage painter and enlarger together are the generator of a GAN.
+`Probe` estimates a real face's attributes, such as pose, skin colour and age, called the "steering values".
+`Painter` paints a small face from those values and a random latent vector, and `Enlarger` adds the detail.
+These three networks are saved in the finished model.
 
-Faces are 48 x 40 pixels (`face_crop.FACE`). Painted colours are relative to the skin's colour, with 0 for equal, so that rare
-skin tones are as easy to paint as common ones.
+`Encoder` and `Critic` exist only during training. `Encoder` and `Painter` form a conditional variational
+autoencoder. In the last stage of training, `Painter` and `Enlarger` are the generator of a GAN, and `Critic`
+is its discriminator.
+
+Faces are 48 x 40 pixels (`face_crop.FACE`). Painted colours are differences from the skin's colour, so that
+rare skin tones are as easy to paint as common ones.
 """
 
 from __future__ import annotations
@@ -22,11 +26,15 @@ from ...media.anonymization.face_crop import DETAIL, VALUES
 from ...media.anonymization.model_v2 import CODE
 
 CONDITIONS: Final = len(VALUES) + 1
-"""The scaled steering values, and how sharp the photograph is, from -1 to 1."""
+"""The number of inputs that describe the face to paint.
+
+There is one for each scaled face attribute, such as pose or age. One more gives the photograph's sharpness,
+from -1 to 1.
+"""
 STYLE: Final = 256
 LEAK: Final = 0.2
 PAINT_WIDTHS: Final = (160, 96, 48)
-"""The painter's channels at 6 x 5, 12 x 10 and 24 x 20 pixels."""
+"""The number of channels in the face-painting network at its resolutions 6 x 5, 12 x 10 and 24 x 20."""
 _CELLS: Final = 6 * 5
 
 
@@ -40,7 +48,11 @@ def _same(before: int, after: int) -> nn.Sequential:
 
 
 def _halvings(*widths: int) -> list[nn.Module]:
-    """Kernels of 4 cover every pixel equally often; kernels of 3 would leave a checkerboard in the gradients."""
+    """Return convolution layers that each halve the resolution. `widths` are the successive channel counts.
+
+    The kernels are 4 x 4, which covers every pixel equally often. 3 x 3 would leave a checkerboard pattern in
+    the gradients.
+    """
     return [_activated(nn.Conv2d(a, b, 4, 2, 1)) for a, b in pairwise(widths)]
 
 
@@ -49,7 +61,10 @@ def _resized(images: Tensor, factor: float) -> Tensor:
 
 
 class Probe(nn.Module):
-    """Estimates the steering values (N, 10) of faces (N, 3, 48, 40), in the form that `read_estimates` takes."""
+    """A network that estimates ten attributes, such as pose, skin colour and age, of faces (N, 3, 48, 40).
+
+    The function `read_estimates` converts its raw output (N, 10) to the attributes' values.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -70,7 +85,10 @@ class Probe(nn.Module):
         )
 
     def features(self, faces: Tensor) -> list[Tensor]:
-        """Return the output of each stage, from fine to coarse. The painter's perceptual loss compares them."""
+        """Return this network's feature maps for `faces`, from the highest resolution to the lowest.
+
+        Training compares the maps of painted and real faces, as a perceptual loss.
+        """
         outputs = [faces]
         for stage in self.stages:
             outputs.append(stage(outputs[-1]))
@@ -81,7 +99,10 @@ class Probe(nn.Module):
 
 
 class _Level(nn.Module):
-    """Two convolutions at one resolution, modulated by the style vector."""
+    """One resolution level of the face-painting network, with two convolutions.
+
+    Its channels are scaled and shifted according to a "style" vector that describes the face to paint.
+    """
 
     def __init__(self, before: int, width: int, scale: int) -> None:
         super().__init__()
@@ -101,9 +122,11 @@ class _Level(nn.Module):
 
 
 class Painter(nn.Module):
-    """Paints faces from conditions (N, CONDITIONS) and codes (N, CODE). It is given no pixels.
+    """The network that paints new faces. It never sees the pixels of a real face.
 
-    Its faces look straight ahead or to the right, which halves the poses to learn; the others are mirror images.
+    Its inputs are the wanted attributes (N, CONDITIONS), such as pose and age, and latent vectors (N, CODE).
+    It paints only faces that look straight ahead or to the right, which halves the poses to learn. Faces that
+    look left are made by mirroring.
     """
 
     def __init__(self) -> None:
@@ -116,7 +139,7 @@ class Painter(nn.Module):
         self.finish = nn.Conv2d(PAINT_WIDTHS[-1], 16, 3, 1, 1)
 
     def forward(self, conditions: Tensor, code: Tensor) -> tuple[Tensor, Tensor, Tensor]:
-        """Return the colours (N, 3, 48, 40), the opacity (N, 1, 48, 40) and the features behind them."""
+        """Paint faces. Return their colours (N, 3, 48, 40), their opacity (N, 1, 48, 40) and the last hidden layer."""
         style = self.style(torch.cat([conditions, code], 1))
         state = self.start(style).reshape(-1, 64, 6, 5).contiguous(memory_format=torch.channels_last)
         for level in self.levels:
@@ -126,9 +149,10 @@ class Painter(nn.Module):
 
 
 class Enlarger(nn.Module):
-    """Lays the painter's face over a background (N, 3, 48, 40) and enlarges the result `DETAIL` times.
+    """A network that lays a painted face over a background (N, 3, 48, 40) and enlarges it by the factor `DETAIL`.
 
-    It is shallow on purpose: the background can shape the rim of the mask, and cannot reach eyes, nose and mouth.
+    It has few layers on purpose. The background can thus influence the edge of the new face, but not its
+    eyes, nose or mouth.
     """
 
     fade: Tensor
@@ -154,7 +178,10 @@ class Enlarger(nn.Module):
 
 
 class Encoder(nn.Module):
-    """Computes the code of a real face, as mean and log variance: what the painter needs besides the conditions."""
+    """The encoder of the variational autoencoder. It maps a real face to a latent vector's mean and log variance.
+
+    The vector describes whatever the given attributes, such as pose and age, do not say about the face.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -169,7 +196,11 @@ class Encoder(nn.Module):
 
 
 class Critic(nn.Module):
-    """Scores how real an enlarged face looks: in patches of three sizes, and as a whole face with given conditions."""
+    """The GAN discriminator, which scores how real an enlarged face looks.
+
+    It scores patches of three sizes. It also scores the whole face, taking the wanted attributes, such as
+    pose and age, into account.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -181,7 +212,11 @@ class Critic(nn.Module):
         )
 
     def forward(self, faces: Tensor, conditions: Tensor) -> tuple[list[Tensor], list[Tensor]]:
-        """Return the scores of each head and the features of each layer. Fine detail is amplified first."""
+        """Return the realism scores of `faces`, and the feature maps of each layer.
+
+        The scores are one map for each of three patch sizes, and then one value per whole face. The faces'
+        fine detail is amplified before they are scored.
+        """
         outputs = [4 * faces - 2 * _resized(functional.avg_pool2d(faces, DETAIL), DETAIL)]
         for layer in self.body:
             outputs.append(layer(outputs[-1]))

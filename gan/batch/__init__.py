@@ -1,9 +1,9 @@
 """Turn a trained generator into a batch folder that `facechain submit` can register.
 
-`produce` is the entry point. It renders candidates from index 0 on, and `selection` keeps those that pass the
-release filter and are not duplicates. A GAN can memorise its training images, so the release filter
-(`release_filter`, `face_recognition_filter`) rejects every candidate that is too similar to a training face. Its threshold is
-calibrated on held-out people.
+`produce` is the entry point. It renders the generator's images number 0, 1, 2 and so on as candidates, and
+`selection` keeps those that pass the release filter and are not duplicates. A GAN can memorise its training
+images, so the release filter (`release_filter`, `face_recognition_filter`) rejects every candidate that is
+too similar to a training face. Its threshold is calibrated on held-out people.
 
 The remaining images are clustered, optionally watermarked, encoded as PNG and hashed. `folder` writes them
 with the records that go on the chain, `provenance` adds a stage record for each step, and `imagestore` can

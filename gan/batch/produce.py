@@ -67,7 +67,7 @@ def produce(
     mark: Mark | None = None,
     watermarks: Watermarks | None = None,
 ) -> ProducedBatch:
-    """Generate a batch folder at `out`. Without a `release_filter` to reject images, it records `filter: none`.
+    """Generate a batch of images in the folder `out`, without those that `release_filter` (if given) rejects.
 
     If given, `engine` renders, filters and stores the images instead of this process. `annotate` may add
     off-chain files before the folder gets its final name. `watermarks` embeds a watermark in each image.
@@ -135,10 +135,10 @@ def _check(
 def _cluster(
     engine: Engine, selection: Selection, options: ProduceOptions, on_progress: Progress, *, is_final: bool
 ) -> tuple[Clustering, EncodedImages | None]:
-    """Cluster the batch's images and, to save time, encode them as PNG meanwhile.
+    """Group the batch's similar images into clusters and, to save time, encode them as PNG meanwhile.
 
-    Returns the clustering and the encoded images. The latter are None if encoding has to wait: because the
-    pixels will still change (`is_final` is false), or because small clusters may be dropped.
+    Returns (clustering, encoded images). The second item is None if it is too early to encode. That is the
+    case if the pixels will still change (`is_final` is false), or if small clusters may be dropped.
     """
     on_progress("cluster", 0, 1)
     clusters = _in_thread(

@@ -100,9 +100,9 @@ def nearest_centroids(points: Floats, centroids: Floats) -> NDArray[np.int64]:
 def choose_clusters(points: Floats, *, random_state: int) -> int:
     """Choose how many clusters to sort `points` into.
 
-    It runs k-means on a sample for each candidate number. The result is the smallest number that explains
-    nearly as much variance (`KEPT_GAIN`) as the largest one. The silhouette and similar scores are of no use
-    here: faces lie on a continuum, so those scores would always pick the smallest number.
+    It runs k-means on a sample for each candidate number. The result is the smallest number that explains at
+    least 90% (`KEPT_GAIN`) as much variance as the largest candidate. The silhouette and similar scores are
+    of no use here: faces lie on a continuum, so those scores would always pick the smallest number.
     """
     draw = np.random.Generator(np.random.Philox(random_state))
     count = min(len(points), CHOICE_SAMPLE)

@@ -24,7 +24,7 @@ from .source_duplicates import DuplicateIndex
 MAX_IMAGES: Final = 1_000_000
 PROBLEMS_SHOWN: Final = 8
 FORMER_SUFFIXES: Final = frozenset({".png", ".webp", ".jpg", ".jpeg", ".bmp"})
-"""The file suffixes that release 0.1.0 treated as images, for `ImageLoader.former_digest`."""
+"""The file suffixes that release 0.1.0 treated as images. They are needed to recompute its data set hashes."""
 
 Progress = Callable[[int], object]
 TrainingSplit = bool | None
@@ -74,7 +74,11 @@ class ImageLoader:
         self.paths: list[str] = []
         self.file_hashes: list[bytes] = []
         self.copies: list[tuple[str, int]] = []
-        """The path of each duplicate and the index of its original. It is filled only with `once_anywhere`."""
+        """The path of each image that was skipped as a duplicate, and the index of the image that it duplicates.
+
+        It is filled only if duplicates are detected across all paths and formats (the option
+        `once_anywhere`).
+        """
 
     @property
     def digest(self) -> str:
@@ -93,6 +97,8 @@ class ImageLoader:
 
     def take(self, file: File, side: TrainingSplit = None) -> bool:
         """Add `file` if its suffix is that of an image. Return False for any other file.
+
+        `side` is True for a training image, False for a test image, and None if that is unknown.
 
         Raises:
             DatasetError: the data set has too many images.

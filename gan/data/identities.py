@@ -1,4 +1,7 @@
-"""Determine which person each image shows: from identity tables, CelebA's list, or one folder per person.
+"""Determine which person each image of a data set shows.
+
+The names come from a `labels.csv` file, from CelebA's identity list, or from a layout with one folder per
+person.
 
 If the evidence is unclear, the images stay unnamed and the user gets a warning. A wrong guess could put
 photographs of one person into both the training and the held-out set.
@@ -41,14 +44,11 @@ NAME_ENDS: Final = " _.-"
 """Characters that separate a person's name from the rest of a file or folder name."""
 
 MAX_IMAGES_PER_PERSON: Final = 500
-"""A limit for guessing that a data set has one folder per person.
-
-If the folders hold more images than this on average, they are not taken for people.
-"""
+"""If a data set's folders hold more images than this on average, they are not assumed to be one per person."""
 
 
 class IdentityResolver:
-    """Collects a data set's identity tables, then assigns a person to each image."""
+    """Works out which person each image of a data set shows, from its label files or its folder names."""
 
     def __init__(self, census: IngestStatistics) -> None:
         self._census = census

@@ -37,7 +37,7 @@ class ImageExpression:
 
     name: str
     file_hash: bytes
-    """The image file's SHA-256, which links this prediction to a record of the batch."""
+    """The SHA-256 of the image file that this prediction is for."""
     probabilities: tuple[float, ...]
     """The rounded probabilities, in the order of `CLASSES`."""
 

@@ -18,16 +18,16 @@ CALLS = 5
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Speed:
-    """Rendering speed at one micro-batch size, on one CPU thread or on a GPU."""
+    """How fast a generator renders when it makes `batch` images per call, on one CPU thread or on a GPU."""
 
     batch: int
     latency_ms: float
-    """Median time to render one micro-batch, in milliseconds, measured after a warm-up."""
+    """Median time of one call of the generator, in milliseconds, measured after a warm-up."""
     images_per_second: float
 
 
 def measure_speed(loaded: LoadedGenerator, device: Device) -> list[Speed]:
-    """Measure a generator's rendering latency and throughput at each micro-batch size in `SIZES`."""
+    """Measure a generator's latency and throughput, once for each number of images per call in `SIZES`."""
     speeds = []
     for size in SIZES:
         renderer = Renderer(loaded, seed=bytes(32), device=device, micro_batch=size)

@@ -42,7 +42,7 @@ IMAGES_AT_ONCE = 16
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Framing:
-    """The square part of an image that the face fills, in shares of the image's side."""
+    """The square region of an image that the face fills. `left`, `top` and `side` are fractions of the image's side."""
 
     name: str
     left: float
@@ -51,7 +51,7 @@ class Framing:
 
 
 WHOLE_IMAGE = Framing(name="whole image", left=0.0, top=0.0, side=1.0)
-"""Says that the face fills the whole image, as in the FER2013 data set."""
+"""The face region for images that the face fills completely, as in the FER2013 data set."""
 CELEBA_CROP = Framing(name="CelebA crop", left=10 / 64, top=19 / 64, side=45 / 64)
 """Where the face is in a CelebA aligned image that was cropped to its central square.
 
@@ -109,7 +109,10 @@ class FaceEmbedding(nn.Module):
 
 
 def weights_path() -> Path:
-    """Find dlib's weights in torch's cache or in their Python package, or raise `MissingPackageError`."""
+    """Return the path of dlib's face recognition weights, or raise `MissingPackageError` if they are missing.
+
+    They are looked for in torch's cache, and then in the Python package face-recognition-models.
+    """
     kept = cached_weights_path(Path(FILE).name)
     if kept.exists():
         return kept
@@ -154,7 +157,8 @@ class _Weights:
     def matrix(self, rows: int, columns: int = 1) -> Tensor:
         """Read the next matrix of this shape from dlib's weights file.
 
-        It is stored as a version and four sizes, each length-prefixed, followed by float32 values.
+        In the file, a matrix starts with five length-prefixed integers: a format version and four dimensions.
+        Its float32 values follow.
         """
         numbers = [n.to_bytes(4, "little").rstrip(b"\0") for n in (TENSOR_VERSION, rows, columns, 1, 1)]
         header = b"".join(bytes([len(number)]) + number for number in numbers)
@@ -164,7 +168,11 @@ class _Weights:
         return torch.from_numpy(values).view(rows, columns)
 
     def convolution(self, channels: int, width: int, kernel: int, *, halves: bool) -> nn.Module:
-        """Read the next convolution, and fold the affine layer that follows it into its weights."""
+        """Read the next convolution from dlib's weights file, and return it as a torch layer.
+
+        The per-channel scale and shift that follow it in the file are merged into its weights. It maps
+        `channels` channels to `width` channels. With `halves`, it has stride 2.
+        """
         layer = nn.Conv2d(channels, width, kernel, stride=2 if halves else 1, padding=0 if halves else 1)
         values = self.matrix(layer.weight.numel() + width).flatten()
         scale, shift = self.matrix(2 * width).flatten().chunk(2)

@@ -1,6 +1,8 @@
-"""List the paper's figures and tables, each with the report section that reproduces it or the reason why none can.
+"""List the results of the PPSA-GAN paper that this project implements, to compare them with facechain's report.
 
-The numbers are those of Ul Ghani et al. 2024 (doi:10.1016/j.jksuci.2024.102036). Its figures 1 to 3 and tables 1 and 2
+Each figure and table is listed with the report section that reproduces it, or with the reason why none can.
+
+The paper is Ul Ghani et al. 2024 (doi:10.1016/j.jksuci.2024.102036). Its figures 1 to 3 and tables 1 and 2
 describe the method and report no result.
 """
 
@@ -14,17 +16,23 @@ BY_SUBJECT: Final = "by subject"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ChecklistItem:
-    """One result of the paper: a figure, a table or a claim in its text."""
+    """One figure, table or claim of the PPSA-GAN paper that this project implements."""
 
     number: str
-    """The figure, table or section of the paper; `BY_SUBJECT` for a claim that has no single place."""
+    """The number of the figure, table or section in the PPSA-GAN paper.
+
+    A claim that has no single place in that paper gets the placeholder `BY_SUBJECT`.
+    """
     subject: str
     section: str
-    """Id of the report section that reproduces this result. Empty if it cannot be reproduced."""
+    """Id of the section of facechain's report that reproduces this item of the PPSA-GAN paper. Empty if none can."""
     part: str
-    """The optional report content (a key of `PARTS`) that reproduces this result of the paper. Empty if none can."""
+    """The optional measurement, such as "speed", that is needed to reproduce this item of the PPSA-GAN paper.
+
+    It is a key of `PARTS`, or empty if the item cannot be reproduced.
+    """
     remark: str = ""
-    """A note on how the report's version differs from the paper's, or on why there is none."""
+    """A note on how facechain's result differs from this item of the PPSA-GAN paper, or on why it has none."""
 
 
 PARTS: Final = {
@@ -179,13 +187,17 @@ CHECKLIST: Final = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ChecklistStatus:
-    """One result of the paper, and whether this report reproduces it."""
+    """One figure, table or claim of the PPSA-GAN paper, and whether facechain's report reproduces it."""
 
     item: ChecklistItem
     state: str
-    """`here` if the report shows this result, `not measured` if its data is missing, or else `cannot be answered`."""
+    """Whether facechain's report reproduces this item of the PPSA-GAN paper.
+
+    It is `here` if the report does, `not measured` if the data for it is missing, and `cannot be answered` if
+    the item cannot be reproduced.
+    """
     how: str
-    """The command that produces the missing data if the state is `not measured`."""
+    """The command to run if the report lacks the data to reproduce this item of the PPSA-GAN paper."""
 
 
 def answers(present: frozenset[str]) -> tuple[ChecklistStatus, ...]:

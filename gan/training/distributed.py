@@ -1,8 +1,10 @@
-"""Data-parallel training across the processes that `torchrun` starts.
+"""Spreads the training of one model over the processes that `torchrun` starts (data parallelism).
 
-Every process draws the random numbers of the whole step and takes its share of the batch; gradients are
-averaged in one flat all-reduce per network. So the result is that of one process with the same batch, up to the order in
-which sums are rounded (batch normalisation sees the share only, as in PyTorch's own data parallelism).
+Every process draws the same random numbers for the whole batch, and then works on its own slice of that
+batch. The gradients are averaged with one all-reduce per network.
+
+The result equals that of a single process, with two exceptions. Sums are rounded in a different order. And
+batch normalisation sees only one process's slice, as in PyTorch's own data parallelism.
 """
 
 from __future__ import annotations
@@ -46,7 +48,7 @@ class ProcessGroup:
         return slice(self.rank * part, (self.rank + 1) * part)
 
     def average(self, tensors: Sequence[Tensor]) -> None:
-        """Replace `tensors` by their means over all processes, in one message."""
+        """Overwrite each of `tensors` with its mean over all training processes, using a single all-reduce."""
         if self.size == 1 or not tensors:
             return
         flat = torch.cat([tensor.flatten() for tensor in tensors])
@@ -82,7 +84,7 @@ def open_group(*, cuda: bool) -> Iterator[ProcessGroup]:
     """Join the process group that `torchrun` started. Without `torchrun`, yield a group of one.
 
     Raises:
-        ConfigError: the environment names a group but is not complete.
+        ConfigError: one of RANK, WORLD_SIZE and LOCAL_RANK is set, but not all are set to integers.
     """
     if not any(name in os.environ for name in LAUNCHED):
         yield ALONE

@@ -37,7 +37,10 @@ at most 1: two vectors and one outer product.
 """
 IMAGES_AT_ONCE: Final = 16
 LEAST_VARIANCE_SHARE: Final = 1e-3
-"""Lower bound for an estimated variance, as a share of the mean variance. Noise could otherwise make it negative."""
+"""Lower bound for the estimated variance of image features, as a fraction of their mean variance.
+
+The noise that is added for differential privacy could otherwise make an estimate negative.
+"""
 
 
 class _BoundedFeatures(nn.Module):
@@ -45,7 +48,7 @@ class _BoundedFeatures(nn.Module):
 
     The output joins two vectors: the features, and their leading principal components. Each is shrunk to a
     norm below 1. A covariance is estimated only for the components. Shrinking them separately keeps that
-    covariance well above the privacy noise.
+    covariance well above the noise that is added for differential privacy.
 
     Unlike clipping, the shrinking is invertible. It is applied to real and generated images alike, so it does
     not bias training.
@@ -53,7 +56,10 @@ class _BoundedFeatures(nn.Module):
 
     space: RealMoments
     radii: Tensor
-    """Two typical lengths, measured before shrinking: of an image's feature vector, and of its principal components."""
+    """The typical norm of an image's feature vector, and the typical norm of its principal components.
+
+    They set the scale at which each of these two vectors is shrunk to a norm below 1.
+    """
 
     def __init__(self, network: nn.Module) -> None:
         super().__init__()
@@ -62,7 +68,7 @@ class _BoundedFeatures(nn.Module):
     def fit(self, generated: Tensor) -> None:
         """Calibrate the scaling of image features on `generated`, a sample of images from the initial generator.
 
-        No real face is involved, so the scaling reveals nothing about them. It consists of the features'
+        The scaling reveals nothing about the real faces, because none is used. It consists of the features'
         standardisation, principal axes and typical lengths.
         """
         features = torch.cat([self.network(part) for part in torch.split(generated, IMAGES_AT_ONCE)])
@@ -113,13 +119,16 @@ class AdaptingTrainer(MatchingTrainer):
     def _weights(self) -> tuple[Tensor, int]:
         """Return how much each real image counts when features are summed, and the number of contributors to the sum.
 
-        Here every image is a contributor with weight 1. In the private subclass a contributor may be a
-        person, whose images share a weight of 1.
+        Here every image is a contributor with weight 1. In the differentially private subclass a contributor
+        may be a person, whose images share a weight of 1.
         """
         return torch.ones(len(self._images), dtype=torch.float64), len(self._images)
 
     def _release(self, sums: Tensor) -> Tensor:
-        """Return the summed features of the real faces unchanged. The differentially private subclass adds noise here."""
+        """A hook through which the real faces' summed features pass before training may use them.
+
+        This version returns them unchanged. The differentially private subclass adds noise.
+        """
         return sums
 
     @torch.no_grad()

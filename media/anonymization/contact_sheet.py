@@ -42,13 +42,18 @@ one a solid fill. Click an image to see it at full size. Most browsers cannot sh
 
 
 UNFINISHED_RUN: Final = b"<h2>Results of a run that has not finished</h2>\n<section>\n"
-"""The heading after which a run appends each new `figure`. Browsers close the open section themselves."""
+"""The HTML heading under which `facechain anonymize` appends each image to the review page while it runs.
+
+The `<section>` is left open on purpose. Browsers close it themselves.
+"""
 
 
 def contact_sheet(images: Mapping[str, ResultEntry], unrecorded: Sequence[str] = ()) -> bytes:
-    """Return the HTML page for a folder's results, keyed by relative path.
+    """Return an HTML page on which a person can check a folder of anonymised images.
 
-    The images that most need checking come first: `unrecorded` ones, and then those without a detected face.
+    `images` maps each image's relative path to its entry in `anonymization.json`. `unrecorded` lists the
+    images that have no entry, and so may not be anonymised. The page shows those first, and then the images
+    in which no face was found.
     """
     results = sorted(images.items())
     sections = {
@@ -64,7 +69,10 @@ def contact_sheet(images: Mapping[str, ResultEntry], unrecorded: Sequence[str] =
 
 
 def figure(name: str, entry: ResultEntry | None) -> bytes:
-    """Return the HTML for one image, with a frame around each face that its entry lists."""
+    """Return the HTML that shows the image file `name`, with a frame around each face that was removed.
+
+    `entry` says where those faces are. It is None for an image that `anonymization.json` does not list.
+    """
     address, frames, fills = f"./{quote(os.fsencode(name))}", "", ""
     if entry is not None:
         fills = "".join(f"<br>{phrase}" for phrase in explain_fills(reason for _, reason in entry.fills))

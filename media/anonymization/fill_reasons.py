@@ -30,12 +30,18 @@ _EXPLANATIONS: Final[dict[str, str]] = {
 
 
 def explain_fill(reason: str | None) -> str:
-    """Return a reason in plain words. Records of other versions may have none, or one that is unknown here."""
+    """Turn the code for why a face was covered with grey, such as `too-large`, into plain words.
+
+    A missing or unknown code, as other releases may have saved, gives "no reason is known".
+    """
     return _EXPLANATIONS.get(reason or "", "no reason is known")
 
 
 def explain_fills(reasons: Iterable[str | None]) -> list[str]:
-    """Return one phrase for each distinct reason, with the number of faces that were covered for it."""
+    """Summarise why faces were covered with grey, in phrases such as "2 faces covered with grey (…)".
+
+    `reasons` has one code for each face. Faces with the same reason share a phrase.
+    """
     counts = Counter(map(explain_fill, reasons))
     return [
         f"{count:,} face{'' if count == 1 else 's'} covered with grey ({why})"

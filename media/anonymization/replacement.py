@@ -1,8 +1,11 @@
 """Removes the faces of an image and paints new ones in their place.
 
-The order keeps the real faces out of the result. First the steering values are measured. Then all faces are erased from the
-image, at its full resolution. Only then is anything resampled for the painting network, so no real pixel can reach it across
-the edge of a mask or from a neighbouring face. A new face that fails the checks in `quality` gives way to a solid fill.
+The order of the steps keeps the real faces out of the result. First each face's attributes, such as pose and
+skin colour, are measured. Then all faces are erased from the image, at its full resolution. Only then is the
+image resampled for the painting network. Resampling therefore cannot carry in a pixel of the erased face or
+of a neighbouring one.
+
+If a new face fails the checks in the module `quality`, the area is covered with solid grey instead.
 """
 
 from __future__ import annotations
@@ -28,17 +31,29 @@ if TYPE_CHECKING:
     from .stand_ins.portraits import StandIns
 
 FILL: Final = 96
-"""The grey level of a solid fill."""
+"""The grey level (0 to 255) with which a face is covered if it cannot be replaced."""
 RIM: Final = 0.75
-"""Margin around the mask, in pixels of the crop, that is also erased so that rounding leaves no real pixel."""
+"""Width of an extra margin that is erased around a face, so that rounding leaves none of its pixels.
+
+The unit is one pixel of the face's aligned 64 x 64 crop.
+"""
 FEATHER: Final = 2
-"""Pixels of the crop, outside the mask, over which the new face fades into the photograph."""
+"""Width of the band around an erased face in which the new face fades into the photograph.
+
+The unit is one pixel of the face's aligned 64 x 64 crop.
+"""
 GREY_SPREAD: Final = 4
-"""An image is black and white where the channels of a pixel differ by less than this."""
+"""A region counts as black and white if, in each of its pixels, red, green and blue differ by less than this."""
 DRAWS: Final = 3
-"""Most attempts to make a new face that passes the checks, with stand-ins and again with the painter."""
+"""Maximum number of attempts to make a replacement face that passes the quality checks.
+
+Up to this many ready-made portraits are tried. If none passes, up to this many faces are painted.
+"""
 STAND_IN_DETAIL_MAX: Final = 10
-"""Highest resolution at which a stand-in is fitted, in pixels per pixel of the aligned crop."""
+"""Limits the resolution at which a generated portrait (a "stand-in") is fitted in place of a real face.
+
+The limit is this many times the resolution of an aligned 64 x 64 face crop.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,7 +67,7 @@ class CoveredFace:
     fill_reason: str | None = None
     """Why the face got a solid fill, such as `cut-off` or `too-large`; None if it was replaced or no reason is known."""
     has_stand_in: bool = False
-    """Whether the new face comes from one of the `stand_ins`, and not from the painter."""
+    """Whether the new face was taken from a ready-made generated portrait, instead of painted by the network."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,7 +77,7 @@ class _Patch:
     face: Face
     aligned: Placement
     placement: Placement
-    """Where the padded crop lies in the image."""
+    """The position, scale and rotation, within the image, of the square crop that holds the face and a margin."""
     box: Box
     weight: Array
     """The opacity of the new face at each pixel of `box`. The real pixel is erased where it is 1."""
@@ -79,7 +94,7 @@ class _Patch:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _FaceMaker:
-    """Draws and checks the new faces for an image whose real faces are already erased."""
+    """Makes replacement faces, and checks their quality, for an image whose real faces are already erased."""
 
     image: Array
     kept: Array
@@ -89,7 +104,12 @@ class _FaceMaker:
     rng: np.random.Generator
 
     def from_stand_in(self, patch: _Patch, surroundings: Array, values: Array) -> Array | None:
-        """Return a padded crop with the face of a random stand-in; None if the face is small or no stand-in fits."""
+        """Return a crop in which the erased face is replaced with that of a randomly chosen generated portrait.
+
+        `values` are the real face's attributes, such as pose and age. Return None if there are no portraits,
+        if the face is small enough to be painted sharply, or if no suitable portrait passes the quality
+        checks.
+        """
         if self.stand_ins is None or patch.placement.scale <= DETAIL:
             return None
         factor = min(math.ceil(patch.placement.scale), STAND_IN_DETAIL_MAX)
@@ -106,7 +126,11 @@ class _FaceMaker:
         return None
 
     def paint(self, patch: _Patch, surroundings: Array, values: Array) -> Array | FillReason:
-        """Return a padded crop with the first new face that passes the checks, or else the reason to cover the face."""
+        """Paint a new face into the crop `surroundings`, and return the first attempt that passes the quality checks.
+
+        `values` are the wanted attributes, such as pose and age. If no acceptable face can be painted, return
+        the reason. The caller then covers the area with grey.
+        """
         if self.network and looks_blurred(self.image, self.kept, patch.placement):
             return FillReason.TOO_LARGE
         for _ in range(DRAWS):
@@ -127,9 +151,13 @@ def replace_faces(
     network: Network | None = None,
     stand_ins: StandIns | None = None,
 ) -> tuple[tuple[CoveredFace, ...], Array]:
-    """Change an RGB image in place. Return its faces, and a mask that is 255 where real pixels were kept and else 0.
+    """Replace the `faces` of an RGB image with synthetic ones, changing the image in place.
 
-    `network` is the detector's network. Without it, new faces are not checked.
+    Return a description of each removed face, and a mask that is 0 where pixels were erased and 255
+    elsewhere.
+
+    `network` is the face detector, which the quality checks of the new faces need. Without it, those checks
+    are skipped.
     """
     patches, covered = [], []
     for face in faces:
@@ -187,9 +215,10 @@ def _part(image: Array, box: Box) -> Array:
 
 
 def _surroundings(image: Array, kept: Array, placement: Placement) -> Array:
-    """Return the crop of an image whose faces are erased, with the gaps filled from the pixels around them.
+    """Crop the area around an erased face, and fill the erased pixels from the colours near them.
 
-    Erased pixels are 0, so dividing by the share of kept ones removes the dark rim that resampling gives them.
+    `kept` is 0 where the image was erased, and 255 elsewhere. Erased pixels are black, so resampling darkens
+    their neighbours. Dividing by the resampled `kept` undoes that.
     """
     colour = placement.cut(image, PADDED_SIDE).astype(np.float32)
     share = placement.cut(kept, PADDED_SIDE).astype(np.float32) / 255
@@ -200,7 +229,7 @@ def _surroundings(image: Array, kept: Array, placement: Placement) -> Array:
 
 
 def _in_colours_of(surroundings: Array, painted: Array) -> Array:
-    """Turn a painted crop grey if its surroundings are black and white."""
+    """Return the crop with the new face (`painted`), converted to greyscale if the photograph around it is grey."""
     if np.ptp(surroundings, axis=2).max() >= GREY_SPREAD:
         return painted
     return cv2.cvtColor(cv2.cvtColor(painted, cv2.COLOR_RGB2GRAY), cv2.COLOR_GRAY2RGB)

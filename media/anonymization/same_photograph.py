@@ -1,8 +1,8 @@
-"""Decides whether an existing result was made from a given photograph, so that a run can be resumed.
+"""Decides whether an anonymised image was made from a given photograph, so that `facechain anonymize` can resume.
 
-The folder of results may be published, so it stores no hash of the originals. The two images are compared instead:
-outside the recorded faces they must have the same pixels, apart from compression noise. Two photographs that differ
-only inside those faces cannot be told apart.
+The output folder may be published, so it stores no hash of the originals. The two images are compared
+instead. Outside the removed faces they must have the same pixels, apart from compression noise. Two
+photographs that differ only inside those faces cannot be told apart.
 """
 
 from __future__ import annotations
@@ -21,14 +21,24 @@ from .record import ResultEntry
 from .strip_metadata import BareImage, read_bare
 
 FACE_MARGIN: Final = 0.15
-"""A new face fades into its surroundings, so each box is enlarged by this fraction of its longer side."""
+"""Margin around a replaced face that is ignored when an anonymised image is compared with its original.
+
+It is a fraction of the longer side of the face's bounding box. It is needed because a new face fades into its
+surroundings.
+"""
 LOSSY_BLOCK: Final = 8
 """Lossy images are compared by the mean brightness of blocks of this many pixels a side."""
 LOSSY_TOLERANCE: Final = 10
 LOSSLESS_TOLERANCE: Final = 1
-"""Brightness levels by which a lossless result may differ, through rounding when it is saved as grey."""
+"""Brightness levels by which a losslessly saved anonymised image may differ from its original, outside the faces.
+
+Saving an image as greyscale causes such rounding errors.
+"""
 EDITED_SHARE_MAX: Final = 0.25
-"""This fraction of a result may differ if a person has edited the file, for example to cover a missed face."""
+"""The fraction of a hand-edited anonymised image that may differ from its original, outside the replaced faces.
+
+A person may have edited the file to cover a missed face, for example.
+"""
 
 
 def is_result_of(result: bytes, entry: ResultEntry, photograph: bytes) -> bool:
@@ -55,6 +65,9 @@ def is_result_of(result: bytes, entry: ResultEntry, photograph: bytes) -> bool:
 
 
 def _brightness(image: BareImage, block: int) -> Array:
-    """Return the mean brightness of each block on a white page, since encoders may change invisible colours."""
+    """Return the mean brightness of each square of `block` x `block` pixels.
+
+    A transparent image is first laid over white, because encoders may change the colours of invisible pixels.
+    """
     rgb = image.rgb if image.alpha is None else flatten(np.dstack((image.rgb, image.alpha)))
     return np.asarray(Image.fromarray(rgb).convert("L").reduce(block), np.int16)

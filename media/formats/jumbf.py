@@ -19,7 +19,10 @@ BOXES_MAX: Final = 5000
 """Maximum number of boxes directly inside one JUMBF superbox (a box that contains other boxes)."""
 
 _LABEL_AT: Final = HEADER_BYTES + 17
-"""Offset of a superbox's label: after the description box's header, its type (16 bytes) and its flags (1 byte)."""
+"""Offset of the label within the content of a JUMBF superbox (a box that holds other boxes).
+
+The content starts with a description box. The label follows its header, its 16-byte type and 1 byte of flags.
+"""
 
 
 def boxes(content: bytes) -> Iterator[tuple[bytes, bytes]]:
@@ -45,7 +48,7 @@ def superboxes(content: bytes) -> Iterator[tuple[str, bytes]]:
 
 
 def label_of(content: bytes) -> str:
-    """Return the label in a superbox's content, or "" if it has none."""
+    """Return the label of a JUMBF superbox (a box that holds other boxes), given its content; "" if it has none."""
     if content[4:HEADER_BYTES] != b"jumd":
         return ""
     end = min(int.from_bytes(content[:4], "big"), _LABEL_AT + LABEL_BYTES_MAX)

@@ -29,7 +29,7 @@ _MODULES: Final = {
 def __getattr__(name: str) -> object:
     """Import a public name of this package only when it is first used.
 
-    A node only reads marks, and this spares it from loading the libraries that write them.
+    A node only reads an image's AI labels, so it should not have to load the libraries that write them.
     """
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -1,7 +1,7 @@
 """Recognises anonymised photographs, so that they are not marked and published as AI-generated images.
 
-Registering a generated image publishes its perceptual hash. For an anonymised photograph, the original
-photograph would match that hash.
+Registering a generated image publishes its perceptual hash. An anonymised photograph has nearly the same hash
+as its original, so publishing the hash would link the two.
 
 An unmarked output of `facechain anonymize` has no metadata. It is recognised by the file
 `anonymization.json`, which that command leaves in its output folder. The image's own hash is not checked,

@@ -36,7 +36,7 @@ class C2paStore:
     """
 
     content: dict[str, Any]
-    """The C2PA library's JSON report; empty for a remote manifest."""
+    """The C2PA library's JSON report on the image's manifests. Empty if the image only links to a manifest on the web."""
     elsewhere: str | None = None
     """The URL of the remote manifest, if the image has only a link."""
 
@@ -97,7 +97,9 @@ def open_context(*, roots: bytes = b"", time_stamp_url: str | None = None) -> An
 
 
 def read_store(data: bytes, context: Any) -> C2paStore | None:
-    """Read an image's manifest store, or return None if it has none.
+    """Read all C2PA manifests in the image file `data`, or return None if it has none.
+
+    `context` has the C2PA library's settings, from `open_context`.
 
     Raises:
         MarkError: the file is not a supported image, or its manifest is too damaged to read.

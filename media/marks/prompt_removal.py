@@ -190,8 +190,9 @@ class _WithoutHiddenText:
         return samples
 
     def survival(self, samples: Samples) -> Survival:
-        """Check that a prompt removed from the pixels' lowest bits is still gone after the image was encoded.
+        """Check whether encoding the image has brought back a prompt that was hidden in the pixels' lowest bits.
 
-        Return `STURDY` if `samples` hide no prompt, and `LOST` if they do.
+        `samples` are the pixel values after encoding. Return `STURDY` (the removal survived) if they hide no
+        prompt, and `LOST` if they do.
         """
         return Survival.LOST if _find_hidden(Frame.of(samples)) else Survival.STURDY

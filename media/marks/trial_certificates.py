@@ -36,9 +36,9 @@ class TrialChain:
     """A self-issued root certificate, a signer's chain and the signer's key, each in PEM."""
 
     root: bytes
-    """The root certificate, which validators must trust in order to trust the marks."""
+    """The root certificate. A C2PA validator trusts the signed manifests only if it trusts this certificate."""
     certificates: bytes
-    """The signer's certificate and the root."""
+    """The certificate chain in PEM: the signer's certificate, followed by the root certificate."""
     key: bytes
     """The signer's private key. The root's key is discarded."""
 

@@ -102,7 +102,7 @@ class Tiff:
     def word_bytes(self) -> int:
         """The size of a file offset in bytes: 4 in TIFF, and 8 in BigTIFF.
 
-        The header's pointer to the first directory also starts at this position.
+        The same number is also the byte offset at which the header stores its pointer to the first directory.
         """
         return 8 if self.is_big else 4
 

@@ -20,7 +20,10 @@ if TYPE_CHECKING:
     from ...consensus.audit.provenance import Provenance
 
 NAMED_COMPARED_MAX: Final = 4
-"""Most images to compare when several are registered under one watermark. The oldest are compared first."""
+"""If several registered images share one watermark code, only this many are compared with the checked image.
+
+The oldest are compared first.
+"""
 
 INCOMPLETE: Final = Reason(
     cause=Cause.SEARCH_INCOMPLETE,
@@ -52,7 +55,10 @@ class Candidate:
     comparison: Comparison | None = None
     """The result of comparing the two images' pixels; None if the registered image's pixels are unavailable."""
     distance: int | None = None
-    """The Hamming distance between the perceptual hashes; None if the candidate was found only by the watermark."""
+    """The number of bits in which the perceptual hashes of this registered image and the checked image differ.
+
+    None if this image was found only through the watermark.
+    """
     threshold: int | None = None
     """The largest Hamming distance between the perceptual hashes that counts as a match."""
     change: str = ""
@@ -60,10 +66,10 @@ class Candidate:
     height: int = 0
     """The height of the block that registered this image. It is set only if a node did the lookup, else 0."""
     recomputed: bool = False
-    """Whether the client checked the Hamming `distance` by hashing the registered file, or just trusted the node."""
+    """True if the client verified `distance` by hashing the registered file itself. False if it relies on the node."""
     has_watermark: bool = False
     has_manifest: bool = False
-    """Whether the checked image carries the C2PA manifest of this candidate's file."""
+    """Whether the checked image contains the same C2PA manifest as the file of this registered image."""
 
     @property
     def outcome(self) -> ComparisonOutcome | None:
@@ -72,10 +78,11 @@ class Candidate:
 
     @property
     def is_confirmed(self) -> bool:
-        """Whether the checked image is confirmed to be a copy of this candidate.
+        """Whether the checked image is confirmed to be a copy of this registered image.
 
-        If some regions differ, the checked image could show something else on the same backdrop. It must then
-        also carry the candidate's watermark or C2PA manifest.
+        It is confirmed if the pixel comparison finds the two the same. If some regions differ, the checked
+        image could show something else on the same backdrop. It is then confirmed only if it also carries the
+        registered image's watermark or C2PA manifest.
         """
         if self.outcome is ComparisonOutcome.CHANGED:
             return self.has_watermark or self.has_manifest
@@ -94,7 +101,7 @@ class VisualSearch:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Lookup:
-    """The result of searching a registry for an image."""
+    """The result of searching the ledger for an image, or for a registered image that it is a copy of."""
 
     judgement: Judgement
     """The result of verifying the ledger's registrations of the checked image.
@@ -109,7 +116,7 @@ class Lookup:
     """
     watermark: Watermark | None = None
     named: Candidate | None = None
-    """The registered image that the watermark refers to."""
+    """The registered image that the checked image's watermark refers to, or None if no such image was found."""
     visual: VisualSearch = VisualSearch()
 
     @property
@@ -121,7 +128,7 @@ class Lookup:
         return None if self.judgement.primary is None else self.judgement.primary.story
 
     def match_json(self) -> dict[str, Any] | None:
-        """Return the match as commands and the API report it."""
+        """Return JSON about the registered image that the checked one copies or resembles, or None if there is none."""
         match = self.match
         if match is None:
             return None
@@ -167,7 +174,10 @@ class Registry(Protocol):
         ...
 
     async def named_by(self, code: bytes) -> Sequence[Candidate]:
-        """Return the images that were registered under a watermark code, oldest first and not yet compared."""
+        """Return the images that were registered with the watermark `code`, oldest first.
+
+        This does not compare their pixels with those of the checked image.
+        """
         ...
 
     async def search_visually(self) -> VisualSearch:

@@ -43,7 +43,7 @@ class PendingBlocks:
             self.body_bytes -= block.body.byte_count()
 
     def drop_blocks(self) -> None:
-        """Remove all blocks. Call this after the transaction of :meth:`write` has committed."""
+        """Discard the blocks held in memory. Call this after :meth:`write` has stored them and that is committed."""
         self.blocks.clear()
         self.body_bytes = 0
 

@@ -12,16 +12,16 @@ from contextlib import asynccontextmanager
 from typing import Final
 
 YIELDS_MAX: Final = 4
-"""Maximum number of times that a task adding statements lets tasks adding blocks take the write lock first."""
+"""How often a task that adds statements lets tasks that add blocks go first, before it insists on its turn."""
 
 
 class PriorityLock:
-    """The write lock of the chain and the mempool. Blocks acquire it before statements."""
+    """The write lock of the chain and the mempool. Tasks that add blocks get it before tasks that add statements."""
 
     def __init__(self) -> None:
         self._lock = asyncio.Lock()
         self._blocks = 0
-        """Number of high-priority tasks that hold the lock or wait for it."""
+        """Number of tasks that hold the lock, or wait for it, with the high priority that is used for adding blocks."""
         self._no_blocks = asyncio.Event()
         self._no_blocks.set()
 

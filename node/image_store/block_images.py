@@ -26,7 +26,10 @@ class BlockImages:
     time_s: int
     files: tuple[bytes, ...]
     private: frozenset[bytes]
-    """Hashes of the files that only private batches register. Nodes accept these only if they are encrypted."""
+    """Hashes of the files that the block registers as private, and not also as public.
+
+    Nodes accept these files only in encrypted form.
+    """
     withdrawn: frozenset[bytes]
     """Hashes of the files that were withdrawn, individually or with their batch."""
 
@@ -37,7 +40,7 @@ def block_files(body: Body) -> tuple[bytes, ...]:
 
 
 def private_files(body: Body) -> frozenset[bytes]:
-    """Return the hashes of the files that a block registers as private, and so may be passed on only encrypted.
+    """Return the hashes of the files that a block registers as private. Nodes pass these on only encrypted.
 
     A file that a public batch in the same block also registers is not included.
     """
@@ -51,7 +54,7 @@ def private_files(body: Body) -> frozenset[bytes]:
 
 
 def batch_files(statement: Statement) -> list[bytes]:
-    """Return the file hashes of a batch statement, or an empty list for any other statement."""
+    """Return the hashes of the image files that a statement registers; empty if it registers no images."""
     if statement.header.batch is None:
         return []
     return ImageBatch.decode(statement.payload).records.file_hashes()

@@ -16,18 +16,19 @@ from .storage_locations import ImageFolders
 class WithheldFiles(HiddenImages):
     """The set of image files that this node must not serve.
 
-    A file is in it if the operator has hidden it, or if the chain says that it is erased, withdrawn or never
-    to be served. So is a private file of which this node has an unencrypted copy. Calls read the store, so
-    make them in an executor.
+    It contains the files that the operator has hidden, and those that the chain marks as erased, withdrawn or
+    never to be served. It also contains private files of which this node has an unencrypted copy.
+
+    The methods block while they read the store, so call them in an executor.
     """
 
     def __init__(
         self, chain: ChainState, folder: Path | None = None, *, held: ImageFolders | None = None
     ) -> None:
-        """`folder` contains a marker file for each image that the operator has hidden.
+        """Set up the check for which files must not be served.
 
-        `held` gives access to this node's image files, which are read to check that private ones are
-        encrypted.
+        `folder` contains a marker file for each image that the operator has hidden. `held` is this node's
+        storage of image files. It is read to check that private files are encrypted.
         """
         super().__init__(folder)
         self._chain = chain
@@ -52,10 +53,10 @@ class WithheldFiles(HiddenImages):
         }
 
     def _is_plain(self, digest: bytes) -> bool:
-        """Return whether this node stores the file with this hash unencrypted.
+        """Return whether this node has an unencrypted copy of the file with this hash.
 
-        That can happen to a private file if it was uploaded for another key's public batch before this node
-        learned of the older, private registration.
+        That is possible even for a private file. Another author may have registered it publicly and uploaded
+        it, before this node learned of the older, private registration.
         """
         head = None if self._held is None else self._held.get(digest, size=len(MAGIC))
         return head is not None and not is_encrypted_image(head)

@@ -14,13 +14,13 @@ class Level(IntEnum):
     """The thoroughness of `db verify`. Each level includes the lower ones."""
 
     OPEN = 0
-    """Check that the file opens, has the current schema and has a tip."""
+    """Check that the database opens, has the current schema version, and records a chain tip."""
     FILE = 1
-    """Check every LMDB page, and every header's hash, link, height, work, time and signature."""
+    """Check every LMDB page, and each block header's hash, parent hash, height, work, time and signature."""
     BODIES = 2
-    """Check the hashes and signatures of every body and statement."""
+    """Check the hashes and signatures of every block body, and of the statements in it."""
     INDEXES = 3
-    """Check every index row, the undo data and the state against the bodies and state roots."""
+    """Check that the indexes, the undo data and the chain state agree with the blocks' bodies and state roots."""
     STATE = 4
     """Recompute the state and undo data by replaying every block from block 0."""
 
@@ -62,4 +62,4 @@ class VerifyContext:
     report: VerifyReport
     progress: Progress
     active: list[bytes] = field(default_factory=list)
-    """Active block hashes by height."""
+    """The hashes of the blocks on the active chain, indexed by height."""

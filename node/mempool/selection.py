@@ -32,7 +32,7 @@ class _AuthorCursor:
         self.quota_bytes = quota_bytes
 
     def advance(self, size: int) -> None:
-        """Step to the next statement after one of `size` bytes was chosen."""
+        """Move on to the author's next statement, and deduct `size` bytes from the author's quota."""
         self.quota_bytes -= size
         self.head = next(self._rest, None)
 

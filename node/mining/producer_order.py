@@ -1,8 +1,9 @@
 """Staggers the times at which producers start mining, in a pseudo-random order derived from the tip's hash.
 
-Without this, all producers of an idle network would start at the same instant, and most easy blocks would go
-stale. The order is a convention, not a consensus rule: a block mined out of turn is still valid, and absent
-producers delay the others by at most :data:`PLACES_MAX` time slots.
+Without this, all producers of an idle network would start at the same instant, and at low difficulty most
+would find competing blocks that are then discarded. The order is a convention, not a consensus rule: a block
+mined out of turn is still valid, and absent producers delay the others by at most :data:`PLACES_MAX` time
+slots.
 """
 
 from __future__ import annotations
@@ -15,14 +16,17 @@ from ...consensus.base.hashing import sha256
 from ...consensus.chain import HeaderNode
 
 RECENT_BLOCKS: Final = 60
-"""Number of recent blocks that are examined to find the active producers. One that mined none counts as absent."""
+"""A producer (miner) counts as active if it mined at least one of this many latest blocks."""
 PLACES_MAX: Final = 3
-"""Producers start mining one after another, but none waits for more than this many others.
+"""Producers (miners) start on a new block in turn, but none waits for more than this many turns.
 
-All producers further back in the order start at the same time.
+All producers whose turn would come later start together at that point.
 """
 SLOT_MS_MAX: Final = 2_000
-"""Longest time slot between two producers' starts: enough for an easy block to be found and to propagate."""
+"""Longest delay, in milliseconds, between one producer starting to mine a block and the next producer starting.
+
+At low difficulty, this is enough for the first to find the block and for the block to reach the others.
+"""
 SLOTS_OF_SPACING: Final = 5
 
 
@@ -38,7 +42,8 @@ def recent_producer_keys(tip: HeaderNode, first: Collection[bytes]) -> frozenset
 def mines_alone(tip: HeaderNode, key: bytes, first: Collection[bytes]) -> bool:
     """Return whether `key` is the only producer that mined recently, counting blocks on side branches too.
 
-    `first` are the producers named in the genesis, which count as active while the chain is young.
+    `first` has the keys of the producers named in the genesis. While the chain is still short, these count as
+    having mined recently.
     """
     if recent_producer_keys(tip, first) != {key}:
         return False

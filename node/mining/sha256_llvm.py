@@ -7,9 +7,9 @@ generated module has two functions:
     int64 search(uint32 *state, uint32 *tail, uint32 high, uint32 low, uint32 count, uint32 limit)
 
 `state` is the midstate after the header's first 128 bytes (8 words), and `tail` the 6 words before the nonce.
-The function tests the nonces high:low to high:(low + count - 1) in groups. It returns the offset of the first
-group with a hash whose first word is at most `limit`, or -1. The caller checks the full hash against the
-target.
+`high` and `low` are the upper and lower 32 bits of the first nonce. The function tests `count` consecutive
+nonces, several at a time as a group. It returns the offset of the first group with a hash whose first word is
+at most `limit`, or -1. The caller checks the full hash against the target.
 
     void advance(uint32 *state, uint32 *block)
 
@@ -85,7 +85,11 @@ def vector_form(lanes: int) -> Form:
 
 
 def build_module(form: Form) -> ir.Module:
-    """Return an LLVM module with the `search` function, in the variant `form`, and the `advance` function."""
+    """Return the LLVM module for mining, using the CPU instructions that `form` selects.
+
+    It has two functions: `search` tries a range of nonces, and `advance` feeds one 64-byte block into
+    SHA-256.
+    """
     module = ir.Module()
     _write_advance(module)
     pointer = ir.PointerType(WORD)
@@ -147,9 +151,10 @@ Schedule = Callable[[ir.IRBuilder, Sequence[Value]], Value]
 
 
 def _quads(interleaved: int, rounds: Rounds, schedule: Schedule) -> Hashes:
-    """Return a function that emits IR to hash `interleaved` nonces at once with the CPU's SHA instructions.
+    """Return a function that emits LLVM code to hash `interleaved` nonces at once with the CPU's SHA instructions.
 
-    Interleaving hides latency, since each instruction of one hash depends on the previous one.
+    Each instruction of one hash must wait for the previous one. Working on several hashes keeps the CPU busy
+    meanwhile.
     """
     is_x86 = rounds is _x86_rounds
     order = ((5, 4, 1, 0), (7, 6, 3, 2)) if is_x86 else ((0, 1, 2, 3), (4, 5, 6, 7))

@@ -183,7 +183,7 @@ class Worker:
         return MiningJob.decode(data)
 
     def report_failure(self, error: Exception) -> None:
-        """Send the parent the reason why the backend failed."""
+        """Tell the parent process why the faster nonce search could not be compiled or loaded."""
         reason = f"{type(error).__name__}: {error}".encode(errors="replace")[:FAILURE_BYTES_MAX]
         frame = WorkerReport(job=FAILURE, found=False, nonce=len(reason), hashes=0, nanoseconds=1).encode()
         os.write(self._reports, frame + reason)  # below PIPE_BUF, so it cannot interleave with other reports
@@ -193,7 +193,10 @@ class Worker:
 
 
 def speed_up(worker: Worker, backend: MiningBackend) -> None:
-    """Compile a backend and switch the worker to it, or report why that failed. Runs in a background thread."""
+    """Compile the faster nonce search that `backend` names, and make the worker use it.
+
+    This runs in a background thread. A failure is reported to the parent process.
+    """
     try:
         worker.search = open_search(backend)
     except Exception as error:  # noqa: BLE001 - on any compiler error, the hashlib search continues

@@ -44,16 +44,16 @@ OUTBOX_PAUSE_BYTES = 4 * 2**20
 """Payload bytes queued for a peer above which the node stops reading that peer's requests."""
 
 OUTBOX_BUSY_MESSAGES = 16
-"""Length of a peer's send queue from which the node postpones announcing new statements to that peer.
+"""While at least this many messages are queued for a peer, the node does not announce new statements to it.
 
-The announcements are later sent in larger batches.
+The postponed announcements are later sent in larger batches.
 """
 
 DIRECT_BYTES_MAX = 64 * 2**10
 """Maximum payload size of a message that is sent at once, without being queued, when no other message waits."""
 
 INBOUND = "inbound"
-"""Kind of a connection that the peer opened."""
+"""The label for a connection that the peer opened, as opposed to one that this node dialed."""
 
 _log = logging.getLogger(__name__)
 
@@ -141,7 +141,7 @@ class PeerLink:
 
     @property
     def is_busy(self) -> bool:
-        """Whether the send queue is long enough that statement announcements should be held back."""
+        """Whether so many messages are queued that the node should wait before telling this peer about new statements."""
         return len(self._outbox) >= OUTBOX_BUSY_MESSAGES
 
     @property

@@ -48,14 +48,18 @@ class StoredPeers:
     bans: BanList
     anchors: tuple[Endpoint, ...]
     trouble: StoreError | None = None
-    """The error from a failed write to the store during loading, or None.
+    """The error that occurred if loading could not delete the saved list of peers to reconnect to, or else None.
 
-    The only write is the deletion of the list of peers to reconnect to, which is meant to be used once.
+    That list is deleted so that it applies to only one start of the node.
     """
 
 
 def load_stored_peers(store: Store, *, random: RandomSource, new_secret: Callable[[], bytes]) -> StoredPeers:
-    """Load the saved address book, bans and peers to reconnect to, and delete that last list from the store."""
+    """Load the saved address book, the bans, and the list of peers to reconnect to.
+
+    That list is then deleted from the store. If one of those peers crashes the node, the node thus does not
+    return to it.
+    """
     with store.read() as reader:
         rows = dict(reader.scan(Table.PEERS))
         ban_rows = dict(reader.scan(Table.BANS))
@@ -82,7 +86,8 @@ def load_stored_peers(store: Store, *, random: RandomSource, new_secret: Callabl
 def _entries(values: Iterable[bytes]) -> list[AddressEntry]:
     """Decode stored peer addresses, skipping malformed ones.
 
-    Addresses that have been connected to come first, so that they win any collision in the address book.
+    Addresses that this node has connected to come first. If two addresses need the same slot in the address
+    book, the one known to work thus keeps it.
     """
     entries = []
     for value in values:

@@ -49,18 +49,23 @@ class AbsenceProver:
     """
 
     def __init__(self, links: LinkProver | None = None) -> None:
-        """`links` builds the chain of checkpoints from the genesis that proofs include. By default, one is created."""
+        """Set up the prover.
+
+        Proofs include the chain of checkpoints that starts at the genesis. `links` is the object that builds
+        this chain. If it is None, a new one is created.
+        """
         self._links = links or LinkProver()
         self._lock = Lock()
 
     def prove(self, chain: ChainReader, trees: RunTrees, pixel_hash: bytes) -> bytes:
         """Return an encoded proof that `pixel_hash` is not registered.
 
-        The proof is anchored at the newest checkpoint if this node can prove that block's state, otherwise at
-        the tip.
+        The proof holds as of the newest checkpoint if this node can prove that block's state, and otherwise
+        as of the tip.
 
         Raises:
-            AbsenceUnprovable: `registered`, `records-not-committed` (protocol version 1) or `busy`.
+            AbsenceUnprovable: the image is registered (code `registered`), the chain uses protocol version 1
+                (`records-not-committed`), or the node cannot build the proof just now (`busy`).
         """
         if not self._lock.acquire(timeout=PATIENCE_SECONDS):
             raise AbsenceUnprovable("busy", _BUSY)

@@ -23,7 +23,10 @@ from ...consensus.params import Genesis
 from ...media.files.atomic_write import Durability, write_file
 
 LinkCache = dict[tuple[bytes, AdministratorSet], CheckpointLink]
-"""Proofs of checkpoints, each keyed by its block's hash and the set of administrators whose votes count."""
+"""A cache of proofs that administrators signed a block as final (a checkpoint).
+
+The key is the block's hash, and the set of administrators that the signatures are checked against.
+"""
 
 _MAX_BYTES = MAX_LINKS * (MAX_LINK_BYTES + MAX_KEYS * HASH_BYTES + 16)
 
@@ -44,7 +47,7 @@ def read_links(path: Path, genesis: Genesis) -> LinkCache:
 
 
 def write_links(path: Path, links: LinkCache) -> None:
-    """Replace the cache file with `links`. Write errors, such as a full disk, are ignored."""
+    """Replace the cache file with the checkpoint proofs in `links`. Write errors, such as a full disk, are ignored."""
     items = [[known.encode(), link.encode()] for (_, known), link in links.items()]
     with suppress(OSError):
         write_file(path, pack(items), durability=Durability.NONE)

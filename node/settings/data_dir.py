@@ -18,7 +18,7 @@ PRIVATE_MODE: Final = 0o700
 CHAIN_FILE: Final = "chain.pem"
 KEY_FILE: Final = "key.pem"
 ROOT_FILE: Final = "root.pem"
-"""The name of the root certificate's file, in the folder of the certificates that sign marked images."""
+"""The file name of the root certificate, in the folder of the certificates that sign C2PA manifests."""
 
 _OTHERS: Final = stat.S_IRWXG | stat.S_IRWXO
 
@@ -69,7 +69,7 @@ class DataDir:
 
     @property
     def audits(self) -> Path:
-        """The folder of the trust store, with the newest checkpoint and headers of each audited network."""
+        """The folder in which audits save the newest verified checkpoint and block headers of each network."""
         return self.root / "audits"
 
     @property
@@ -89,7 +89,7 @@ class DataDir:
 
     @property
     def api_token_file(self) -> Path:
-        """The default path of the HTTP API's token."""
+        """The default path of the file with the secret token that clients send to use the HTTP API."""
         return self.root / "api-token"
 
     @property
@@ -121,7 +121,8 @@ class DataDir:
     def references(self) -> Path:
         """The folder of thumbnails of images whose files are not published.
 
-        The node uses them to confirm visual matches, and never serves them.
+        The node compares a suspected copy of such an image with its thumbnail. It never serves the
+        thumbnails.
         """
         return self.root / "references"
 

@@ -1,4 +1,4 @@
-"""Implements the store on disk, as one LMDB environment with a named database for each bucket.
+"""Implements the node's store on disk with LMDB. Each key-value table is one named LMDB database.
 
 Every commit is fully synced (LMDB's `sync` and `metasync` are on, `writemap` is off). Once `transact`
 returns, its changes survive SIGKILL and power loss, and a crash at any point leaves the last commit intact.
@@ -194,7 +194,7 @@ def _environment(folder: Path, map_bytes: int) -> lmdb.Environment:
 
 
 def _databases(folder: Path, environment: lmdb.Environment) -> dict[str, lmdb._Database]:
-    """Check that the schema version is supported, then open every bucket, creating the missing ones."""
+    """Check that the store's schema version is supported, then open its tables by name, creating missing ones."""
     is_new = environment.stat()["entries"] == 0
     with environment.begin(write=True) as transaction:
         meta = environment.open_db(Table.META.encode(), txn=transaction)

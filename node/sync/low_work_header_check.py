@@ -1,9 +1,9 @@
 """Downloads a low-work header chain twice, so that a peer cannot fill memory with cheap headers.
 
 The design is that of Bitcoin Core's `headerssync`. The first pass validates each header and adds up the work,
-but keeps only a short window of ancestors and a secret, salted 1-bit commitment for every `period` headers.
-Once the chain has enough work, it is requested again. The second pass compares the commitments, and releases
-a header for storage only after enough later ones have matched.
+but keeps only a short window of ancestors and a sample: a secretly salted 1-bit hash of every `period`-th
+header. Once the chain has enough work, it is requested again. The second pass compares the headers with those
+1-bit hashes, and releases a header for storage only after enough later ones have matched.
 
 A chain that never reaches the required work thus costs one bit per `period` headers. With the default limits,
 a peer that swaps chains between the passes escapes detection once in 2^24 tries.
@@ -43,15 +43,17 @@ class PresyncLimits:
     A 1-bit hash of each sampled header is kept from the first download and compared in the second.
     """
     held_back: int = MAX_PRESYNC_HEADERS
-    """Number of later headers that must arrive, in a chain's second download, before a header is stored.
+    """Number of later headers that must arrive before a header is stored.
 
-    The delay gives the node time to notice that the peer is sending a different chain than the first time. At
-    the default `period`, 24 sampled headers are compared during it.
+    A chain is downloaded twice: first to add up its work, then to store it. This delay in the second download
+    gives the node time to notice that the peer is sending a different chain. By default, 24 sampled headers
+    are compared during the delay.
     """
     bits: int = MAX_PRESYNC_BITS
-    """Maximum number of headers of one chain that are sampled for comparison with its second download.
+    """Maximum number of 1-bit header hashes that are kept to recognise one peer's chain.
 
-    Each sample takes one bit. The default needs 128 KiB and covers a chain of 134 million headers.
+    A chain is downloaded twice, and these bits show whether the peer sent the same chain both times. The
+    default needs 128 KiB and covers a chain of 134 million headers.
     """
 
 
@@ -86,7 +88,7 @@ def check_own_work(sealed: SealedHeader, params: Params) -> int:
     This is cheaper than verifying the signature, so it is done first.
 
     Raises:
-        RuleViolation: bad-diffbits, high-hash.
+        RuleViolation: the target is too easy (bad-diffbits), or the hash does not meet it (high-hash).
         DecodeError: the header's `bits` do not encode a valid target.
     """
     bits = sealed.header.bits
@@ -132,9 +134,9 @@ class HeaderCommitments:
         self._count += 1
 
     def agrees(self, block_hash: bytes) -> bool:
-        """Return whether a header downloaded again matches the next 1-bit hash from the first download.
+        """Return whether a sampled header is the same, as far as one bit can tell, as in the chain's first download.
 
-        Each call consumes one stored bit.
+        A 1-bit hash of `block_hash` is compared with the next stored bit. Each call moves on by one bit.
         """
         if self._compared == self._count:
             return False
@@ -162,14 +164,14 @@ class Presync:
         They are kept only during the first of the chain's two downloads.
         """
         self._buffered: deque[SealedHeader] = deque()
-        """Headers that have been downloaded for the second time but may not be stored yet.
+        """Headers that have been downloaded for the second time but must not be stored yet.
 
         They wait until enough later headers have shown that the peer is sending the same chain as the first
         time.
         """
         self._last_hash, self._work = start.hash, start.chainwork
         self.height = start.height
-        """Height of the last header processed in the current (first or second) download of the chain."""
+        """Height of the last header that was processed. It starts over when the chain is downloaded the second time."""
         self.is_second_pass = False
         self._releases_all = False
 
@@ -185,9 +187,9 @@ class Presync:
 
     @property
     def kept(self) -> tuple[int, int]:
-        """The memory that this check uses, as (number of whole headers, number of sampled headers).
+        """The memory that this check uses, as (number of whole headers, number of 1-bit header hashes).
 
-        Of a sampled header only one bit is kept, to recognise the chain when it is downloaded again.
+        The 1-bit hashes serve to recognise the chain when it is downloaded again.
         """
         return len(self._ancestors) + len(self._buffered), len(self._commitments)
 
@@ -200,7 +202,7 @@ class Presync:
 
         Raises:
             RuleViolation: a header is invalid.
-            Temporary: time-too-new, unknown-version.
+            Temporary: a header is dated in the future or has an unknown version.
             ChainEnded, ChainChanged: the chain has too little work, or the peer switched chains. The caller
                 must abandon this check.
         """

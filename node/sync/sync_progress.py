@@ -23,7 +23,7 @@ class SyncLag:
     height: int
     """Height of the best downloadable chain, or of the local tip if that is higher."""
     blocks: int
-    """Number of blocks between the local tip and the best downloadable chain's height."""
+    """Number of blocks by which this node's tip is behind the best chain that its peers offer."""
     bodies: int
     """Number of block bodies of the best chain that remain to be downloaded."""
     checked_height: int

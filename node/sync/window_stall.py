@@ -5,8 +5,8 @@ of those are requested, the download cannot advance until the first missing bloc
 
 If that takes too long, the block is requested from another peer, long before its normal timeout. The slow
 peer is not penalised here; a silent one will reach the normal timeout. The time allowed doubles each time, in
-case the whole network is slow. Near the end of a chain, where the window is not full, `body_timeout` applies
-instead.
+case the whole network is slow. Near the end of a chain, where the window is not full, only the normal timeout
+(`body_timeout`) applies.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from .missing_bodies import ChainPath, ChainPaths
 
 
 class WindowStall:
-    """Finds the peer whose slow reply keeps the block download window from advancing."""
+    """Finds the peer that holds up the whole block download by being slow to send the oldest missing block."""
 
     def __init__(
         self,

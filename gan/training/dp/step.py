@@ -64,10 +64,12 @@ def with_noise_multiplier(config: TrainingConfig, training: FaceSet) -> Training
 
 
 def records_of(faces: FaceSet, unit: PrivacyUnit) -> list[Indices]:
-    """Group the image indices into the records that privacy protects: single images, or people sorted by name.
+    """Return the image indices of each "record", the unit that differential privacy protects.
+
+    Depending on `unit`, a record is one image, or all images of one person. People are sorted by name.
 
     Raises:
-        PrivacyError: records are people and an image names none.
+        PrivacyError: `unit` is the person, but the person in some image is unknown.
     """
     if unit is PrivacyUnit.IMAGE:
         return [np.array([number]) for number in range(len(faces))]
@@ -99,7 +101,9 @@ def open_private_trainer(
 
 
 def open_secret(folder: Path, *, group: ProcessGroup, compiled: bool) -> Secret | None:
-    """Return a private run's secret noise key. A new key is created if the folder has no checkpoint yet.
+    """Return the secret key from which a differentially private training run derives its noise.
+
+    A new key is created if the run's `folder` has no checkpoint yet.
 
     Returns None if the run has a checkpoint but its key was deleted.
 
@@ -272,7 +276,10 @@ class PrivateTrainer(Trainer):
             self._d_adam.step()
 
     def take_moments(self) -> dict[str, float]:
-        """Return the mean losses and discriminator scores since the last call, except those of real images."""
+        """Return the generator's loss and the discriminator's score of generated images, averaged since the last call.
+
+        Statistics that depend on real images are left out, because they could reveal private data.
+        """
         values = super().take_moments()
         return {name: values[name] for name in PUBLIC_MOMENTS}
 
@@ -307,7 +314,11 @@ class PrivateTrainer(Trainer):
         return {**super().state(), "dp_history": [history], "dp_secret": fingerprint, DRAWS: self._drawn}
 
     def restore(self, state: Mapping[str, object]) -> None:
-        """Resume from a saved training state, after checking that its privacy accounting and noise key are this run's."""
+        """Resume from a saved training state.
+
+        Raises CheckpointError if the state was saved with another noise level, sampling rate or secret noise
+        key than this run uses.
+        """
         super().restore(state)
         expected = [[self.mechanism.noise_multiplier, self.mechanism.sample_rate, self.step]]
         if state.get("dp_history") != expected:

@@ -1,7 +1,8 @@
-"""Reads a set of generated portraits, and draws one at random for a large face.
+"""Reads generated portraits ("stand-ins"), and picks one at random to replace a large face in a photograph.
 
-A portrait is drawn from all those that fit the face's steering values. Callers cannot choose one, and a set needs many
-different faces, so that this is no tool for putting a particular person into a photograph.
+The pick is among all portraits whose attributes, such as pose and age, suit the real face. Callers cannot
+choose a portrait, and must supply many different faces. This keeps the feature from being used to put a
+particular person into a photograph.
 """
 
 from __future__ import annotations
@@ -33,15 +34,30 @@ if TYPE_CHECKING:
 
 DIFFERENT_FACES_MIN: Final = 20
 STORED_DETAIL: Final = 10
-"""Highest resolution at which a portrait is kept, in pixels per pixel of the aligned crop: a face of 350 pixels."""
+"""Portraits are stored at up to this many times the resolution of an aligned 64 x 64 face crop.
+
+At this limit, the face is 350 pixels wide.
+"""
 SEARCH_SIDE: Final = 256
-"""A portrait is shrunk to this longer side for the detector, which is much faster and still finds a large face."""
+"""The length in pixels to which a portrait's longer side is shrunk before its face is detected.
+
+Detection is much faster at this size, and still finds a large face.
+"""
 DUPLICATE_CORRELATION: Final = 0.9
-"""Two portraits show the same face if their inner faces correlate at least this much, as they are or mirrored."""
+"""Two portraits count as duplicates if the centres of their faces (eyes to mouth) correlate at least this much.
+
+The faces are also compared with one of them mirrored.
+"""
 YAW_MAX: Final = 3
-"""Largest steering value `yaw` of a portrait, about 25 degrees. Beyond it, the outline of a face is not found reliably."""
+"""How far the head in a usable portrait may be turned sideways. The value 3 means about 25 degrees.
+
+Beyond that, the outline of the face is not found reliably.
+"""
 SAME_AGE_MIN: Final = 4
-"""Neighbouring age groups are drawn from only if fewer than this many portraits and mirror images have the same one."""
+"""If at least this many suitable portraits are in the real face's age group, one of those replaces the face.
+
+Otherwise neighbouring age groups are allowed too. A portrait's mirror image counts separately.
+"""
 TOLERANCES: Final = {
     "yaw": 2,
     "pitch": 1.3,
@@ -51,37 +67,44 @@ TOLERANCES: Final = {
     "glasses": 0,
     "older": 0.5,
 }
-"""How far each steering value of a portrait may be from that of the face which it replaces."""
+"""For each face attribute, the largest allowed difference between a portrait and the real face that it replaces."""
 _INNER_FACE: Final = (slice(26, 58), slice(18, 46))
 BRIGHTENING_MAX: Final = 1.25
 DARKENING_MAX: Final = 1.4
-"""Largest factor by which a portrait's skin is darkened. It is the larger one, because portraits are well lit."""
+"""Largest factor by which a portrait's skin is darkened to match the real face.
+
+More darkening than brightening is allowed, because portraits are usually well lit.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Portrait:
-    """The face of one generated portrait."""
+    """A face that was cut out of a generated image, for use as a replacement for real faces."""
 
     jpeg: bytes
-    """Its padded crop, compressed to save memory."""
+    """The face with a margin around it, compressed as JPEG to save memory."""
     crop: Array
-    """Its aligned crop of 64 x 64 pixels."""
+    """The face as a 64 x 64 image, aligned so that eyes, nose and mouth are at standard positions."""
     outline: Array
     detail: float
-    """The resolution of its face, in pixels per pixel of the aligned crop."""
+    """The portrait's resolution, as a multiple of the resolution of an aligned 64 x 64 face crop."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StandIn:
-    """A portrait that was drawn for a face, possibly as its mirror image."""
+    """A generated portrait, possibly mirrored, that was picked to replace one real face."""
 
     portrait: Portrait
     values: Array
-    """The steering values of the portrait, mirrored if it is."""
+    """The portrait's attributes, such as pose and skin colour. If it is used mirrored, they describe the mirror image."""
     is_mirrored: bool
 
     def fit(self, surroundings: Array, values: Array, mask: Array) -> Array:
-        """Return a padded crop of any resolution with this face in it, adapted to the steering values."""
+        """Paste this portrait's face into `surroundings`, a crop around an erased face, and return the result.
+
+        The crop may have any resolution. The portrait is adapted to `values`, the real face's attributes such
+        as skin colour. `mask` marks the area to replace.
+        """
         stored = np.asarray(cv2.imdecode(np.frombuffer(self.portrait.jpeg, np.uint8), cv2.IMREAD_COLOR))
         resampling = cv2.INTER_AREA if len(stored) > len(surroundings) else cv2.INTER_CUBIC
         face, outline = (
@@ -106,7 +129,10 @@ class StandIns:
         self.file_hashes = tuple(sorted(file_hashes))
         """The SHA-256 of each portrait file that is in use."""
         self.digest = stand_ins_digest(file_hashes)
-        """The name of the set in manifests and stages: the SHA-256 of the joined `file_hashes`, in hex."""
+        """The id of this set of portraits in C2PA manifests and on the ledger.
+
+        It is the hex SHA-256 of the concatenated `file_hashes`.
+        """
         self.skipped = dict(skipped)
         """The number of images that are not in use, for each reason."""
 
@@ -114,7 +140,11 @@ class StandIns:
         return len(self._portraits)
 
     def draw(self, wanted: Array, painter: FacePainter, rng: np.random.Generator) -> Iterator[StandIn]:
-        """Yield the portraits and mirror images that fit a face's steering values, in random order."""
+        """Yield, in random order, the portraits that are suitable to replace a face. Mirror images are included.
+
+        `wanted` has that face's attributes, such as pose, skin colour and age. `painter` measures those of
+        the portraits.
+        """
         if painter.digest not in self._values:
             crops = np.stack([portrait.crop for portrait in self._portraits])
             plain = painter.describe(crops)
@@ -139,10 +169,13 @@ class StandIns:
 def open_stand_ins(
     path: Path | str, detector: Detector, *, on_progress: Callable[[str, int, int], object] = lambda *_: None
 ) -> StandIns:
-    """Read generated portraits, to pass as `stand_ins`. By using them you declare that they show no real person.
+    """Read generated portraits with which to replace large faces in photographs.
 
-    An image is skipped unless it has exactly one face, at least 105 pixels wide and free of hair and jewellery.
-    Near-duplicates count once.
+    Pass the result to the anonymiser as `stand_ins`. By doing so you declare that the portraits show no real
+    person.
+
+    An image is skipped unless it has exactly one face, at least 105 pixels wide and free of hair and
+    jewellery. Near-duplicates count once.
 
     Args:
         path: a folder or zip archive with at most 1,000 images. Each takes about 0.2 MB of memory.
@@ -221,7 +254,11 @@ def _read_portrait(image: Array, detector: Detector) -> Portrait | str:
 
 
 def _signatures(portrait: Portrait) -> Array:
-    """Return unit vectors for the inner face and its mirror image, which ignore colour, light and compression."""
+    """Return two unit vectors for detecting duplicate portraits: one for the face, and one for its mirror image.
+
+    They describe the centre of the face, filtered so that colour, lighting and compression hardly affect
+    them.
+    """
     grey = np.log(portrait.crop.mean(axis=2) + DARK_OFFSET)
     inner = (cv2.GaussianBlur(grey, (0, 0), 0.8) - cv2.GaussianBlur(grey, (0, 0), 2.5))[_INNER_FACE]
     inner = (inner - inner.mean()) / (inner.std() * np.sqrt(inner.size) + 1e-9)

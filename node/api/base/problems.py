@@ -1,6 +1,6 @@
 """Defines `ApiProblem`, the exception behind every error response of the API, and its JSON form (RFC 9457).
 
-Codes of consensus rules are passed to the client unchanged.
+If a request breaks a consensus rule, the response has that rule's own error code, such as `bad-sequence`.
 """
 
 from __future__ import annotations
@@ -99,7 +99,10 @@ def not_found(code: str, message: str, *, expected: object = None, got: object =
 
 
 def problem_of(error: ConsensusError | MempoolRefusal, *, following: int | None = None) -> ApiProblem:
-    """Return the HTTP error to send to a client for a broken consensus rule, undecodable data or a mempool refusal.
+    """Convert `error` to the HTTP error that the client receives.
+
+    The cause may be a broken consensus rule, undecodable data, or a statement that the mempool did not
+    accept.
 
     `following` is the sequence number that the author's next statement must have. The error reports this
     number if the rejected statement had the wrong one.

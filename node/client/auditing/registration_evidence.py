@@ -72,9 +72,10 @@ class PrefetchedVerifier:
     def judge(
         self, digest: bytes, subject: Subject | None, evidence: tuple[bytes, ...]
     ) -> JudgedClaims | None:
-        """Verify the prefetched proof files for the hash `digest`.
+        """Verify the already downloaded proof files (`evidence`) of the image with the hash `digest`.
 
-        Return None if the result would need further requests to the node or an update of the trust store.
+        Return None if that is not enough to finish the audit: if the node must be asked for more, or if the
+        auditor's saved headers or checkpoint must be updated.
         """
         from ....consensus.audit.judgement import Result, judge
         from ....consensus.audit.proof_file_format import Evidence
@@ -229,7 +230,10 @@ def _genesis_for(keeper: TrustStore | None, claims: Claims) -> Genesis | None:
 
 
 def genesis_of(evidence: Evidence) -> Genesis | None:
-    """Decode the genesis in the evidence. Return None if it is invalid; verification reports that later."""
+    """Decode the genesis that a registration's proof contains.
+
+    Return None if it is invalid. The error is reported later, when the proof is verified.
+    """
     from ....consensus.base.errors import DecodeError
     from ....consensus.params import read_known_genesis
 
@@ -251,7 +255,10 @@ def _is_on(headers: LightClient, anchor: SealedHeader) -> bool:
 
 
 def _subject(digest: bytes, claims: Claims) -> Subject:
-    """Decide from the evidence whether a bare hash is a file hash or a pixel hash."""
+    """Work out whether `digest`, a hash that the user gave instead of an image, is a file hash or a pixel hash.
+
+    It is a file hash if the proofs in `claims` have it only as a file hash. Return it labelled with its kind.
+    """
     from ....consensus.audit.evidence_verification import Subject
 
     records = [evidence.record.record for evidence in claims.values()]

@@ -140,9 +140,10 @@ def trusted_network(named: Path | bytes | None, data_dir: DataDir | None) -> byt
 
 
 def read_network(named: Path | str | None, data_dir: DataDir | None) -> bytes | None:
-    """Return the id of the network to trust, given its genesis file or its id in hex.
+    """Return the id of the network that an audit should trust.
 
-    The default is the data directory's network, or None if there is none. Raise UsageError for invalid input.
+    `named` is the path of its genesis file, or its id in hex. If `named` is None, return the id of the data
+    directory's network, or None if it has no network. Raise UsageError if `named` is invalid.
     """
     from ....consensus.base.errors import DecodeError
     from .bulk_inputs import read_digest
@@ -154,7 +155,10 @@ def read_network(named: Path | str | None, data_dir: DataDir | None) -> bytes | 
 
 
 def trust_store(network_id: bytes | None, data_dir: DataDir) -> TrustStore | None:
-    """Return the data directory's trust store for a network; None if no network is trusted."""
+    """Return the store of headers and checkpoints that earlier audits of a network saved in the data directory.
+
+    Return None if `network_id` is None.
+    """
     return None if network_id is None else TrustStore(data_dir.audits, network_id)
 
 

@@ -82,9 +82,9 @@ def _record_of(path: Path, source: Source, found: PlainImages) -> AnonymizationR
 
 
 def _record_above(path: Path, source: Source) -> AnonymizationRecord | None:
-    """Load the record of its results that `facechain anonymize` left in a parent folder; None if there is none.
+    """Load the `anonymization.json` that `facechain anonymize` left in a folder above the images, or return None.
 
-    Raise BatchRejected if the images were given as a list and do not all belong to the same record.
+    Raise BatchRejected if the images were given as a list, and are not all below the same such file.
     """
     given = map(source.image, source.names) if isinstance(source, ListedImages) else [path]
     files = {record_above(item) if isinstance(item, Path) else None for item in given}
@@ -120,9 +120,9 @@ def _stage(
 ) -> StageDraft:
     """Build the unsigned provenance statement that says which anonymiser models replaced the faces in a batch.
 
-    `counts` has the number of images for each combination of model weights and set of replacement faces
-    ("stand-ins"). The statement's main field holds only one weights hash. If there are several, that field
-    names none, and the statement's details list them all.
+    `counts` maps (hash of the model's weights, id of the set of replacement portraits) to a number of images.
+    The statement has room for only one weights hash. If several models were used, that hash is left out, and
+    the statement's free-form details list them all.
     """
     if len(counts) > METHODS_MAX:
         raise BatchRejected(

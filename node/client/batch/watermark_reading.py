@@ -78,7 +78,11 @@ def read_model(data: bytes) -> Model | None:
 
 
 def read_stand_ins(data: bytes) -> str | None:
-    """Return the digest of the stand-ins that the file's newest facechain manifest names; None if it names none."""
+    """Return the hex id of the set of generated portraits ("stand-ins") that replaced this image's faces.
+
+    The id is read from the newest C2PA manifest that facechain wrote into the file. Return None if it has
+    none.
+    """
     if STAND_INS.encode() not in data:
         return None
     try:
@@ -89,7 +93,10 @@ def read_stand_ins(data: bytes) -> str | None:
 
 
 def read_code(data: bytes, pixels: Pixels, *, may_be_cropped: bool = False) -> bytes | None:
-    """Read facechain's watermark code from the pixels, trying both the stored and the displayed orientation."""
+    """Return the code in an image's facechain watermark, or None if no watermark is found.
+
+    If the file `data` has a rotation flag, the pixels are searched both with and without that rotation.
+    """
     from ....media.watermark.reading import read, read_in_file, read_whole
 
     found = read_in_file(data, pixels, read if may_be_cropped else read_whole)

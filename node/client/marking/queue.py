@@ -41,9 +41,10 @@ if TYPE_CHECKING:
 DATABASE: Final = "queue.sqlite"
 VERSION: Final = 1
 RUN_NUMBERS: Final = 8_192
-"""How many consecutive watermark numbers are reserved at a time for images that can share a batch.
+"""The size of the range of serial numbers that is reserved at a time for images that can share a batch.
 
-That many images can be registered in one statement of 1 MiB.
+Each image's watermark is made from its serial number. This many images can be registered in one statement of
+1 MiB.
 """
 BUSY_SECONDS: Final = 60.0
 
@@ -89,7 +90,7 @@ class BatchKey:
     """
 
     def encode(self) -> str:
-        """Return the JSON string that is stored in the database's `kind` columns."""
+        """Return the model, privacy level and image size as one JSON string, for the database column `kind`."""
         model = self.model
         weights = None if model.weights is None else model.weights.hex()
         return json.dumps([model.name, model.version, weights, self.publication, *self.size])
@@ -111,9 +112,9 @@ class QueuedImage:
     look: bytes
     size: tuple[int, int]
     file: bytes | None = None
-    """The bytes to upload once a node has the image's batch.
+    """The file to upload after a node has accepted the image's registration, or None if nothing is to be uploaded.
 
-    They are the image file if the author publishes it, and otherwise its thumbnail. None uploads nothing.
+    It is the image file if the author publishes the image, and otherwise a thumbnail.
     """
 
 
@@ -143,7 +144,7 @@ def queue_folder(data_dir: Path, author: bytes) -> Path:
 
 
 def keys_with_backlog(data_dir: Path) -> tuple[bytes, ...]:
-    """Return the public keys that have queued marked images in a data directory."""
+    """Return the public keys for which images still wait in a data directory to be registered."""
     found = []
     for path in sorted(queue_folder(data_dir, b"").glob(f"*/{DATABASE}")):
         with closing(ImageQueue.open(path.parent)) as queue:
@@ -244,10 +245,10 @@ class ImageQueue:
     def gather(self, *, age_ms: int, now_ms: int, up_to: int = 0) -> tuple[PendingBatch, ...]:
         """Put the queued images that have waited long enough into batches, and return all batches, oldest first.
 
-        Images that can share a batch form a group. A group becomes a batch once its first image is `age_ms`
-        old, or has an id of at most `up_to`. However, the group keeps waiting until a node has acknowledged
-        the previous batch with the same `BatchKey`. Thus a node outage produces a few large batches instead
-        of many small ones. A batch's id is that of its first image.
+        Images that can share a batch wait together. They become a batch once the first of them is `age_ms`
+        old, or has an id of at most `up_to`. However, they keep waiting until a node has acknowledged the
+        previous batch with the same model, privacy level and image size. Thus a node outage produces a few
+        large batches instead of many small ones. A batch's id is that of its first image.
         """
         with self._transaction() as db:
             due = db.execute(
@@ -299,9 +300,10 @@ class ImageQueue:
         ]
 
     def keep_places(self, batch: PendingBatch, places: Sequence[tuple[bytes | None, int]]) -> None:
-        """Remember where each image of a delivered batch was registered.
+        """Save where each image of a batch was registered, after the batch was sent to a node.
 
-        Each item of the list is the id of an image's statement, and the image's position in that statement.
+        `places` has one pair for each image: the id of the statement that registers it (None if there is none
+        yet), and its position in that statement.
         """
         with self._transaction() as db:
             rows = db.execute(
@@ -341,7 +343,7 @@ class ImageQueue:
         return found
 
     def remove_files(self, images: Iterable[int]) -> None:
-        """Delete the pending uploads of the images with these ids."""
+        """Delete the file contents that were kept for uploading the images with these ids. The images stay queued."""
         with self._transaction() as db:
             _remove_files(db, images)
 
@@ -379,8 +381,8 @@ def _prepare(connection: sqlite3.Connection, database: Path) -> None:
 def _start_run(db: sqlite3.Connection) -> tuple[bytes, int]:
     """Reserve the next unused range of watermark numbers, and return its seed and its first number.
 
-    A watermark is made from a seed and a number. Once a seed's numbers are used up, a new random seed is
-    chosen.
+    Each image's watermark is made from a random seed and a serial number. Once a seed's numbers are used up,
+    a new random seed is chosen.
     """
     seed, first = db.execute("SELECT seed, free FROM counter").fetchone()
     if seed is None or first not in NUMBERS:

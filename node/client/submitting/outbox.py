@@ -4,8 +4,11 @@ A batch (a "group" of statements) is written in full before any node is contacte
 written before it is sent. All writes are atomic and synced. After a crash, `facechain submit --resume`
 continues from here.
 
+A "stage" is a statement about one step in making the images, such as training. A "part" is a statement that
+registers a slice of the images. A "slot" is the name of either within its batch.
+
     outbox/groups/NAME/batch.json     the batch's description (see `Draft`)
-    outbox/groups/NAME/records.bin    the records
+    outbox/groups/NAME/records.bin    each image's pixel hash and file hash
     outbox/groups/NAME/looks.bin      the perceptual hashes, for public batches
     outbox/groups/NAME/SLOT.statement the latest signed statement for a slot (`stage-0000`, `part-0000`)
     outbox/groups/NAME/receipt.json   the latest receipt
@@ -83,7 +86,7 @@ class Draft:
     wait: int
     with_objects: bool
     sizes: tuple[tuple[int, int, int], ...] = ()
-    """(count, width, height) for each stretch of consecutive images with the same dimensions; empty if all match."""
+    """(count, width, height) for each stretch of consecutive images of one size. Empty if all images have one size."""
     sealed: bool = False
     """Whether the images are uploaded encrypted. If so, the chain gets the hashes of the encrypted files."""
     seeds: tuple[tuple[int, bytes | None], ...] = ()
@@ -94,12 +97,16 @@ class Draft:
 
     @property
     def publication(self) -> Publication:
-        """Whether the batch's images are published, unpublished or private."""
+        """How much of the batch is made public.
+
+        `published` means hashes, perceptual hashes and image files. `unpublished` means both kinds of hashes,
+        but no files. `private` means only the exact hashes.
+        """
         details = (item for stage in self.stages if stage.label == self.model for item in stage.details)
         return Publication.of(public=self.public, model_details=details)
 
     def to_json(self) -> dict[str, Any]:
-        """Return the content of batch.json."""
+        """Return this description of a batch as a JSON object, for saving in the outbox as `batch.json`."""
         content: dict[str, Any] = {"format": FORMAT}
         for field in fields(self):
             value = getattr(self, field.name)
@@ -113,7 +120,7 @@ class Draft:
 
     @classmethod
     def from_json(cls, content: dict[str, Any], what: str) -> Draft:
-        """Build a draft from the parsed content of batch.json.
+        """Rebuild the description of a batch from the parsed `batch.json` file in which it was saved.
 
         Raises CheckFailedError if the content is damaged. `what` names the file in that error.
         """
@@ -165,7 +172,7 @@ def _seed_run(value: object) -> tuple[int, bytes | None]:
 
 
 def _check_plain(name: str, value: object, kinds: tuple[type, ...]) -> None:
-    """Raise TypeError unless a value is of one of the types, ValueError when it is a negative number."""
+    """Check the JSON field `name`. Raise TypeError if its type is not in `kinds`, or ValueError if it is negative."""
     if type(value) not in kinds:
         raise TypeError(f"{name}: expected {kinds[0].__name__}, got {type(value).__name__}")
     if isinstance(value, int) and value < 0:
@@ -191,7 +198,11 @@ class Outbox:
         return cls(data_dir.root / FOLDER)
 
     def keep(self, draft: Draft, records: Records, looks: tuple[bytes, ...]) -> OutboxBatch:
-        """Save a batch to disk before it is sent, and return its folder. A batch that is already saved is reused."""
+        """Save a batch to disk before it is sent, and return its folder. A batch that is already saved is reused.
+
+        `draft` describes the batch. `records` are its images' exact hashes, and `looks` their perceptual
+        hashes.
+        """
         group = OutboxBatch(self.root / "groups" / _name(draft, records))
         seeds = _seeds_of(draft)
         if seeds and group.exists and _seeds_of(group.draft()) != seeds:
@@ -211,7 +222,7 @@ class Outbox:
         return group
 
     def groups(self) -> tuple[OutboxBatch, ...]:
-        """Return every stored batch, oldest first."""
+        """Return every batch in the outbox, oldest first. A batch is submitted as a "group" of statements."""
         found = [OutboxBatch(path) for path in (self.root / "groups").glob("[0-9a-f]*") if path.is_dir()]
         return tuple(sorted(found, key=lambda group: (group.path.stat().st_mtime_ns, group.path.name)))
 
@@ -240,7 +251,10 @@ class Outbox:
             return None
 
     def keep_stage(self, network: bytes, author: bytes, payload: bytes, statement: bytes) -> None:
-        """Record the statement id of a submitted provenance stage, so that later batches can reuse it."""
+        """Save the id of a submitted statement about a step in making images, such as a model's training.
+
+        Later batches with the same step (`payload`) can then refer to that statement instead of repeating it.
+        """
         write_durably(self._stage_path(network, author, payload), statement.hex().encode("ascii"))
 
     def _stage_path(self, network: bytes, author: bytes, payload: bytes) -> Path:
@@ -291,7 +305,7 @@ class OutboxBatch:
         return Records((self.path / "records.bin").read_bytes())
 
     def looks(self) -> tuple[bytes, ...]:
-        """Return the perceptual hash of each record; empty for a private batch."""
+        """Return the perceptual hash of each image in the batch. The result is empty for a private batch."""
         from ....media.pixels.perceptual_hashing import HASH_BYTES
 
         try:
@@ -315,7 +329,7 @@ class OutboxBatch:
             return None
 
     def keep_statement(self, slot: str, statement: Statement) -> None:
-        """Store a signed statement durably. This must happen before it is sent to a node."""
+        """Save a signed statement to disk, under a name (`slot`) such as `part-0000`. Call this before sending it."""
         write_durably(self.path / f"{slot}.statement", statement.encode())
 
     def receipt(self) -> dict[str, Any] | None:

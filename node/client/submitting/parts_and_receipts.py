@@ -23,7 +23,10 @@ if TYPE_CHECKING:
     from .outbox import Draft
 
 STATEMENT_OVERHEAD_BYTES: Final = 704
-"""Upper bound of a batch statement's size without its records: header (420 bytes), signature, seed and framing."""
+"""Upper bound on the bytes that a statement which registers images needs besides the images' hashes.
+
+It covers the header (420 bytes), the signature, the seed and the encoding's framing.
+"""
 
 LEVELS: Final = (Receipt.REFUSED, Receipt.QUEUED, Receipt.RELAYED, Receipt.SEALED, Receipt.CONFIRMED)
 """The states of a submitted statement, from least to most progress.
@@ -47,9 +50,9 @@ def make_draft(
     sealed: bool = False,
     unpublished: bool = False,
 ) -> Draft:
-    """Build the unsigned description of the batch of images in `folder`, for saving in the outbox.
+    """Build the unsigned description of the batch of images in `folder`, which is saved to disk before submitting.
 
-    The batch is private if `folder.public` is False, or if `private` or `sealed` (encrypted) is set.
+    The batch is private if the folder declares it so, or if `private` or `sealed` (upload encrypted) is set.
     """
     from ....consensus.statement import seed_commitment
     from ..batch.provenance_stages import mark_unpublished
@@ -94,9 +97,12 @@ class Part:
     records_root: bytes
     perceptual_root: bytes | None = None
     size: tuple[int, int] | None = None
-    """The width and height of this part's images; None to use those of the batch."""
+    """The width and height of the images in this slice of the batch. None means the batch's default size."""
     seed_commitment: bytes | None = None
-    """The hash of the seed from which these images' watermarks were made; None unless the batch has several seeds."""
+    """The hash of the seed from which the watermarks in this slice of the batch were made.
+
+    It is set only if the batch has several seeds. Otherwise it is None, and the batch's own value applies.
+    """
 
 
 def records_per_part(params: Params, *, public: bool) -> int:
@@ -144,9 +150,9 @@ def split(draft: Draft, records: Records, looks: Sequence[bytes], params: Params
 
 
 def _runs(draft: Draft, images: int) -> Iterator[tuple[int, int, tuple[int, int], bytes | None]]:
-    """Cut a batch wherever the images' dimensions or watermark seed change.
+    """Divide a batch into stretches of consecutive images that have the same size and the same watermark seed.
 
-    Yield (first position, position after the last, (width, height), seed) for each piece.
+    Yield (start index, exclusive end index, (width, height), seed) for each stretch.
     """
     sizes = draft.sizes or ((images, draft.width, draft.height),)
     seeds = draft.seeds or ((images, draft.seed),)
@@ -156,9 +162,10 @@ def _runs(draft: Draft, images: int) -> Iterator[tuple[int, int, tuple[int, int]
 
 
 def part_header(draft: Draft, parts: Sequence[Part], part: Part, ids: Mapping[str, bytes]) -> BatchHeader:
-    """Build the header to be signed for one slice (`part`) of a batch.
+    """Build the header of the statement that registers one slice (`part`) of a batch's images.
 
-    `ids` maps the labels of the batch's provenance stages to their statement ids.
+    The header refers to earlier statements about how the images were made, such as the model's training.
+    `ids` maps the labels of those statements to their ids.
     """
     from ....consensus.statement import ABSENT, BatchHeader, group_id
     from ..batch.provenance_stages import resolve
@@ -188,11 +195,14 @@ def part_header(draft: Draft, parts: Sequence[Part], part: Part, ids: Mapping[st
 
 @dataclass(slots=True, kw_only=True)
 class StatementProgress:
-    """The status of one statement of a submission, which registers a provenance stage or a slice of the images."""
+    """How far one statement of a submission has got.
+
+    The statement registers either a slice of the images, or a step in making them, such as training.
+    """
 
     slot: str
     label: str
-    """The statement's display name: a provenance stage's label, or a text such as "part 1 of 3"."""
+    """The statement's name for display: "part 1 of 3" for images, or the label of a step such as training."""
     images: int = 0
     id: bytes | None = None
     level: str = MISSING
@@ -244,7 +254,7 @@ class SubmissionReceipt:
 
     @property
     def level(self) -> str:
-        """The progress of the batch's least advanced image statement, such as `missing` or `queued`."""
+        """The least advanced state, such as `missing` or `queued`, among the statements that register the images."""
         levels = [item.level for item in self.parts]
         return MISSING if MISSING in levels else min(levels, key=LEVELS.index)
 

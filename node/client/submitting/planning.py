@@ -51,9 +51,9 @@ class BatchPlan:
     """The labels of the provenance stages (such as training) that would be registered with the images."""
     model: str | None
     parts: tuple[int, ...]
-    """The number of images in each statement."""
+    """The number of images in each of the statements (transactions) into which the batch would be split."""
     images_per_part: int
-    """The most images that fit into one statement on this network."""
+    """The maximum number of images that one statement (transaction) can register on this network."""
     payload_bytes: int
     left_out: tuple[str, ...]
     """The files that would not be submitted."""
@@ -101,8 +101,9 @@ def draft_batch(
 ) -> tuple[BatchFolder, Draft]:
     """Apply the submitter's options, such as the generator's name and the privacy level, to a batch of images.
 
-    Return the updated batch, and its unsigned description for the outbox. `author` is the signer's public
-    key. `key_name` is saved so that a resumed submission can load the key. A dry run needs neither.
+    Return the updated batch, and the unsigned description that is saved to disk before submitting. `author`
+    is the signer's public key. `key_name` is saved so that a resumed submission can load the key. A dry run
+    needs neither.
     """
     from ....media.marks.generator_model import Model
     from ..batch.attach_model import with_model

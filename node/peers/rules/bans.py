@@ -1,8 +1,9 @@
 """Keeps the ban list and scores peers' misbehaviour, without I/O.
 
-Each offence adds points to a node key, as listed in `OFFENCES`, and enough points ban the key. Keys are free
-to create, so the offender's address is also *discouraged* for the same time: its connections are evicted
-first. Only the operator can ban an address or network, because many honest nodes may share one.
+A peer is identified by its public key, the "node key". Each offence adds points to that key, as listed in
+`OFFENCES`, and enough points ban the key. Keys are free to create, so the offender's address is also
+*discouraged* for the same time: its connections are evicted first. Only the operator can ban an address or
+network, because many honest nodes may share one.
 
 Times are Unix milliseconds, since bans outlive the process.
 """
@@ -67,7 +68,7 @@ A reason that is not listed gets `RULE_BROKEN`, an immediate ban. Every fault al
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ban:
-    """The reason, duration and origin of a ban on a node key, address or network."""
+    """A ban on a peer's key, IP address or IP network: its reason, its duration, and whether the operator set it."""
 
     reason: str
     until_ms: int
@@ -124,7 +125,10 @@ class BanList:
     def ban(
         self, pattern: PeerPattern, reason: str, *, now_ms: int, ban_ms: int, by_operator: bool = False
     ) -> Ban:
-        """Ban a node key, address or network for `ban_ms`. An automatic ban never replaces the operator's."""
+        """Ban a peer's key, IP address or IP network for `ban_ms` milliseconds, and return the ban now in force.
+
+        An automatic ban never replaces an unexpired ban that the node's operator set.
+        """
         known = self._bans.get(pattern)
         ban = Ban(
             reason=_cut(reason),

@@ -1,7 +1,8 @@
 """Chooses the next address to dial, without I/O.
 
-Manual peers come first, then anchors, then addresses from the address book, spread over network groups. Once
-the outbound slots are full, occasional *feeler* connections test whether other addresses work.
+Peers that the operator added come first. Next come the anchors, described below. Then addresses are drawn
+from the address book, spread over different IP prefixes. Once the outbound slots are full, occasional
+*feeler* connections test whether other addresses work.
 
 Two connections relay only blocks and headers. They leak nothing about the network's topology, so an attacker
 cannot find and cut them. They become the *anchors* that the node redials after a restart, so that poisoning
@@ -93,9 +94,10 @@ class OutboundPlan:
         policy: OutboundPolicy,
         anchors: Iterable[Endpoint] = (),
     ) -> None:
-        """`anchors` are the peers with which the previous run of the node exchanged only blocks.
+        """Set up the choice of addresses to dial.
 
-        Each is dialed once, before addresses are drawn from the address book.
+        `anchors` are the peers with which the node was exchanging only blocks when it last shut down. Each is
+        dialed once, before addresses are drawn from the address book.
         """
         self._book = book
         self._random = random
