@@ -71,10 +71,9 @@ class PeerHub:
         own_address: Endpoint | None = None,
         folders: ImageFolders | None = None,
     ) -> None:
-        """Create the components that exchange blocks, statements and images with peers.
+        """Set up the exchange of blocks, statements and the image files in `folders` with peers.
 
-        `runner` writes the chain and the mempool. `own_key` is this node's public key. `own_address` is where
-        peers can reach this node, if known. `folders` holds the image files to share.
+        `runner` writes the chain and mempool. `own_key` and `own_address` (if known) identify this node.
         """
         self._runner = runner
         self._door = door
