@@ -992,7 +992,6 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "PROBE_FILE": "media.anonymization.onnx_network:PROBE_FILE",
         "PAINTER_FILE": "media.anonymization.onnx_network:PAINTER_FILE",
         "MAX_FILE_BYTES": "media.anonymization.onnx_network:MAX_FILE_BYTES",
-        "BACKDROPS_FILE": "media.anonymization.model_v1:BACKDROPS_FILE",
         "CODE": "media.anonymization.model_v1:CODE",
         "CODE_SPREAD": "media.anonymization.model_v1:CODE_SPREAD",
         "EMPHASIS": "media.anonymization.model_v1:EMPHASIS",

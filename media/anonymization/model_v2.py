@@ -22,6 +22,7 @@ from .face_crop import (
     PADDED_MASK,
     PADDED_SIDE,
     SKIN,
+    SMILE,
     TONE,
     YAW,
     Crops,
@@ -41,11 +42,13 @@ FORMAT_FILE: Final = "model.json"
 FORMAT: Final = "facechain-anonymizer-2"
 CODE: Final = 64
 """Length of the random latent vector from which a new face is drawn."""
-_LIMITS: Final = np.array([2.8, 1.2, 1.2, 1.7, 1.7, 1.7, 1, 1, 1, 3], dtype=np.float32)
+_LIMITS: Final = np.array([2.8, 1.2, 2, 1.7, 1.7, 1.7, 1, 1, 1, 3], dtype=np.float32)
 """Each of the ten scaled face attributes is clipped to this magnitude before the network gets it.
 
 The training data had few faces beyond these limits, so the network draws such faces harshly.
 """
+_EMPHASIS: Final = np.array([1, 1, 1, 1, 1, 1, 1.2, 1.8, 1.5, 1.1], dtype=np.float32)
+"""Factors that exaggerate smile, sex, glasses and age. Without them, the random numbers often override these values."""
 
 
 class ModelV2:
@@ -76,7 +79,7 @@ class ModelV2:
         side = -1 if values[YAW] + rng.uniform(-0.5, 0.5) < 0 else 1  # the network's faces all look right
         relative = (background[FACE] + SKIN_OFFSET) / skin - 1
         planes = self._painter(
-            values=scaled(mirrored(values) if side < 0 else values).clip(-_LIMITS, _LIMITS)[None],
+            values=_requested(mirrored(values) if side < 0 else values)[None],
             code=rng.standard_normal((1, CODE), dtype=np.float32),
             background=np.minimum(relative, BRIGHTEST)[:, ::side].transpose(2, 0, 1)[None],
         )
@@ -90,3 +93,10 @@ class ModelV2:
 
     def backdrop(self, values: Floats, rng: np.random.Generator) -> Crops:
         return draw_backdrop(values, rng)
+
+
+def _requested(values: Floats) -> Floats:
+    """Convert the steering values of one face to the painting network's input."""
+    values = values.copy()
+    values[SMILE] = np.sqrt(max(values[SMILE], 0))  # the probe underrates slight smiles
+    return np.asarray(scaled(values).clip(-_LIMITS, _LIMITS) * _EMPHASIS, dtype=np.float32)

@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 from ..errors import ConfigError
 from .blending import padded_without_face
 from .face_crop import CROP, PADDED_SIDE, SIDE, VALUES, Crops, Floats
-from .model_v1 import ModelV1
+from .model_v1 import BACKDROPS_FILE, ModelV1
 from .model_v2 import FORMAT_FILE, ModelV2
 from .onnx_network import MODEL_HINT, read_model_file
 
@@ -73,7 +73,8 @@ class FacePainter:
 
     def __init__(self, folder: Path | None = None) -> None:
         folder = SHIPPED_MODEL if folder is None else folder
-        kind = ModelV2 if (folder / FORMAT_FILE).exists() else ModelV1
+        is_v1 = (folder / BACKDROPS_FILE).exists() and not (folder / FORMAT_FILE).exists()
+        kind = ModelV1 if is_v1 else ModelV2
         files = [read_model_file(folder / name) for name in kind.FILES]
         self.digest = hashlib.sha256(b"".join(files)).hexdigest()
         """SHA-256 of the model's three files, concatenated in the order that `model/MODEL_CARD.md` gives."""

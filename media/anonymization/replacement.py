@@ -138,6 +138,11 @@ class _FaceMaker:
             flaw = find_flaw(crop, self.network) if self.network else None
             if flaw is None:
                 break
+        if (
+            patch.placement.scale <= 1 and len(crop) > PADDED_SIDE
+        ):  # leave an aligned crop exact outside the mask
+            small = cv2.resize(crop, (PADDED_SIDE, PADDED_SIDE), interpolation=cv2.INTER_AREA)
+            crop = np.where(self.painter.model.mask[..., None], small, surroundings)
         return flaw or crop
 
 
@@ -165,9 +170,8 @@ def replace_faces(
             patches.append(_Patch.of(face, placement, painter.model.mask, image))
         else:
             covered.append(CoveredFace(box=face.box, is_replaced=False, fill_reason=face.fill_reason))
-    patches.sort(
-        key=lambda patch: patch.placement.scale
-    )  # larger faces are in front, so they are pasted last
+    # Larger faces are in front, so they are pasted last.
+    patches.sort(key=lambda patch: patch.placement.scale)
     values = None
     if steer and patches:
         values = painter.describe(np.stack([patch.aligned.cut(image, SIDE) for patch in patches]))

@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -18,6 +19,7 @@ from facechain.media.anonymization.skin_tone import measure_tone
 from facechain.media.errors import ConfigError
 
 MASK = FacePainter().model.mask[CROP]
+OLD_MODEL = Path(__file__).parents[3] / "released" / "4f1e3ac" / "anonymizer"
 USUAL = dict.fromkeys(VALUES, 0.0) | {"red": 200, "green": 150, "blue": 125}
 
 
@@ -88,7 +90,14 @@ def test_faces_have_the_skin_tone_asked_for(painter, skin):
 
 @pytest.mark.parametrize(
     "name, low, high",
-    [("smile", 0, 1), ("male", 0, 1), ("glasses", 0, 1), ("yaw", -4, 4), ("light", -0.2, 0.2)],
+    [
+        ("smile", 0, 1),
+        ("male", 0, 1),
+        ("glasses", 0, 1),
+        ("older", -1, 1),
+        ("yaw", -8, 8),
+        ("light", -0.2, 0.2),
+    ],
 )
 def test_faces_follow_the_steering_values(painter, name, low, high):
     column = VALUES.index(name)
@@ -125,7 +134,7 @@ def test_wrong_arrays_are_refused(painter, crops):
 @pytest.mark.parametrize("name", FacePainter().model.FILES)
 def test_a_damaged_or_missing_model_file_is_reported(tmp_path, name):
     folder = shutil.copytree(SHIPPED_MODEL, tmp_path / "model")
-    for length in (1000, 0):
+    for length in (20, 0):
         (folder / name).write_bytes((folder / name).read_bytes()[:length])
         with pytest.raises(ConfigError, match="is damaged"):
             FacePainter(folder)
@@ -141,3 +150,22 @@ def test_painting_loads_no_torch():
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout == "set()\n"
+
+
+def test_the_surroundings_do_not_shape_eyes_nose_and_mouth(painter, crops):
+    """Otherwise the painter could guess the person from hair, ears and background."""
+    values, inner = values_of(8, smile=1), (slice(None), slice(30, 53), slice(23, 41))
+    other = painter.synthesize(values_of(8, male=1, red=90, green=60, blue=45), rng=rng(2))
+    first, elsewhere = (
+        painter.paint(given, values, rng=rng())[inner].astype(int) for given in (crops, other)
+    )
+    stranger = painter.paint(crops, values, rng=rng(1))[inner]
+    assert np.abs(first - elsewhere).mean() < np.abs(first - stranger).mean() / 4
+
+
+def test_a_model_folder_of_4f1e3ac_still_paints():
+    old = FacePainter(OLD_MODEL)
+    assert old.digest == json.loads((OLD_MODEL / "training.json").read_text())["model_digest"]
+    serious, smiling = (old.synthesize(values_of(8, smile=smile), rng=rng()) for smile in (0, 1))
+    assert (old.describe(smiling) - old.describe(serious))[:, VALUES.index("smile")].mean() > 0.6
+    assert np.array_equal((old.replace(smiling, rng=rng()) != smiling).any(axis=(0, 3)), old.model.mask[CROP])

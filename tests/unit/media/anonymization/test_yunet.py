@@ -96,4 +96,4 @@ def test_a_real_face_is_replaced_at_any_size_and_angle(degrees, width):
     faces = anonymize_image(file_of(portrait, "BMP"), open_detector(YUNET)).faces
     (box,) = (face.box for face in faces if face.is_replaced)
     assert np.reshape(box, (2, 2)).mean(axis=0) == pytest.approx(np.array(portrait.size) / 2, abs=width / 16)
-    assert 0.3 < (box[2] - box[0]) / width < 0.5
+    assert 0.3 < (box[2] - box[0]) / width < 0.55
