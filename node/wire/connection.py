@@ -333,13 +333,13 @@ class PeerConnection:
                 await self._writer_wakeup.wait()
                 continue
             frame = self._queue.popleft()
+            size = len(frame)
             self._send_deadline.begin()  # on timeout the socket is shut down, which aborts the send
             try:
                 await self._websocket.send_bytes(frame)
             except _SEND_ERRORS as error:
-                traceback.clear_frames(
-                    error.__traceback__
-                )  # aiohttp keeps the error, whose traceback would keep the frame
+                # aiohttp keeps the error, whose traceback would keep the frame.
+                traceback.clear_frames(error.__traceback__)
                 frame = b""
                 self._fail(
                     ConnectionClosed(DisconnectReason.CONNECTION_LOST, f"the connection broke: {error}")
@@ -347,7 +347,7 @@ class PeerConnection:
                 return
             finally:
                 self._send_deadline.end()
-            self._queued_bytes -= len(frame)
+                self._queued_bytes -= size
             self._queue_changed.set()
 
     async def _keep_alive(self) -> None:
