@@ -336,7 +336,7 @@ def case(make: Callable[[World], tuple[str, ...]], code: int, *words: str) -> Ca
 
 
 CASES = (
-    case(truncated, 3, "b.png", "expected", "got"),
+    case(truncated, 3, "b.png", "damaged or incomplete"),
     case(too_wide, 3, "wide.png", "16384", "40000"),
     case(too_wide_audit, 3, "wide.png", "16384", "40000"),
     case(two_damaged, 3, "2 of 3 images", "b.png", "c.png", "--skip-damaged"),
@@ -351,7 +351,7 @@ CASES = (
     case(peer_of_another_network, 5, "different networks", "genesis files"),
     case(bad_toml, 3, "config.toml", "is not valid TOML", "line 1"),
     case(unknown_key, 3, "config.toml", "'minig'", "did you mean"),
-    case(wrong_type, 3, "config.toml", "max_inbound", "expected", "'many'"),
+    case(wrong_type, 3, "config.toml", "max_inbound", "must be a whole number", "'many'"),
     case(taken_peer_port, 5, "127.0.0.1:", "cannot listen for peers", "in use", "choose another"),
     case(taken_api_port, 5, "127.0.0.1:", "the API cannot listen", "in use", "choose another"),
     case(store_of_another_network, 5, "belongs to network", "use another --data-dir"),
@@ -361,7 +361,7 @@ CASES = (
     case(no_genesis, 3, "none.json", "does not exist", "network init"),
     case(damaged_genesis, 2, "genesis.json", "expected", "got"),
     case(garbage_text, 3, "is neither an existing file nor a hash of 64 hex digits", "'what is this'"),
-    case(garbage_file, 3, "face.png", "expected", "got"),
+    case(garbage_file, 3, "face.png", "15 bytes", "must be one of PNG"),
     case(garbage_proof, 3, "face.fcproof", "expected", "got"),
 )
 

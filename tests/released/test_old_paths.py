@@ -74,7 +74,7 @@ def test_names_of_a_module_that_became_a_folder_are_not_those_of_its_files() -> 
         ("consensus.watermark.reading", "media.watermark.reading"),
         ("gan.marks.watermark", "media.watermark.embedding"),
         ("node.runs", "node.store.record_runs"),
-        ("node.runs.table", "node.store.record_runs.table"),
+        ("node.runs.table", "node.store.record_runs.update_and_lookup"),
         ("node.protocol.peer_book", "node.peers.rules.address_book"),
     ],
 )
