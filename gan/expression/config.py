@@ -233,7 +233,10 @@ FER_RESNET: Final = dataclasses.replace(
     small_crop=64,
     ema_half_life_images=8_000,
 )
-"""A preset with a pretrained ResNet-18. It needs fewer training images than `FER_WIDE`, and errs on other faces."""
+"""A preset with a pretrained ResNet-18.
+
+It needs fewer training images than `FER_WIDE`. The two make their mistakes on different faces, so they combine well.
+"""
 
 FER_RESNET_64: Final = dataclasses.replace(
     FER_RESNET,

@@ -1,8 +1,8 @@
-"""Computes the background of a painted face from the pixels around the mask, and how the face fades into it.
+"""Fills the erased area of a photograph (the mask) with a background for the synthetic face.
 
-The painter draws a face without seeing the photograph, so it cannot guess the person from hair, ears or background. The face
+The painting network draws a face without seeing the photograph, so it cannot guess the person from hair, ears or background. The face
 is laid over a background in which the colours at the mask's edge are continued inwards. That background shows wherever the
-face does not fill the mask, such as in front of a profile.
+face does not fill the mask, such as beside the nose of a face in profile.
 """
 
 from __future__ import annotations

@@ -202,7 +202,7 @@ class ChainState(ChainReading):
 
     @property
     def call(self) -> PendingCheckpoint | None:
-        """The block declared final that this node must still switch to. None if there is none, or it forks too deep."""
+        """A checkpoint on another branch, to which this node must still switch; None if there is none it can reach."""
         call = self._switch.look(self.votes.final, self.lowest_fork)
         return None if call is None or call.is_refused else call
 

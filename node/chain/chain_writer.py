@@ -317,7 +317,7 @@ class ChainRunner:
     async def _update_mempool(self) -> None:
         """Bring the mempool up to date with the blocks that were connected or disconnected since its last update.
 
-        Subscribers are told about the new tip exactly once, even if updating the mempool fails.
+        Subscribers are notified of the new tip exactly once, even if updating the mempool fails.
         """
         if not self._unapplied:
             return

@@ -132,7 +132,7 @@ class Mempool:
         )
 
     def room(self, now: float) -> SubmissionLimits:
-        """Return how many statements may wait before clients are told to retry. `now` is in monotonic seconds."""
+        """Return how many statements may wait before clients are asked to retry. `now` is in monotonic seconds."""
         return self.allowance.limits(len(self._entries), now)
 
     def add(self, item: Statement | CheckedStatement, tip: TipState) -> Admitted:

@@ -36,7 +36,7 @@ ADMIT_GROUP = 256
 TICK_SECONDS = 0.25
 
 ANNOUNCE_PEERS_MIN = 2
-"""Minimum number of peers that are told about new statements in one round of announcements.
+"""Minimum number of peers that are notified of new statements in one round of announcements.
 
 Each round goes to the next few peers. These pass the statements on, so the peers of later rounds often have
 them already and need no announcement.

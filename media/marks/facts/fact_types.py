@@ -80,9 +80,9 @@ class Step:
     (another input). The newest manifest, which nothing lists, has `active`.
     """
     used_by: int | None = None
-    """Which later C2PA manifest used this history entry as an input, as an index into `ManifestFacts.steps`.
+    """The later step of the image's history that used this step as an input, as an index into `ManifestFacts.steps`.
 
-    It is None for the newest manifest.
+    It is None for the newest step.
     """
     signer: str | None = None
     organisation: str | None = None

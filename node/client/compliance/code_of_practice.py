@@ -29,7 +29,7 @@ class MeasureState(StrEnum):
     NOT_DONE = "not done"
     UNKNOWN = "not looked at"
     YOURS = "yours"
-    """Whoever provides the image generator must meet this requirement; facechain can neither meet nor check it."""
+    """The provider of the image generator must meet this requirement; facechain can neither meet nor check it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
