@@ -175,7 +175,7 @@ def measure(place: Path, records: int, per_block: int) -> dict[str, Any]:
     parts, memory = Parts(), Memory()
     for module, name in (
         (reorg_execution, "connect_block"),
-        (block_store, "write_parts"),
+        (reorg_execution, "write_header_and_body"),
         (block_store, "apply_delta"),
         (block_store, "write_index"),
         (chain_index, "add_block"),

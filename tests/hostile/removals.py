@@ -82,9 +82,9 @@ def strange_frames_pass() -> None:
             if received.type is WSMsgType.BINARY:
                 return bytes(received.data)
             if received.type not in {WSMsgType.TEXT, WSMsgType.PING, WSMsgType.PONG}:
-                raise await self._end(self._end_of(received))
+                raise await self._end(self._error_for(received))
 
-    patched("node.wire.connection:Connection", _read_frame=read_frame)()
+    patched("node.wire.connection:PeerConnection", _read_frame=read_frame)()
 
 
 def ends_go_unnoticed() -> None:
@@ -96,7 +96,7 @@ def ends_go_unnoticed() -> None:
             await asyncio.Event().wait()
         return await known(self, failure)
 
-    wrapped("node.wire.connection:Connection", "_end", end)()
+    wrapped("node.wire.connection:PeerConnection", "_end", end)()
 
 
 def nobody_else_has_a_turn() -> None:
@@ -133,7 +133,7 @@ def context_follows(*fields: str) -> Change:
 def any_target_counts() -> None:
     """Take whatever target a header names."""
     context_follows("bits")()
-    work = part("consensus.work").block_work
+    work = part("consensus.proof_of_work").block_work
     patched("node.sync.header_sync", check_own_work=lambda sealed, _params: work(sealed.header.bits))()
 
 
@@ -144,7 +144,7 @@ def gaps_pass() -> None:
     def sift(known: Any, self: Any, peer: int, headers: Any, **clocks: Any) -> Any:
         sifted = known(self, peer, headers, **clocks)
         if any(getattr(action, "reason", "") == "bad-prevblk" for action in sifted.actions):
-            return module.Sifted(headers=tuple(headers))
+            return module.ScreenedHeaders(headers=tuple(headers))
         return sifted
 
     wrapped("node.sync.header_sync:HeaderSync", "sift", sift)()
@@ -205,8 +205,8 @@ def standing_passes(*codes: str) -> Change:
     """Take in, and keep, statements whatever their expiry, author or sequence."""
 
     def change() -> None:
-        rules_pass("consensus.apply:Transition", "check_standing", *codes)()
-        patched("node.mempool.pool:Mempool", _check_standing=lambda *_: ())()
+        rules_pass("consensus.state_transition:Transition", "check_standing", *codes)()
+        patched("node.mempool.pool:Mempool", _drop_invalid=lambda *_: ())()
 
     return change
 
@@ -264,7 +264,7 @@ def nothing_returns() -> None:
 def places_are_kept() -> None:
     """Give no pending place back, and make no room for newcomers."""
     no_room_made()
-    patched("node.sync.peer_pending:PendingSockets", release=nothing)()
+    patched("node.wire.handshake_slots:PendingSockets", release=nothing)()
 
 
 def numbers_are_trusted() -> None:
@@ -319,12 +319,12 @@ def no_room_made() -> None:
         self._groups[self._next] = host
         return self._next, None
 
-    part("node.sync.peer_pending:PendingSockets").admit = admit
+    part("node.wire.handshake_slots:PendingSockets").admit = admit
 
 
 def answers_again() -> None:
     """Answer each question for addresses anew."""
-    gossip = part("node.address_gossip:AddressGossip")
+    gossip = part("node.peers.address_gossip:AddressGossip")
     known = gossip.on_get_addresses
 
     def on_get_addresses(self: Any, link: Any, message: Any) -> Any:
@@ -344,12 +344,12 @@ def bodies_unchecked() -> None:
                 self._missing.setdefault(leaf, index)
 
     part("node.sync.body_assembly:BodyAssembly").set_leaves = set_leaves
-    patched("node.chainstate", check_body=nothing)()
+    patched("node.chain.active_chain", check_body=nothing)()
 
 
 def clock_follows_peers() -> None:
     """Set this node's clock by what peers say."""
-    gossip, service = part("node.address_gossip:AddressGossip"), part("node.service")
+    gossip, service = part("node.peers.address_gossip:AddressGossip"), part("node.service")
     shift = {"ms": 0}
     own = service.clock_ms
     known = gossip.on_clock
@@ -369,4 +369,4 @@ def oldest_goes(peers: Any, _secret: bytes) -> Any:
 
 def many_outbound() -> None:
     """Seek as many connections as there are addresses."""
-    set_default("node.config:NodeConfig", "max_outbound", 1_000)
+    set_default("node.settings.config:NodeConfig", "max_outbound", 1_000)

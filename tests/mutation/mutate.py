@@ -38,7 +38,7 @@ UNIT: Final = "tests/unit/consensus"
 EXTRA_TESTS: Final[dict[str, tuple[str, ...]]] = {
     "consensus/proof_of_work.py": (f"{UNIT}/test_retarget.py",),
     "consensus/state_transition.py": (f"{UNIT}/test_validation.py",),
-    "consensus/state.py": (f"{UNIT}/test_apply.py",),
+    "consensus/state.py": (f"{UNIT}/test_state_transition.py",),
 }
 """Tests of a module beside `tests/unit/consensus/test_MODULE*.py`."""
 

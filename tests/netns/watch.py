@@ -20,7 +20,7 @@ GIVE_UP_SECONDS: Final = 90.0
 LOOK_SECONDS: Final = 0.2
 SEALED_SECONDS: Final = 40.0
 ASKED_AT_ONCE: Final = 16
-FAULT_WORDS: Final = ("Traceback", "internal error", "a fault of this node")
+FAULT_WORDS: Final = ("Traceback", "internal error", "unexpected error", "a fault of this node")
 
 Views = dict[str, NodeStatus | None]
 

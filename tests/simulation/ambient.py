@@ -64,7 +64,7 @@ def installed(events: Scheduler, pool_limits: MempoolLimits) -> Iterator[None]:
         (secrets, "token_bytes", draw.randbytes),
         (secrets, "randbits", draw.getrandbits),
         (networking_service, "SystemRandom", lambda: draw),
-        (networking_service, "PeerDoor", partial(_door, events)),
+        (networking_service, "PeerAdmission", partial(_door, events)),
         (networking_service, "Listener", SimListener),
         (networking_service, "open_identity", no_identity),
         (dialer, "connect", connect),
