@@ -102,7 +102,7 @@ def test_compliance_refuses_what_is_no_batch(client: NodeClient) -> None:
         client.compliance("ab" * 32)
     with pytest.raises(UsageError, match="64 hex digits"):
         client.compliance(b"short")
-    with pytest.raises(UsageError, match="contains no image"):
+    with pytest.raises(UsageError, match="at least one image"):
         client.compliance("ab" * 32, sample=0)
 
 
