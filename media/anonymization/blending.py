@@ -69,6 +69,6 @@ def padded_without_face(crops: Crops, mask: NDArray[np.bool_]) -> Crops:
     """
     unknown = np.pad(mask[CROP], MARGIN, mode="edge")
     result = padded(np.where(mask[CROP][..., None], np.uint8(128), crops))
-    result[:, *FACE] = np.rint(continued(result, ~unknown))
+    result[:, *FACE] = np.where(mask[FACE][..., None], np.rint(continued(result, ~unknown)), result[:, *FACE])
     result[:, -MARGIN:] = result[:, -MARGIN - 1, None]
     return result

@@ -169,3 +169,11 @@ def test_a_model_folder_of_4f1e3ac_still_paints():
     serious, smiling = (old.synthesize(values_of(8, smile=smile), rng=rng()) for smile in (0, 1))
     assert (old.describe(smiling) - old.describe(serious))[:, VALUES.index("smile")].mean() > 0.6
     assert np.array_equal((old.replace(smiling, rng=rng()) != smiling).any(axis=(0, 3)), old.model.mask[CROP])
+
+
+def test_a_model_of_4f1e3ac_sees_all_the_surroundings_of_its_smaller_mask(crops):
+    old, seen = FacePainter(OLD_MODEL), []
+    old.model.paint = lambda surroundings, *_: seen.append(surroundings[CROP]) or surroundings
+    old.paint(crops, values_of(8))
+    outside = ~old.model.mask[CROP]
+    assert np.array_equal(np.stack(seen)[:, outside], crops[:, outside])
