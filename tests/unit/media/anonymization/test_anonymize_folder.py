@@ -180,6 +180,15 @@ def test_the_same_photograph_is_finished_and_a_changed_one_of_its_name_is_an_err
     assert written(out) == before
 
 
+def test_another_aligned_jpeg_of_the_same_name_is_not_finished(tmp_path):
+    source, out = tmp_path / "0.jpg", tmp_path / "out"
+    source.write_bytes(file_of(scene(64, 64), "JPEG"))
+    assert [anonymize_files(source, out, ALIGNED).failed for _ in range(2)] == [(), ()]
+    source.write_bytes(file_of(scene(64, 64) // 2, "JPEG"))
+    (failure,) = anonymize_files(source, out, ALIGNED).failed
+    assert "already exists" in str(failure.error)
+
+
 def test_two_photographs_of_one_name_are_an_error_in_every_run(tmp_path):
     for folder in "ab":
         (tmp_path / folder).mkdir()
