@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
+from ...consensus.base.hashing import sha256
+from ..errors import ConfigError
 from ..pixels.full_depth_frame import OPAQUE, flatten
 from .detection import Detector, Face, FaceSearch
 from .painter import FacePainter, shipped_painter
@@ -57,7 +59,13 @@ def anonymize_image(
 
     Raises:
         ImageRejected: `data` is not an image, is damaged, exceeds a limit, or has several frames or pages.
+        ConfigError: `data` is one of the files of `stand_ins`.
     """
+    if stand_ins is not None and sha256(data) in stand_ins.file_hashes:
+        raise ConfigError(
+            "this photograph is also one of the stand-ins, so it could get its own face back",
+            hint="use only generated portraits as stand-ins",
+        )
     image = read_bare(data)
     faces, kept = replace_faces(
         image.rgb,

@@ -129,3 +129,11 @@ def test_the_record_names_the_set_only_for_images_that_have_a_stand_in(tmp_path)
     record = AnonymizationRecord.decode((out / "anonymization.json").read_bytes(), "record")
     assert [entry.method.stand_ins for entry in record.images.values()] == [stand_ins.digest, None]
     assert record.stand_in_sets == {stand_ins.digest: stand_ins.file_hashes}
+
+
+def test_a_photograph_that_is_one_of_the_stand_ins_is_refused(tmp_path):
+    photos = write_portraits(tmp_path / "photos", 1)
+    report = anonymize_files(photos, tmp_path / "out", ALIGNED, painter=Frontal(), stand_ins=made_stand_ins())
+    (failure,) = report.failed
+    assert "its own face back" in str(failure.error)
+    assert not any((tmp_path / "out").iterdir())
