@@ -127,17 +127,7 @@ def submit(
 
     The node requires its API token, which is read from FACECHAIN_API_TOKEN or from the data directory.
     """
-    if resume == (batch is not None):
-        raise UsageError(f"give either --batch PATH or --resume{', not both' if resume else ''}")
-    if resume and dry_run:
-        raise UsageError(
-            "--dry-run cannot be used with --resume",
-            advice="to see what would be sent, run `facechain outbox list`",
-        )
-    if resume and model is not None:
-        raise UsageError(
-            "--model cannot be used with --resume: a batch in the outbox keeps the model that it has"
-        )
+    _check_mode(batch, resume=resume, dry_run=dry_run, model=model)
     if batch is None:
         _resume_all(target, wait=wait, key=key, as_json=as_json)
         return
@@ -168,6 +158,21 @@ def submit(
         model=model,
         on_receipt=lambda receipt: _emit(receipt, as_json=as_json),
     )
+
+
+def _check_mode(batch: Path | None, *, resume: bool, dry_run: bool, model: Model | None) -> None:
+    """Require exactly one of --batch and --resume, and reject the options that --resume cannot use."""
+    if resume == (batch is not None):
+        raise UsageError(f"give either --batch PATH or --resume{', not both' if resume else ''}")
+    if resume and dry_run:
+        raise UsageError(
+            "--dry-run cannot be used with --resume",
+            advice="to see what would be sent, run `facechain outbox list`",
+        )
+    if resume and model is not None:
+        raise UsageError(
+            "--model cannot be used with --resume: a batch in the outbox keeps the model that it has"
+        )
 
 
 def _resume_all(target: SubmissionTarget, *, wait: int, key: str | None, as_json: bool) -> None:

@@ -86,8 +86,7 @@ def produce(
         on_progress=on_progress,
     )
     clustering, encoded = _cluster(chosen, selection, options, on_progress, is_final=watermarks is None)
-    withheld = clustering.labels == WITHHELD
-    selection, clustering = selection.without(withheld), clustering.without(withheld)
+    selection, clustering = _drop_withheld(selection, clustering)
     without_watermark = len(selection.indices)
     if watermarks is not None:
         selection, without_watermark = _embed_watermarks(selection, options.seed, watermarks, on_progress)
@@ -109,11 +108,9 @@ def produce(
         write_clustering(clustering, names, selection.images, folder / CLUSTERING_FOLDER)
         annotate(folder)
 
-    write_batch(
-        out, encoded, labels=clustering.labels.tolist(), facts=_facts(options, stages, store), fill=fill
-    )
-    summary = _summary(out, selection, len(clustering.centroids), release_filter)
-    return replace(summary, without_watermark=without_watermark)
+    facts = _facts(options, stages, store)
+    write_batch(out, encoded, labels=clustering.labels.tolist(), facts=facts, fill=fill)
+    return _summary(out, selection, len(clustering.centroids), release_filter, without_watermark)
 
 
 def _check(
@@ -152,6 +149,11 @@ def _cluster(
     return clustering, encoded
 
 
+def _drop_withheld(selection: Selection, clustering: Clustering) -> tuple[Selection, Clustering]:
+    withheld = clustering.labels == WITHHELD
+    return selection.without(withheld), clustering.without(withheld)
+
+
 def _embed_watermarks(
     selection: Selection, seed: bytes, watermarks: Watermarks, on_progress: Progress
 ) -> tuple[Selection, int]:
@@ -184,7 +186,7 @@ def _facts(options: ProduceOptions, stages: tuple[StageRecord, ...], store: Imag
 
 
 def _summary(
-    path: Path, selection: Selection, clusters: int, release_filter: ReleaseFilter | None
+    path: Path, selection: Selection, clusters: int, release_filter: ReleaseFilter | None, unmarked: int
 ) -> ProducedBatch:
     return ProducedBatch(
         path=path,
@@ -195,6 +197,7 @@ def _summary(
         withheld=selection.withheld,
         filter=NO_FILTER if release_filter is None else release_filter.name,
         clusters=clusters,
+        without_watermark=unmarked,
     )
 
 

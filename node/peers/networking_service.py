@@ -80,18 +80,7 @@ class Peering:
             deny=config.deny,
         )
         runner.chain.erasures.keep_in(config.layout.erasures)
-        folders = ImageFolders.at(
-            config.layout.objects,
-            fetched_bytes=config.fetched_images_mib * 2**20,
-            remote=BucketFiles(config.image_store, config.layout.bucket_index)
-            if config.image_store
-            else None,
-        )
-        self.images = replace(
-            folders,
-            hidden=WithheldFiles(runner.chain, config.layout.hidden_pictures, held=folders),
-            references=References(config.layout.references, quota_bytes=config.references_mib * 2**20),
-        )
+        self.images = _open_image_folders(config, runner)
         self.hub = PeerHub(
             runner=runner,
             door=self.door,
@@ -182,6 +171,20 @@ class Peering:
             await self._runner.call(partial(save_peer_snapshot, self._store, snapshot))
         except StoreError as error:
             _log.warning("could not save the address book: %s", error)
+
+
+def _open_image_folders(config: NodeConfig, runner: ChainRunner) -> ImageFolders:
+    """Return the node's image storage, with its reference copies and the list of files that it must not serve."""
+    folders = ImageFolders.at(
+        config.layout.objects,
+        fetched_bytes=config.fetched_images_mib * 2**20,
+        remote=BucketFiles(config.image_store, config.layout.bucket_index) if config.image_store else None,
+    )
+    return replace(
+        folders,
+        hidden=WithheldFiles(runner.chain, config.layout.hidden_pictures, held=folders),
+        references=References(config.layout.references, quota_bytes=config.references_mib * 2**20),
+    )
 
 
 def _own_address(config: NodeConfig) -> Endpoint | None:
