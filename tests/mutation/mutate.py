@@ -38,7 +38,11 @@ UNIT: Final = "tests/unit/consensus"
 EXTRA_TESTS: Final[dict[str, tuple[str, ...]]] = {
     "consensus/proof_of_work.py": (f"{UNIT}/test_retarget.py",),
     "consensus/state_transition.py": (f"{UNIT}/test_validation.py",),
-    "consensus/state.py": (f"{UNIT}/test_state_transition.py",),
+    "consensus/base/sparse_merkle.py": (f"{UNIT}/base/test_sparse_details.py",),
+    "consensus/audit/evidence_verification.py": (
+        f"{UNIT}/audit/test_proofs_layers.py",
+        f"{UNIT}/audit/test_proofs_links.py",
+    ),
 }
 """Tests of a module beside `tests/unit/consensus/test_MODULE*.py`."""
 
@@ -78,8 +82,9 @@ def copy_sources(folder: Path, commit: str, *, working_tree: bool) -> None:
     package.mkdir(parents=True)
     for name in PACKAGES:
         (folder / name).rename(package / name)
-    for name in ("__init__.py", "py.typed"):
-        (folder / ".layout" / "facechain" / name).rename(package / name)
+    for path in list((folder / ".layout" / "facechain").iterdir()):
+        if path.name not in PACKAGES:
+            path.rename(package / path.name)
 
 
 def configure(folder: Path, module: str) -> None:
