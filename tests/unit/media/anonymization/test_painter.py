@@ -95,7 +95,7 @@ def test_faces_have_the_skin_tone_asked_for(painter, skin):
         ("male", 0, 1),
         ("glasses", 0, 1),
         ("older", -1, 1),
-        ("yaw", -8, 8),
+        ("yaw", -4, 4),
         ("light", -0.2, 0.2),
     ],
 )
