@@ -48,10 +48,14 @@ def say(line: str) -> None:
     click.echo(for_stderr(line), file=sys.stderr, err=True)
 
 
-def notes_at_end() -> Callable[[str], object]:
+def notes_at_end() -> Callable[[str], None]:
     """Return a function that prints a note on stderr when the command ends, after its result. Any thread may call it."""
     context = click.get_current_context()
-    return lambda line: context.call_on_close(lambda: say(f"note: {line}"))
+
+    def note(line: str) -> None:
+        context.call_on_close(lambda: say(f"note: {line}"))
+
+    return note
 
 
 def say_left_out(left_out: "LeftOut") -> None:
