@@ -69,7 +69,7 @@ def test_names_of_a_module_that_became_a_folder_are_not_those_of_its_files() -> 
 @pytest.mark.parametrize(
     "old, new",
     [
-        ("node.chainstate", "node.chain.state"),
+        ("node.chainstate", "node.chain.active_chain"),
         ("consensus.image", "media.pixels.pixel_hashing"),
         ("consensus.watermark.reading", "media.watermark.reading"),
         ("gan.marks.watermark", "media.watermark.embedding"),

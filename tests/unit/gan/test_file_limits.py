@@ -35,7 +35,9 @@ def test_a_file_of_a_run_is_refused_by_its_size(
         read(tmp_path / name)
 
 
-@pytest.mark.parametrize("start, told", [(b"FCHEADS\0", "at most 4294967296 bytes"), (b"", "headers file")])
+@pytest.mark.parametrize(
+    "start, told", [(b"FCHEADS\0", "the limit is 4,294,967,296 bytes"), (b"", "headers file")]
+)
 def test_a_headers_file_is_refused_by_its_size_or_its_start(start: bytes, told: str, tmp_path: Path) -> None:
     path = tmp_path / "chain.fcheaders"
     with path.open("wb") as file:
