@@ -13,6 +13,7 @@ import logging
 import secrets
 import socket
 import ssl
+import weakref
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from types import SimpleNamespace, TracebackType
@@ -55,6 +56,8 @@ PATH: Final = "/p2p"
 DEFAULT_LIMITS: Final = ConnectionLimits()
 DEFAULT_TIMEOUTS: Final = Timeouts()
 
+_CLOSING_TURNS: Final = 5
+"""Iterations of the event loop that asyncio needs to notice a socket's end and close it."""
 _ACCEPT_RETRY_SECONDS: Final = 1.0
 _BACKLOG: Final = 128
 
@@ -170,6 +173,7 @@ class Listener:
         self._places = PendingSockets(
             total=limits.max_pending_inbound, per_source=limits.max_pending_per_source
         )
+        self._accepted: weakref.WeakSet[socket.socket] = weakref.WeakSet()
         self._admissions: dict[int, asyncio.Task[None]] = {}
         """The asyncio task that runs each inbound socket's handshake, by a number that identifies the socket.
 
@@ -224,6 +228,12 @@ class Listener:
         )
         self._server.pre_shutdown()
         await self._server.shutdown(self._timeouts.close_seconds)
+        # TLS keeps a closed connection's socket open until the peer confirms, which a busy peer does late.
+        for accepted in self._accepted:
+            with contextlib.suppress(OSError):
+                accepted.shutdown(socket.SHUT_RDWR)
+        for _ in range(_CLOSING_TURNS):
+            await asyncio.sleep(0)
 
     async def _accept(self, listening: socket.socket, server: web.Server, context: ssl.SSLContext) -> None:
         loop = asyncio.get_running_loop()
@@ -258,6 +268,7 @@ class Listener:
             return
         deadline = asyncio.get_running_loop().time() + self._timeouts.handshake_seconds
         pending = _Pending(socket=accepted, deadline=deadline)
+        self._accepted.add(accepted)
         task = admissions.create_task(self._admit(pending, server, context))
         self._admissions[ticket] = task
         task.add_done_callback(lambda _: self._on_admission_done(ticket, pending))

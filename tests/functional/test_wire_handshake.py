@@ -240,6 +240,22 @@ async def test_a_peer_that_connects_while_the_listening_ends_leaves_no_traceback
     assert not [record for record in caplog.records if record.exc_info]
 
 
+async def test_closing_the_listener_closes_a_socket_whose_peer_never_ends_tls(tmp_path: Path) -> None:
+    def ask(port: int) -> ssl.SSLSocket:
+        client = client_context().wrap_socket(socket.create_connection(("127.0.0.1", port), SECONDS))
+        client.sendall(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+        while client.recv(4096):  # until the listener's close_notify, which is never answered
+            pass
+        return client
+
+    async with listening(tmp_path, Failures().serve) as listener:
+        client = await asyncio.to_thread(ask, listener.port)
+        (accepted,) = listener._accepted
+        assert accepted.fileno() != -1
+    client.close()
+    assert accepted.fileno() == -1
+
+
 async def test_other_paths_of_the_peer_port_are_not_found(tmp_path: Path) -> None:
     failures = Failures()
     async with (
