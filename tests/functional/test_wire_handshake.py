@@ -243,17 +243,21 @@ async def test_a_peer_that_connects_while_the_listening_ends_leaves_no_traceback
 async def test_closing_the_listener_closes_a_socket_whose_peer_never_ends_tls(tmp_path: Path) -> None:
     def ask(port: int) -> ssl.SSLSocket:
         client = client_context().wrap_socket(socket.create_connection(("127.0.0.1", port), SECONDS))
-        client.sendall(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+        client.sendall(
+            b"GET /p2p HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
+            b"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
+        )
+        assert b" 101 " in client.recv(4096)
+        client.sendall(b"\x88\x80\0\0\0\0")  # a WebSocket close frame in place of the handshake
         while client.recv(4096):  # until the listener's close_notify, which is never answered
             pass
         return client
 
     async with listening(tmp_path, Failures().serve) as listener:
         client = await asyncio.to_thread(ask, listener.port)
-        (accepted,) = listener._accepted
-        assert accepted.fileno() != -1
+        accepted = list(listener._accepted)
     client.close()
-    assert accepted.fileno() == -1
+    assert [item.fileno() for item in accepted] == [-1]
 
 
 async def test_other_paths_of_the_peer_port_are_not_found(tmp_path: Path) -> None:
