@@ -132,6 +132,8 @@ class _Pending:
 
     socket: socket.socket
     deadline: float
+    is_handed_over: bool = False
+    """Whether the socket was given to asyncio for the TLS handshake. From then on, asyncio closes it."""
     transport: asyncio.Transport | None = None
     """The TLS transport, which owns the socket once it exists. None until TLS is established."""
     settled: asyncio.Event = field(default_factory=asyncio.Event)
@@ -220,6 +222,9 @@ class Listener:
             return
         # Otherwise a peer that connects in this iteration of the loop would complete a cancelled future.
         asyncio.get_running_loop().remove_reader(self._socket)
+        # A socket that was just accepted would be lost by cancelling, so let the task take it first.
+        await asyncio.sleep(0)
+        asyncio.get_running_loop().remove_reader(self._socket)
         self._accepting.cancel()
         await asyncio.wait((self._accepting,))
         self._socket.close()
@@ -285,6 +290,10 @@ class Listener:
             return
         if pending.transport is not None:
             pending.transport.abort()
+        elif pending.is_handed_over:
+            # asyncio's transport still watches the socket. It closes the socket when it sees the end.
+            with contextlib.suppress(OSError):
+                pending.socket.shutdown(socket.SHUT_RDWR)
         else:
             pending.socket.close()
 
@@ -293,6 +302,7 @@ class Listener:
         loop = asyncio.get_running_loop()
         protocol = server()
         self._pending[protocol] = pending
+        pending.is_handed_over = True
         try:
             async with asyncio.timeout_at(pending.deadline):
                 pending.transport, _ = await loop.connect_accepted_socket(
