@@ -4,7 +4,7 @@
 #   PYTHON=…     the interpreter to make .venv with (default: the first of python3, python3.13 … that is new enough)
 #   PIP_ARGS=…   more arguments for pip, for example another index with a smaller build of torch
 #   ARGS=…       more arguments for pytest (make test, make test-fast) or the demo (make demo)
-#   WORKERS=…    processes of make test (default: twice the cores, at most 8, since many tests wait for nodes)
+#   WORKERS=…    processes of make test (default: one for each core, at most 8; twice as many are faster, but less reliable)
 #   MODULES=…    what make mutate changes (default: the rules, the work, the trees and the fork choice)
 #   PACKAGES=…   what make constraints renews, and nothing else (default: everything)
 #   SECONDS=…    how long make fuzz fuzzes in all; TARGET=… one decoder only; KEEP=1 replaces the corpus by what was found
@@ -28,7 +28,7 @@ LOWEST := .venv-lowest
 PYTHON ?=
 PIP_ARGS ?=
 ARGS ?=
-WORKERS ?= $(shell echo $$((2 * $$(nproc))))
+WORKERS ?= logical
 KILLS ?= 200
 FAULTS ?= 6
 SEED ?= 1

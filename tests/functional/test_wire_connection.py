@@ -402,7 +402,11 @@ async def test_an_unsendable_message_is_the_callers_error(tmp_path: Path) -> Non
         assert await next_of(failures.messages) == Inventory(leaves=(LEAF,))
 
 
-async def test_a_peer_that_floods_leaves_a_turn_for_everybody_else_between_two_frames(tmp_path: Path) -> None:
+async def test_a_peer_that_floods_leaves_a_turn_for_everybody_else_between_two_frames(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # Otherwise a pause of this process on a busy machine counts as a wait in which others had their turn.
+    monkeypatch.setattr("facechain.node.wire.connection.SURELY_WAITED_SECONDS", SECONDS)
     turns = 0
     seen: list[int] = []
     sent, done = asyncio.Event(), asyncio.Event()

@@ -85,7 +85,11 @@ def test_a_killed_training_resumes_to_the_same_generator(tmp_path: Path) -> None
     assert newest_state(tmp_path / "killed")
     assert not (tmp_path / "killed/generator.safetensors").exists()
     for folder, more in (("killed", ["--resume"]), ("whole", [])):
-        assert done("train", *options(data, tmp_path / folder), *length, *more)["finished"]
+        # In fresh processes like the killed one: earlier tests can change how torch rounds in this one.
+        output, _ = start_training(data, tmp_path / folder, *length, *more).communicate(
+            timeout=DEADLINE_SECONDS
+        )
+        assert json.loads(output)["finished"]
     assert (tmp_path / "killed/generator.safetensors").read_bytes() == (
         tmp_path / "whole/generator.safetensors"
     ).read_bytes()
