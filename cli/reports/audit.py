@@ -38,7 +38,7 @@ HEADLINES: Final = {
 """The one-line summary for each audit result. It is used only if the audit has no summary of its own."""
 
 _VERIFIED: Final = re.compile(
-    f"(?P<claim>claimed synthetic|{REPLACED_FACES})(?P<reproduced> and reproduced [^:]+)?: registered, verified"
+    f"(?P<claim>claimed (?P<partly>partly )?synthetic|{REPLACED_FACES})(?P<reproduced> and reproduced [^:]+)?: registered, verified"
 )
 
 
@@ -57,7 +57,9 @@ def plain_headline(text: str) -> str:
     match = _VERIFIED.match(text)
     if match is None:
         return text
-    claim = claimed_as(has_replaced_faces=match["claim"] == REPLACED_FACES)
+    claim = claimed_as(
+        has_replaced_faces=match["claim"] == REPLACED_FACES, is_composite=bool(match["partly"])
+    )
     return f"registered as {claim}{match['reproduced'] or ''}{text[match.end() :]}"
 
 

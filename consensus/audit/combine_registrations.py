@@ -82,6 +82,8 @@ class LocalRegistration:
     author: str = ""
     """The name that administrators gave the author's key or, if there is none, the key's first hex digits."""
     has_replaced_faces: bool = False
+    is_composite: bool = False
+    """Whether the image is registered as only partly AI-generated."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -114,6 +116,7 @@ def outcome_of(registrations: Sequence[LocalRegistration]) -> Outcome:
             reasons,
             is_reproduced=primary.is_reproduced,
             has_replaced_faces=primary.has_replaced_faces,
+            is_composite=primary.is_composite,
         ),
         reasons=reasons,
     )
@@ -206,14 +209,16 @@ def registration_headline(
     is_reproduced: bool,
     is_recoded: bool = False,
     has_replaced_faces: bool = False,
+    is_composite: bool = False,
 ) -> str:
     """Return the one-sentence audit headline for an image that is registered on a trusted chain."""
     against = objections(reasons)
     if result is not Result.VERIFIED:
-        return f"registered as {claimed_as(has_replaced_faces=has_replaced_faces)}, but {against}"
+        claim = claimed_as(has_replaced_faces=has_replaced_faces, is_composite=is_composite)
+        return f"registered as {claim}, but {against}"
     reproduced = " and reproduced by an attesting auditor" if is_reproduced else ""
     recoded = "; same pixels, but the file was re-encoded" if is_recoded else ""
-    claim = REPLACED_FACES if has_replaced_faces else "claimed synthetic"
+    claim = REPLACED_FACES if has_replaced_faces else f"claimed {'partly ' if is_composite else ''}synthetic"
     what = f"{claim}{reproduced}: registered, verified{recoded}"
     return f"{what}; {against}" if against else what
 

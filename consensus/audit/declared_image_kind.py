@@ -1,4 +1,4 @@
-"""Reads what an author says its images are: AI-generated, or photographs with replaced faces.
+"""Reads what an author says its images are: wholly or partly AI-generated, or photographs with replaced faces.
 
 The author declares this in the statement that records the training of its model, and each batch of images
 refers to that statement. Nodes do not check the claim when they validate blocks.
@@ -11,6 +11,8 @@ from typing import Final
 
 REPLACED_FACES: Final = "photograph with replaced faces"
 REPLACED_FACES_DETAIL: Final = ("content", REPLACED_FACES)
+COMPOSITE_DETAIL: Final = ("source_type", "composite")
+"""The (key, value) pair in a model's training statement that declares its images only partly AI-generated."""
 STAND_INS: Final = "stand_ins"
 """Name of the field that says which "stand-ins" were used to anonymise photographs.
 
@@ -40,6 +42,16 @@ def has_replaced_faces(model_details: Iterable[tuple[str, str]]) -> bool:
     return REPLACED_FACES_DETAIL in model_details
 
 
-def claimed_as(*, has_replaced_faces: bool) -> str:
+def is_composite(model_details: Iterable[tuple[str, str]]) -> bool:
+    """Return whether a model's images are declared to be only partly AI-generated, such as retouched photographs.
+
+    `model_details` are the (key, value) pairs of the statement that records the model's training.
+    """
+    return COMPOSITE_DETAIL in model_details
+
+
+def claimed_as(*, has_replaced_faces: bool, is_composite: bool = False) -> str:
     """Return the phrase that completes "the image was registered as ..."."""
-    return f"a {REPLACED_FACES}" if has_replaced_faces else "AI-generated"
+    if has_replaced_faces:
+        return f"a {REPLACED_FACES}"
+    return "partly AI-generated" if is_composite else "AI-generated"

@@ -18,7 +18,7 @@ from ..records import Record
 from ..state import RoleEntry, StageEntry
 from ..statement import ABSENT, BatchHeader, Statement
 from ..validation import median_time_past
-from .declared_image_kind import claimed_as, has_replaced_faces
+from .declared_image_kind import claimed_as, has_replaced_faces, is_composite
 from .key_names import name_in
 from .proof_file_format import Evidence
 from .proof_part_checks import read_checkpoint
@@ -119,9 +119,14 @@ class Provenance:
         return self.model is not None and has_replaced_faces(self.model.stage.details)
 
     @property
+    def is_composite(self) -> bool:
+        """Whether the author registered the image as only partly AI-generated, such as a retouched photograph."""
+        return self.model is not None and is_composite(self.model.stage.details)
+
+    @property
     def claimed_as(self) -> str:
         """The phrase that completes "the image was registered as ...", such as "AI-generated"."""
-        return claimed_as(has_replaced_faces=self.has_replaced_faces)
+        return claimed_as(has_replaced_faces=self.has_replaced_faces, is_composite=self.is_composite)
 
     @property
     def publication(self) -> Publication:

@@ -69,6 +69,15 @@ def choose_source(data: bytes, declared: SourceType | None = None) -> str:
     )
 
 
+def states_composite(data: bytes) -> bool:
+    """Return whether an image file's XMP or C2PA manifest says that the image is only partly AI-generated.
+
+    The manifest's signature is not checked.
+    """
+    in_xmp = (ORIGINS.get(term_of(address)) for address in read_sources(data))
+    return Origin.COMPOSITE in in_xmp or read_manifest_facts(data).origin is Origin.COMPOSITE
+
+
 def with_source(data: bytes, source: str) -> EditedFile:
     """Record in an image's XMP metadata how the image was made. `source` is the URI of an IPTC Digital Source Type.
 

@@ -17,7 +17,7 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined, select_autoes
 
 from ...media.marks.generator_model import VERSION_DETAIL, model_label
 from ...media.verdict.wording import on_date, sentence, short, short_hashes
-from ..api.views.revocation_status import claims_replaced_faces
+from ..api.views.revocation_status import claims_composite, claims_replaced_faces
 from .glossary import TERMS
 
 FOLDER: Final = Path(__file__).parent
@@ -79,7 +79,7 @@ def environment() -> Environment:
         lstrip_blocks=True,
     )
     made.filters.update(short=short, when=when, iso=iso, count=count, size=size, ago=ago)
-    made.tests.update(replaced_faces=claims_replaced_faces)
+    made.tests.update(replaced_faces=claims_replaced_faces, composite=claims_composite)
     made.filters.update(
         on_date=on_date, sentence=sentence, short_hashes=short_hashes, stage_label=stage_label
     )

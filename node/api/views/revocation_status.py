@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from ....consensus.audit.combine_registrations import LocalRegistration, Outcome, author_label, outcome_of
-from ....consensus.audit.declared_image_kind import has_replaced_faces
+from ....consensus.audit.declared_image_kind import has_replaced_faces, is_composite
 from ....consensus.audit.revocation import Cause, Reason, Severity
 from .blocks import JsonObject
 
@@ -34,6 +34,7 @@ def revocation_status_view(
             is_reproduced=bool(claim["attestations"]),
             author=_author(bytes.fromhex(claim["author"]), names or {}),
             has_replaced_faces=claims_replaced_faces(claim),
+            is_composite=claims_composite(claim),
         )
         for claim in claims
         if not claim["pruned"]
@@ -49,6 +50,12 @@ def claims_replaced_faces(claim: JsonObject) -> bool:
     """
     model = claim.get("model")
     return isinstance(model, dict) and has_replaced_faces(model.get("details", {}).items())
+
+
+def claims_composite(claim: JsonObject) -> bool:
+    """Return whether an image is registered as only partly AI-generated. `claim` is the JSON of the registration."""
+    model = claim.get("model")
+    return isinstance(model, dict) and is_composite(model.get("details", {}).items())
 
 
 def outcome_view(outcome: Outcome | None) -> JsonObject:

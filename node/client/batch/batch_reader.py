@@ -115,6 +115,8 @@ class BatchFolder:
     """
     stand_in_files: frozenset[bytes] = frozenset()
     """For anonymised photographs, the file hashes of the generated portraits that supplied new faces."""
+    composites: tuple[tuple[int, bool], ...] = ()
+    """Pairs of a number of consecutive images, and whether their metadata declares them only partly AI-generated."""
 
     @property
     def omitted(self) -> tuple[str, ...]:
@@ -239,7 +241,8 @@ def _read_plain(
     )
     if replacement is not None:
         return replace(folder, public=False, stages=(replacement,), model=replacement.label)
-    return _with_marked_model(folder, {image.model for image in images})
+    kinds = tuple((len(list(run)), kind) for kind, run in groupby(image.is_composite for image in images))
+    return _with_marked_model(replace(folder, composites=kinds), {image.model for image in images})
 
 
 def _disclosures(source: Source, images: Sequence[ImageFacts]) -> tuple[tuple[str, tuple[str, ...]], ...]:
@@ -271,12 +274,15 @@ def _by_seed(images: Sequence[ImageFacts], seeds: Mapping[str, bytes]) -> Sequen
 
     One statement can register only images with the same seed, width and height. `images` is already grouped
     by width and height, and that grouping is kept. Within a group, images without a watermark seed come last.
+    Partly AI-generated images need statements of their own, so they follow the others with their seed.
     """
-    if not seeds:
+    if not seeds and not any(image.is_composite for image in images):
         return images
     ordered: list[ImageFacts] = []
     for _, run in groupby(images, key=lambda image: (image.width, image.height)):
-        ordered += sorted(run, key=lambda image: (image.name not in seeds, seeds.get(image.name, b"")))
+        ordered += sorted(
+            run, key=lambda image: (image.name not in seeds, seeds.get(image.name, b""), image.is_composite)
+        )
     return ordered
 
 

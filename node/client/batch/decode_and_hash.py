@@ -50,6 +50,8 @@ class ImageFacts:
     """
     disclosures: tuple[str, ...] = ()
     """Descriptions of the kinds of private data found in the image's metadata."""
+    is_composite: bool = False
+    """Whether the image's metadata says that it is only partly AI-generated."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -123,7 +125,16 @@ def _facts(file: _File, pixels: Pixels, look: bytes) -> ImageFacts:
         model=read_model(file.data),
         stand_ins=read_stand_ins(file.data),
         disclosures=_disclosures(file.data),
+        is_composite=_is_composite(file.data),
     )
+
+
+def _is_composite(data: bytes) -> bool:
+    if has_only_pixels(data):  # skips the metadata parsers for batches of small faces
+        return False
+    from ....media.marks.source_type_writer import states_composite
+
+    return states_composite(data)
 
 
 def _disclosures(data: bytes) -> tuple[str, ...]:

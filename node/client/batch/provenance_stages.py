@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
+from ....consensus.audit.declared_image_kind import COMPOSITE_DETAIL
 from ....consensus.base.errors import DecodeError
 from ....consensus.enums_and_permissions import StageType
 from ....consensus.payloads import MAX_STAGE_DETAILS, Stage
@@ -94,26 +95,62 @@ def mark_unpublished(stages: tuple[StageDraft, ...], model: str | None) -> tuple
     Raises:
         BatchRejected: the model's stage is already on the chain, or has no room for the flag.
     """
-    if model is None:
-        model = "unpublished-files"
-        unnamed = StageDraft(
-            label=model,
-            stage_type=StageType.TRAINING,
-            artifact=bytes(32),
-            inputs=(),
-            name=UNNAMED_MODEL,
-            details=(),
-        )
-        stages = (*stages, unnamed)
-    own = next((stage for stage in stages if stage.label == model), None)
-    details = dict((*(() if own is None else own.details), UNPUBLISHED_DETAIL))
-    if own is None or len(details) > MAX_STAGE_DETAILS:
+    label = model or "unpublished-files"
+    flagged = _with_detail(stages, model, UNPUBLISHED_DETAIL, label)
+    if flagged is None:
         raise BatchRejected(
             f"The stage of model {model} cannot be extended to say that the files are unpublished",
             advice="submit the batch with --private",
         )
-    flagged = replace(own, details=tuple(sorted(details.items())))
-    return tuple(flagged if stage is own else stage for stage in stages), model
+    return _put(stages, flagged), label
+
+
+def mark_composite(
+    stages: tuple[StageDraft, ...], model: str | None, *, keep_original: bool = False
+) -> tuple[tuple[StageDraft, ...], str]:
+    """Record in a batch's provenance that its images are only partly AI-generated.
+
+    The flag is added to the stage (provenance statement) with the label `model`, or to a new stage for an
+    unnamed model if that is None. With `keep_original` it is added to a copy of that stage, for a batch that
+    also has wholly generated images. Return all stages and the label of the flagged one.
+
+    Raises:
+        BatchRejected: the model's stage is already on the chain, or has no room for the flag.
+    """
+    label = f"{model or MODEL_LABEL}-composite" if keep_original or model is None else model
+    flagged = _with_detail(stages, model, COMPOSITE_DETAIL, label)
+    if flagged is None:
+        raise BatchRejected(
+            f"The stage of model {model} cannot be extended to say that images are only partly AI-generated",
+            advice=f"describe the model in stage.json with fewer than {MAX_STAGE_DETAILS} details",
+        )
+    return _put(stages, flagged), label
+
+
+def _with_detail(
+    stages: tuple[StageDraft, ...], model: str | None, detail: tuple[str, str], label: str
+) -> StageDraft | None:
+    """Return a copy, called `label`, of the provenance stage labelled `model`, with one more (key, value) pair.
+
+    If `model` is None, the stage is that of an unnamed model. Return None if it is missing or has no room.
+    """
+    unnamed = StageDraft(
+        label=label,
+        stage_type=StageType.TRAINING,
+        artifact=bytes(32),
+        inputs=(),
+        name=UNNAMED_MODEL,
+        details=(),
+    )
+    own = unnamed if model is None else next((stage for stage in stages if stage.label == model), None)
+    if own is None or len(details := dict((*own.details, detail))) > MAX_STAGE_DETAILS:
+        return None
+    return replace(own, label=label, details=tuple(sorted(details.items())))
+
+
+def _put(stages: tuple[StageDraft, ...], stage: StageDraft) -> tuple[StageDraft, ...]:
+    """Replace the provenance stage that has the same label as `stage`, or append `stage` if there is none."""
+    return tuple(({item.label: item for item in stages} | {stage.label: stage}).values())
 
 
 def read_stage_list(value: object, what: str) -> tuple[StageDraft, ...]:

@@ -242,7 +242,10 @@ class AsyncMarkingClient:
                 origin = Origin(network=parts.author.network_id, author=self._key.public, model=named)
                 size, make = _prepare(parts.marker.using(origin, options), image, format, quality)
                 kind = BatchKey(
-                    model=named, publication=Publication.PUBLISHED if publish else publication, size=size
+                    model=named,
+                    publication=Publication.PUBLISHED if publish else publication,
+                    size=size,
+                    is_composite=_is_composite(image, options),
                 )
                 seed, number = parts.queue.take_number(kind, self._limits)
                 code = watermark_code(seed, number) if watermark else None
@@ -390,6 +393,15 @@ class AsyncMarkingClient:
     async def backlog(self) -> int:
         """Return how many images marked with this client's key are still queued on disk, unsent or not yet confirmed."""
         return await in_thread(self._open.queue.count)
+
+
+def _is_composite(image: Markable, options: MarkOptions | None) -> bool:
+    """Return whether the caller's options or the file's own metadata declare an image only partly AI-generated."""
+    from ....media.marks.source_type_writer import SourceType, states_composite
+
+    if options is not None and options.source_type == SourceType.COMPOSITE:
+        return True
+    return isinstance(image, bytes | bytearray | memoryview) and states_composite(bytes(image))
 
 
 def _prepare(

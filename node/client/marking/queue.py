@@ -88,18 +88,26 @@ class BatchKey:
 
     The registered size can differ: a JPEG with a rotation flag is registered at its rotated size.
     """
+    is_composite: bool = False
+    """Whether the images are declared only partly AI-generated. Such images share no batch with others."""
 
     def encode(self) -> str:
         """Return the model, privacy level and image size as one JSON string, for the database column `kind`."""
         model = self.model
         weights = None if model.weights is None else model.weights.hex()
-        return json.dumps([model.name, model.version, weights, self.publication, *self.size])
+        source_type = ["composite"] if self.is_composite else []
+        return json.dumps([model.name, model.version, weights, self.publication, *self.size, *source_type])
 
     @classmethod
     def decode(cls, text: str) -> Self:
-        name, version, weights, publication, width, height = json.loads(text)
+        name, version, weights, publication, width, height, *source_type = json.loads(text)
         model = Model(name=name, version=version, weights=weights and bytes.fromhex(weights))
-        return cls(model=model, publication=Publication(publication), size=(width, height))
+        return cls(
+            model=model,
+            publication=Publication(publication),
+            size=(width, height),
+            is_composite=bool(source_type),
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -23,7 +23,7 @@ from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, NotFoundError, RefusedError
 from ..base.http import NodeBusy
 from ..base.responses import Receipt
-from ..batch.provenance_stages import MODEL_LABEL, mark_unpublished, model_stage
+from ..batch.provenance_stages import MODEL_LABEL, StageDraft, mark_composite, mark_unpublished, model_stage
 from ..submitting.outbox import Draft, Outbox, OutboxBatch
 from ..submitting.statement_signing import Author
 from ..submitting.submitter import Submitter
@@ -214,7 +214,9 @@ class Courier:
         records = Records.of(record for record, _ in images)
         publication = batch.kind.publication
         public = publication is not Publication.PRIVATE
-        stages = (model_stage(batch.kind.model),)
+        stages: tuple[StageDraft, ...] = (model_stage(batch.kind.model),)
+        if batch.kind.is_composite:
+            stages, _ = mark_composite(stages, MODEL_LABEL)
         draft = Draft(
             author=self._author.key.public,
             network=None,

@@ -94,6 +94,11 @@ class Draft:
 
     Each pair is a number of consecutive images, and the seed that they share.
     """
+    models: tuple[tuple[int, str | None], ...] = ()
+    """Pairs of a number of consecutive images and the label of their model's stage. Empty if `model` is for all.
+
+    A batch has two such stages if only some of its images are declared partly AI-generated.
+    """
 
     @property
     def publication(self) -> Publication:
@@ -129,7 +134,7 @@ class Draft:
 
         try:
             # Outboxes of earlier releases lack these fields.
-            given = {"sizes": [], "sealed": False, "seeds": [], **content}
+            given = {"sizes": [], "sealed": False, "seeds": [], "models": [], **content}
             values: dict[str, Any] = {field.name: given[field.name] for field in fields(cls)}
             for name, may_be_null in _HEX_FIELDS.items():
                 if values[name] is not None or not may_be_null:
@@ -139,6 +144,7 @@ class Draft:
             values["stages"] = read_stage_list(values["stages"], what)
             values["sizes"] = tuple(map(_size_run, values["sizes"]))
             values["seeds"] = tuple(map(_seed_run, values["seeds"]))
+            values["models"] = tuple(map(_model_run, values["models"]))
         except (KeyError, TypeError, ValueError, BatchRejected) as error:
             raise _damaged(what, repr(error)) from error
         return cls(**values)
@@ -169,6 +175,14 @@ def _seed_run(value: object) -> tuple[int, bytes | None]:
         case [int(count), seed] if count > 0:
             return count, None if seed is None else _hash("seeds", seed)
     raise ValueError(f"seeds: expected a count and a seed, got {value!r}")
+
+
+def _model_run(value: object) -> tuple[int, str | None]:
+    """Parse a JSON list [image count, label of the model's stage or null]. Raise ValueError if it is malformed."""
+    match value:
+        case [int(count), str() | None as label] if count > 0:
+            return count, label
+    raise ValueError(f"models: expected a count and a label, got {value!r}")
 
 
 def _check_plain(name: str, value: object, kinds: tuple[type, ...]) -> None:

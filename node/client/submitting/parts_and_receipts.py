@@ -55,13 +55,21 @@ def make_draft(
     The batch is private if the folder declares it so, or if `private` or `sealed` (upload encrypted) is set.
     """
     from ....consensus.statement import seed_commitment
-    from ..batch.provenance_stages import mark_unpublished
+    from ..batch.provenance_stages import mark_composite, mark_unpublished
     from .outbox import Draft
 
     public = folder.public and not private and not sealed
     stages, model = folder.stages, folder.model
     if public and unpublished:
         stages, model = mark_unpublished(stages, model)
+    models: tuple[tuple[int, str | None], ...] = ()
+    if len(folder.composites) > 1:
+        stages, flagged = mark_composite(stages, model, keep_original=True)
+        models = tuple(
+            (count, flagged if is_composite else model) for count, is_composite in folder.composites
+        )
+    elif any(is_composite for _, is_composite in folder.composites):
+        stages, model = mark_composite(stages, model)
     commitment = folder.seed_commitment if folder.seed is None else seed_commitment(folder.seed)
     return Draft(
         author=author,
@@ -85,6 +93,7 @@ def make_draft(
         sizes=tuple((run.count, run.width, run.height) for run in folder.sizes),
         sealed=sealed,
         seeds=folder.seeds,
+        models=models,
     )
 
 
@@ -103,6 +112,8 @@ class Part:
 
     It is set only if the batch has several seeds. Otherwise it is None, and the batch's own value applies.
     """
+    model: str | None = None
+    """The label of the stage that describes the model of the images in this slice. None means the batch's own."""
 
 
 def records_per_part(params: Params, *, public: bool) -> int:
@@ -119,7 +130,8 @@ def records_per_part(params: Params, *, public: bool) -> int:
 def split(draft: Draft, records: Records, looks: Sequence[bytes], params: Params) -> tuple[Part, ...]:
     """Split a batch's images into as few statements as the network's size limits allow, keeping their order.
 
-    The images in one statement must share their width, their height and the seed of their watermarks.
+    The images in one statement must share their width, their height, the seed of their watermarks and their
+    model's stage.
     """
     from ....consensus.payloads import ImageBatch
     from ....consensus.records import RECORD_BYTES, Records
@@ -127,7 +139,7 @@ def split(draft: Draft, records: Records, looks: Sequence[bytes], params: Params
 
     most = records_per_part(params, public=draft.public)
     parts: list[Part] = []
-    for first, last, size, seed in _runs(draft, len(records)):
+    for first, last, size, seed, model in _runs(draft, len(records)):
         for start in range(first, last, most):
             end = min(start + most, last)
             piece = Records(records.packed[start * RECORD_BYTES : end * RECORD_BYTES])
@@ -144,21 +156,24 @@ def split(draft: Draft, records: Records, looks: Sequence[bytes], params: Params
                     perceptual_root=payload.perceptual_root(),
                     size=size,
                     seed_commitment=seed_commitment(seed) if draft.seeds and seed is not None else None,
+                    model=model,
                 )
             )
     return tuple(parts)
 
 
-def _runs(draft: Draft, images: int) -> Iterator[tuple[int, int, tuple[int, int], bytes | None]]:
-    """Divide a batch into stretches of consecutive images that have the same size and the same watermark seed.
+def _runs(draft: Draft, images: int) -> Iterator[tuple[int, int, tuple[int, int], bytes | None, str | None]]:
+    """Divide a batch into stretches of consecutive images that have the same size, watermark seed and model stage.
 
-    Yield (start index, exclusive end index, (width, height), seed) for each stretch.
+    Yield (start index, exclusive end index, (width, height), seed, label of the stage) for each stretch.
     """
     sizes = draft.sizes or ((images, draft.width, draft.height),)
     seeds = draft.seeds or ((images, draft.seed),)
-    size_ends, seed_ends = (list(accumulate(run[0] for run in runs)) for runs in (sizes, seeds))
-    for start, end in pairwise(sorted({0, *size_ends, *seed_ends})):
-        yield start, end, sizes[bisect(size_ends, start)][1:], seeds[bisect(seed_ends, start)][1]
+    models = draft.models or ((images, draft.model),)
+    ends = [list(accumulate(run[0] for run in runs)) for runs in (sizes, seeds, models)]
+    for start, end in pairwise(sorted({0}.union(*ends))):
+        size, seed, model = (bisect(column, start) for column in ends)
+        yield start, end, sizes[size][1:], seeds[seed][1], models[model][1]
 
 
 def part_header(draft: Draft, parts: Sequence[Part], part: Part, ids: Mapping[str, bytes]) -> BatchHeader:
@@ -181,7 +196,7 @@ def part_header(draft: Draft, parts: Sequence[Part], part: Part, ids: Mapping[st
         width=width,
         height=height,
         public=draft.public,
-        model=reference(draft.model),
+        model=reference(part.model or draft.model),
         clustering=reference(draft.clustering),
         filter=reference(draft.filter),
         seed_commitment=(part.seed_commitment if draft.seeds else draft.seed_commitment) or ABSENT,

@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, NotRequired, TypedDict, Unpack
 
+from ....consensus.audit.declared_image_kind import COMPOSITE_DETAIL
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, UsageError
 from .delivery import BatchDelivery, Progress
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
     from ....consensus.records import Records
     from ..base.low_level_client import NodeApi
     from ..batch.batch_reader import BatchFolder
-    from .outbox import Outbox, OutboxBatch
+    from .outbox import Draft, Outbox, OutboxBatch
     from .parts_and_receipts import SubmissionReceipt
 
 
@@ -56,7 +57,7 @@ class Submitter:
             self.on_warning(warning)
         records = await self._encrypted_records(folder) if draft.sealed else folder.records
         group = await in_thread(self.outbox.keep, draft, records, folder.looks)
-        if options.get("model") is not None and not set(draft.stages) <= set(group.draft().stages):
+        if options.get("model") is not None and not _models(draft) <= _models(group.draft()):
             raise UsageError(
                 f"the images of {folder.path} were already submitted with another model or with none",
                 advice="a registration cannot be changed; leave out --model to get its receipt",
@@ -176,3 +177,10 @@ def unfinished(outbox: Outbox, wait: int) -> Iterator[tuple[OutboxBatch, int]]:
             receipt["objects"].get("failed") and Path(draft.path).exists()
         ):
             yield group, wanted
+
+
+def _models(draft: Draft) -> set[tuple[object, ...]]:
+    """Return what a batch's provenance says about its model, without the source type, which earlier releases omitted."""
+    return {
+        (stage.name, stage.artifact, frozenset(stage.details) - {COMPOSITE_DETAIL}) for stage in draft.stages
+    }

@@ -118,7 +118,8 @@ for (const form of document.querySelectorAll("form[data-detect]")) {
     try {
       const found = await lookUp(file);
       if (file !== input.files[0]) return;
-      const claim = found?.headline?.includes(REPLACED_FACES) ? `a ${REPLACED_FACES}` : "AI-generated";
+      const generated = /^(claimed|registered as) partly /.test(found?.headline) ? "partly AI-generated" : "AI-generated";
+      const claim = found?.headline?.includes(REPLACED_FACES) ? `a ${REPLACED_FACES}` : generated;
       said.textContent = found
         ? `This exact image is registered here as ${claim}. Check it to see who says so. `
         : "This exact image is not registered here. It may still be an edited copy or carry a mark: check it to find out.";
