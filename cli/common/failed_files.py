@@ -16,14 +16,14 @@ def raise_failures(failures: Iterable[tuple[str, Any]]) -> None:
 
     The first error is raised, so that it sets the exit code. The others are printed before that.
     """
-    problems = [_with_file_name(source, error) for source, error in failures]
+    problems = [with_file_name(source, error) for source, error in failures]
     for problem in problems[1:]:
         say(f"error: {problem}")
     if problems:
         raise problems[0]
 
 
-def _with_file_name(source: str, error: Any) -> Exception:
+def with_file_name(source: str, error: Any) -> Exception:
     """Return an error whose message starts with the file name `source`, with the exit code of `error`."""
     line = error.diagnostics()
     named = UsageError(line if line.startswith(f"{source}: ") else f"{source}: {line}")

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from ..common.certificate_options import mark_signer_options, open_marker
-from ..common.failed_files import raise_failures
+from ..common.failed_files import raise_failures, with_file_name
 from ..common.keyring import public_key
 from ..common.model_options import model_options, weights_hash
 from ..common.options import data_dir_option, examples, folder_option, json_option
@@ -133,4 +133,9 @@ def _print(report: MarkReport, *, as_json: bool) -> None:
     for file in report.files:
         for note in file.notes:
             say(f"note: {file.copy}: {note}")
-    raise_failures((failure.source, failure.error) for failure in report.failed)
+    optional = [failure for failure in report.failed if failure.is_optional and report.files]
+    for failure in optional:
+        say(f"warning: not marked: {with_file_name(failure.source, failure.error)}")
+    raise_failures(
+        (failure.source, failure.error) for failure in report.failed if not (failure.is_optional and optional)
+    )

@@ -69,6 +69,7 @@ def open_images(
     *,
     skip: Path | None = None,
     follow_links: bool = False,
+    keep_bombs: bool = False,
     on_left_out: Callable[[LeftOut], object] | None = None,
     error: type[FileRejected] = FileRejected,
 ) -> Iterator[list[FoundImage]]:
@@ -78,6 +79,7 @@ def open_images(
         paths: one path or several. Folders and zip archives are searched; any other path is taken for an image.
         skip: a folder that is not searched, such as the command's output folder.
         follow_links: follow symbolic links to files inside a folder.
+        keep_bombs: an archive in a folder that exceeds the limits fails alone, instead of the whole folder.
         on_left_out: called for each folder or archive in which files were skipped.
         error: the exception class that `read` raises.
     """
@@ -89,7 +91,14 @@ def open_images(
                 continue
             try:
                 source = stack.enter_context(
-                    open_container(path, keep_broken=True, skip=skip, follow_links=follow_links, error=error)
+                    open_container(
+                        path,
+                        keep_broken=True,
+                        keep_bombs=keep_bombs,
+                        skip=skip,
+                        follow_links=follow_links,
+                        error=error,
+                    )
                 )
                 names, others = split_images(path, source, error=error)
             except FileRejected as refusal:

@@ -37,6 +37,7 @@ def open_container(
     path: Path,
     *,
     keep_broken: bool = False,
+    keep_bombs: bool = False,
     skip: Path | None = None,
     follow_links: bool = False,
     error: type[FileRejected] = FileRejected,
@@ -45,12 +46,13 @@ def open_container(
 
     An exception of the class `error` is raised if `path` cannot be read, or exceeds the limits that guard
     against zip bombs. With `keep_broken`, a damaged inner archive is listed as a file instead, and only
-    reading that file raises the exception.
+    reading that file raises the exception. `keep_bombs` does the same for an archive in a folder that exceeds
+    the limits.
 
     `skip` is a subfolder to leave out. `follow_links` allows symbolic links to files.
     """
     with ExitStack() as stack:
-        opener = _ArchiveOpener(path, stack, keep_broken=keep_broken, error=error)
+        opener = _ArchiveOpener(path, stack, keep_broken=keep_broken, keep_bombs=keep_bombs, error=error)
         yield opener.expand(
             FolderSource(path, skip=skip, follow_links=follow_links, error=error)
             if path.is_dir()
@@ -89,6 +91,7 @@ class _ArchiveOpener:
         *,
         error: type[FileRejected],
         keep_broken: bool = False,
+        keep_bombs: bool = False,
         lenient: bool = False,
         budget: NestingBudget | None = None,
     ) -> None:
@@ -96,6 +99,7 @@ class _ArchiveOpener:
         self._root = root
         self._stack = stack
         self._keep_broken = keep_broken
+        self._keep_bombs = keep_bombs
         self._error = error
         self._budget = budget or NestingBudget()
         # All nested archives are copied into one file, so neither memory nor descriptors grow with their
@@ -117,7 +121,14 @@ class _ArchiveOpener:
 
         If it contains no zip files, return `source` itself.
         """
-        opened = {name: self._expand_member(source, name, depth) for name in self._archives_in(source, depth)}
+        opened: dict[str, Source | FileRejected] = {}
+        for name in self._archives_in(source, depth):
+            try:
+                opened[name] = self._expand_member(source, name, depth)
+            except FileRejected as refusal:
+                if not (self._keep_bombs and isinstance(source, FolderSource)):
+                    raise
+                opened[name] = refusal
         if not opened:
             return source
         nested = NestedSource(source, opened)

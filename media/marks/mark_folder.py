@@ -13,10 +13,14 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 from typing import Final
 
+from ...consensus.base.exit_codes import ExitCode
+from ..errors import CertificateError, SigningError
 from ..files.atomic_write import write_file
 from ..files.file_sources import read_path
 from ..files.image_finder import FoundImage, LeftOut, open_images
 from ..files.result_folder import RESULT_GROWTH_MAX, ResultFolder
+from ..files.zip_archive import is_archive_name
+from ..formats.identification import SUFFIXES
 from ..watermark.registration_code import NUMBERING_BYTES_MAX, NUMBERING_FILE, Numbering, watermark_code
 from .anonymized_guard import RECORD_FILE, anonymized_image_error, record_above
 from .marker import Marker
@@ -44,6 +48,8 @@ class FailedFile:
 
     source: str
     error: Exception
+    is_optional: bool = False
+    """Whether this is an archive, a GIF or the like that was only found in a folder. `facechain mark` just warns."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -85,7 +91,7 @@ def mark_files(
         if on_left_out is not None:
             on_left_out(left_out)
 
-    with open_images(paths, skip=Path(out), follow_links=True, on_left_out=keep) as images:
+    with open_images(paths, skip=Path(out), follow_links=True, keep_bombs=True, on_left_out=keep) as images:
         output = _MarkedFolder(out, marker, watermark=watermark)
         output.reserve_numbers([image.output_name for image in images])
         for number, image in enumerate(images, 1):
@@ -96,8 +102,23 @@ def mark_files(
             except Exception as error:
                 if not callable(getattr(error, "diagnostics", None)):
                     raise
-                failed.append(FailedFile(source=image.name, error=error))
+                failed.append(
+                    FailedFile(source=image.name, error=error, is_optional=_is_optional(image, error))
+                )
     return MarkReport(files=tuple(files), failed=tuple(failed))
+
+
+def _is_optional(image: FoundImage, error: Exception) -> bool:
+    """Return whether the fault lies with a file of a folder that release a9bab1c did not try to mark.
+
+    That release took only the files with the suffix of a still image, and opened no archives.
+    """
+    if isinstance(error, SigningError | CertificateError) or not image.given.is_dir():
+        return False
+    inside = PurePosixPath(image.inside)
+    is_packed = any(is_archive_name(up.name) and (image.given / up).is_file() for up in inside.parents)
+    is_bad_input = getattr(error, "exit_code", ExitCode.USAGE) == ExitCode.USAGE
+    return is_bad_input and (is_packed or inside.suffix.lower() not in SUFFIXES)
 
 
 def _check_not_anonymized(image: FoundImage, others: frozenset[str]) -> None:

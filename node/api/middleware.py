@@ -6,9 +6,11 @@ Web pages of other origins can read responses only if the setting `api_origins` 
 
 from __future__ import annotations
 
+import json
 import logging
 import time
 from typing import Final
+from urllib.parse import quote
 
 from aiohttp import web
 from aiohttp.typedefs import Handler
@@ -46,6 +48,15 @@ WRITE_PARAMETERS: Final = {
 
 A request with any other parameter is rejected, because a write made with a misspelt option cannot be undone.
 """
+LENIENT_PATHS: Final = frozenset(
+    {
+        *("/v1/statements", "/v1/images", "/v1/peers", "/v1/bans"),
+        *("/v1/objects", "/v1/objects/{hash}", "/v1/objects/missing"),
+    }
+)
+"""The exceptions to that rule. Release a9bab1c ignored unknown parameters on these routes, so they only warn."""
+WARNING_HEADER: Final = "Facechain-Warning"
+IGNORED_CHARACTERS_MAX: Final = 200
 OPEN_PATHS: Final = frozenset({"/healthz"})
 EVENTS_PATH: Final = "/v1/events"
 OPEN_POSTS: Final = frozenset(
@@ -78,6 +89,23 @@ def _route_name(request: web.Request) -> str:
     return "unknown" if resource is None else resource.canonical
 
 
+def _check_parameters(request: web.Request) -> list[str]:
+    """Check the query parameters of a request that writes, and return the names of those that are ignored."""
+    path = _route_name(request)
+    known = WRITE_PARAMETERS.get((request.method, path))
+    return [] if known is None else check_query_names(request, known, lenient=path in LENIENT_PATHS)
+
+
+def _warn_of_ignored(response: web.StreamResponse, names: list[str]) -> None:
+    """Name ignored query parameters in a header, and under `warnings` if the body is a JSON object."""
+    listed = ", ".join(quote(name, errors="replace") for name in names)[:IGNORED_CHARACTERS_MAX]
+    response.headers[WARNING_HEADER] = warning = f"unknown query parameters were ignored: {listed}"
+    if isinstance(response, web.Response) and response.content_type == "application/json" and response.text:
+        content = json.loads(response.text)
+        if isinstance(content, dict):
+            response.text = json.dumps({**content, "warnings": [*content.get("warnings", ()), warning]})
+
+
 @web.middleware
 async def answer(request: web.Request, handler: Handler) -> web.StreamResponse:
     """Check access, run the handler, convert any exception to a JSON error, and add the default headers."""
@@ -86,9 +114,10 @@ async def answer(request: web.Request, handler: Handler) -> web.StreamResponse:
     context.load.asking.add(request.protocol)
     try:
         _check_access(request, context)
-        if (known := WRITE_PARAMETERS.get((request.method, _route_name(request)))) is not None:
-            check_query_names(request, known)
+        ignored = _check_parameters(request)
         response = not_modified_or(request, await _run(request, handler, context))
+        if ignored:
+            _warn_of_ignored(response, ignored)
     except ApiProblem as problem:
         response = problem.response()
     except web.HTTPException as error:

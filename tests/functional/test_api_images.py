@@ -85,7 +85,9 @@ async def test_who_may_not_and_what_cannot_be_registered_is_told(tmp_path: Path)
     assert not any(str(Path("/tmp")) in text or "facechain-" in text for text in texts)
 
 
-async def test_every_route_that_writes_refuses_a_parameter_that_it_does_not_know(tmp_path: Path) -> None:
+async def test_every_route_that_writes_refuses_a_privacy_parameter_that_it_does_not_know(
+    tmp_path: Path,
+) -> None:
     tokens = Tokens(tmp_path / "tokens")
     given = {
         Access.WRITE: tokens.add("museum", Scope.SUBMIT, SUBMITTER),
@@ -106,6 +108,7 @@ async def test_every_route_that_writes_refuses_a_parameter_that_it_does_not_know
             if route.access in given:
                 path = re.sub(r"{\w+}", "ab" * 32, route.path) + "?private=true"
                 assert await ask(route.method, path, route.access) == (400, "unknown-parameter", "private")
+        assert await ask("POST", "/v1/references?a=b", Access.WRITE) == (400, "unknown-parameter", "a")
         assert await ask("DELETE", "/v1/bans?peer=a&peer=b", Access.ADMIN) == (400, "bad-request", 2)
         assert not list(node.pool.leaves())
         await served.get("/v1/status?nocache=1", status=200)

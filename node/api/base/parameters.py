@@ -14,6 +14,8 @@ from .problems import ApiProblem, bad_request
 
 HASH_BYTES = 32
 UINT_MAX = 2**63 - 1
+PRIVACY_PARAMETERS = frozenset({"private", "unpublished", "encrypt", "publish"})
+"""Query parameters that a route which writes never ignores, because ignoring one could publish an image."""
 
 
 def read_hash(text: str, what: str, size: int = HASH_BYTES) -> bytes:
@@ -60,10 +62,17 @@ def query_flag(request: web.Request, name: str, *, default: bool) -> bool:
     return default if text is None else text == "true"
 
 
-def check_query_names(request: web.Request, known: Sequence[str]) -> None:
-    """Raise `ApiProblem` 400 if a query parameter is not in `known` or is given twice."""
-    for name in request.query:
+def check_query_names(request: web.Request, known: Sequence[str], *, lenient: bool = False) -> list[str]:
+    """Raise `ApiProblem` 400 if a query parameter is not in `known` or is given twice.
+
+    With `lenient`, return the unknown names instead, unless one of them is in `PRIVACY_PARAMETERS`.
+    """
+    ignored: list[str] = []
+    for name in dict.fromkeys(request.query):
         if name not in known:
+            if lenient and name.strip().lower() not in PRIVACY_PARAMETERS:
+                ignored.append(name)
+                continue
             expected = ", ".join(known) or "no parameters"
             raise ApiProblem(
                 400,
@@ -74,6 +83,7 @@ def check_query_names(request: web.Request, known: Sequence[str]) -> None:
             )
         if (count := len(request.query.getall(name))) > 1:
             raise bad_request(name, expected="one value", got=count)
+    return ignored
 
 
 def check_media_type(request: web.Request, *known: str) -> None:

@@ -14,11 +14,15 @@ from typing import Final
 from ....media.files.file_sources import Source
 from ....media.files.image_finder import split_images
 from ....media.files.nested_archives import NestedSource
+from ....media.formats.identification import IMAGE_SUFFIXES, SUFFIXES
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts
+from .image_list import ListedImages
 from .parallel_hashing import Progress, examine_each
 
 SKIPPED: Final = "to leave them out, add --skip-damaged"
+OPTIONAL_SUFFIXES: Final = tuple(IMAGE_SUFFIXES - SUFFIXES)
+"""A damaged GIF or APNG in a folder does not stop a batch, because release a9bab1c left these files out."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,17 +61,20 @@ def read_images_of(
 
     Raises:
         BatchRejected: there is no image, or some are invalid and `skip_damaged` is not set. The error names
-            all invalid images.
+            all invalid images. Those with `OPTIONAL_SUFFIXES` are always skipped, unless they were listed
+            one by one.
     """
     chosen, others = split_images(path, source, beside=beside, error=BatchRejected)
     images: list[ImageFacts] = []
     damaged: list[BatchRejected] = []
-    for found in examine_each(path, source, chosen, on_progress):
+    may_skip = not isinstance(source, ListedImages)
+    for name, found in zip(chosen, examine_each(path, source, chosen, on_progress), strict=True):
         if isinstance(found, BatchRejected):
             damaged.append(found)
+            may_skip = may_skip and name.lower().endswith(OPTIONAL_SUFFIXES)
         else:
             images.append(found)
-    if damaged and not (skip_damaged and images):
+    if damaged and not ((skip_damaged or may_skip) and images):
         raise _combined_error(damaged, len(chosen))
     single = _without_packed_copies(source, images)
     copies = {image.name for image in images} - {image.name for image in single}
