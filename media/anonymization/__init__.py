@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from .anonymize_folder import anonymize_files
     from .detection import ALIGNED
+    from .detection.yunet import open_detector
     from .k_anonymous import release_k_anonymous
     from .painter import FacePainter
     from .photograph import anonymize_image
     from .stand_ins.portraits import open_stand_ins
-    from .yunet import open_detector
 
 __all__ = (
     "ALIGNED",
@@ -31,7 +31,7 @@ _MODULES: Final = {
     "FacePainter": "painter",
     "anonymize_files": "anonymize_folder",
     "anonymize_image": "photograph",
-    "open_detector": "yunet",
+    "open_detector": "detection.yunet",
     "open_stand_ins": "stand_ins.portraits",
     "release_k_anonymous": "k_anonymous",
 }

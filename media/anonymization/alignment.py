@@ -128,3 +128,13 @@ def enclosing(points: Array, image: Array) -> Box:
     top = min(max(math.floor(points.imag.min()), 0), height - 1)
     right = max(min(math.ceil(points.real.max()) + 1, width), left + 1)
     return left, top, right, max(min(math.ceil(points.imag.max()) + 1, height), top + 1)
+
+
+def clipped(box: Box, image: Array) -> Box:
+    """Return the part of the rectangle `box` that lies within `image`. It has at least one pixel."""
+    return enclosing(np.array([complex(*box[:2]), complex(*box[2:]) - (1 + 1j)]), image)
+
+
+def within(image: Array, box: Box) -> Array:
+    """Return the pixels of `image` in the rectangle `box`. Changing them changes the image."""
+    return image[box[1] : box[3], box[0] : box[2]]

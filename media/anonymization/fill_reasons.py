@@ -1,4 +1,4 @@
-"""Lists the reasons for which a face is covered with a solid fill instead of being replaced."""
+"""Lists the reasons for which a face is covered instead of being replaced."""
 
 from __future__ import annotations
 
@@ -17,6 +17,8 @@ class FillReason(StrEnum):
     TOO_LARGE = "too-large"
     SKIN_COLOUR = "skin-colour"
     MALFORMED = "malformed"
+    REQUESTED = "requested"
+    PANORAMA = "panorama"
 
 
 _EXPLANATIONS: Final[dict[str, str]] = {
@@ -26,11 +28,13 @@ _EXPLANATIONS: Final[dict[str, str]] = {
     FillReason.TOO_LARGE: "a new face of this size would look blurred; try --stand-ins or a smaller image",
     FillReason.SKIN_COLOUR: "the new face had an unnatural skin colour",
     FillReason.MALFORMED: "the new face did not look like an upright face in the right place",
+    FillReason.REQUESTED: "as requested",
+    FillReason.PANORAMA: "the panorama's projection splits or bends the face",
 }
 
 
 def explain_fill(reason: str | None) -> str:
-    """Turn the code for why a face was covered with grey, such as `too-large`, into plain words.
+    """Turn the code for why a face was covered, such as `too-large`, into plain words.
 
     A missing or unknown code, as other releases may have saved, gives "no reason is known".
     """
@@ -38,12 +42,9 @@ def explain_fill(reason: str | None) -> str:
 
 
 def explain_fills(reasons: Iterable[str | None]) -> list[str]:
-    """Summarise why faces were covered with grey, in phrases such as "2 faces covered with grey (…)".
+    """Summarise why faces were covered, in phrases such as "2 faces covered (…)".
 
     `reasons` has one code for each face. Faces with the same reason share a phrase.
     """
     counts = Counter(map(explain_fill, reasons))
-    return [
-        f"{count:,} face{'' if count == 1 else 's'} covered with grey ({why})"
-        for why, count in counts.items()
-    ]
+    return [f"{count:,} face{'' if count == 1 else 's'} covered ({why})" for why, count in counts.items()]

@@ -2,21 +2,28 @@
 
 from __future__ import annotations
 
+import dataclasses
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
 from ...consensus.base.hashing import sha256
 from ..errors import ConfigError
 from ..pixels.full_depth_frame import OPAQUE, flatten
-from .detection import Detector, Face, FaceSearch
+from .alignment import Array, Box, clipped
+from .covers import Cover
+from .detection import Detector, Face, FaceSearch, Findings
 from .painter import FacePainter, shipped_painter
-from .replacement import CoveredFace, replace_faces
+from .replacement import Action, CoveredFace, Treatment, apply_treatments
 from .strip_metadata import BareImage, read_bare
 
 if TYPE_CHECKING:
     from .stand_ins.portraits import StandIns
+
+SEEDS: Final = 2**53
+"""The seed of a new face is below this number, so that JSON and JavaScript represent it exactly."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,6 +38,14 @@ class AnonymizedImage:
     """The faces that were replaced or covered. An empty tuple does not prove that the image has no face."""
     notes: tuple[str, ...]
     """Messages for the user about properties that were lost, such as a colour profile."""
+    treatments: tuple[Treatment, ...] = ()
+    """What was to be done with each face or rectangle. `treat_image` repeats the result from them."""
+    outcomes: tuple[CoveredFace | None, ...] = ()
+    """What became of the target of each of the `treatments`, in their order; None if it was kept."""
+    suggestions: tuple[Face, ...] = ()
+    """Detections that were too doubtful to be treated. Some may be real faces, so do not publish their places."""
+    warnings: tuple[str, ...] = ()
+    """Sentences that say why a real face may remain, such as a crop whose framing does not fit."""
 
 
 def anonymize_image(
@@ -41,8 +56,11 @@ def anonymize_image(
     painter: FacePainter | None = None,
     stand_ins: StandIns | None = None,
     rng: np.random.Generator | None = None,
+    cover: Cover = Cover.FILL,
+    replace: bool = True,
+    keep_credit: bool = False,
 ) -> AnonymizedImage:
-    """Replace every face of an image with a synthetic one, or cover it with a solid fill.
+    """Replace every face of an image with a synthetic one, or cover it.
 
     With the detector from `open_detector`, each new face is checked for shape, skin colour and sharpness. A
     face that fails, or cannot be aligned, is covered, and its `fill_reason` in the result says why.
@@ -56,6 +74,9 @@ def anonymize_image(
         stand_ins: generated portraits, from `open_stand_ins`. A face wider than 105 pixels is then replaced
             with that of a random portrait that fits.
         rng: for repeatable results; by default every call draws new faces.
+        cover: what a face gets if it is not replaced: `"fill"` (the surrounding colours), `"blur"` or `"mosaic"`.
+        replace: if False, every face is covered.
+        keep_credit: keep the author, credit, copyright and resolution that the file states.
 
     Raises:
         ImageRejected: `data` is not an image, is damaged, exceeds a limit, or has several frames or pages.
@@ -66,40 +87,93 @@ def anonymize_image(
             "this photograph is also one of the stand-ins, so it could get its own face back",
             hint="use only generated portraits as stand-ins",
         )
-    image = read_bare(data)
-    faces, kept = replace_faces(
+    image, rng = read_bare(data), rng or np.random.default_rng()
+    found, action = find_faces(image, detector), Action.REPLACE if replace else Action(cover)
+    treatments = [
+        Treatment(target=face, action=action, seed=int(rng.integers(SEEDS))) for face in found.faces
+    ]
+    done = treat_image(
+        image,
+        treatments,
+        detector=detector,
+        cover=cover,
+        keep_credit=keep_credit,
+        steer=steer,
+        painter=painter,
+        stand_ins=stand_ins,
+    )
+    return dataclasses.replace(done, suggestions=found.suggestions, warnings=found.warnings)
+
+
+def treat_image(
+    image: BareImage,
+    treatments: Sequence[Treatment],
+    *,
+    detector: Detector | None = None,
+    cover: Cover = Cover.FILL,
+    keep_credit: bool = False,
+    steer: bool = True,
+    painter: FacePainter | None = None,
+    stand_ins: StandIns | None = None,
+    rng: np.random.Generator | None = None,
+) -> AnonymizedImage:
+    """Replace, cover or keep the given faces and rectangles of an image, and encode the result.
+
+    `image` stays unchanged. No face is searched for: `detector` only checks the new faces. The other
+    arguments are those of `anonymize_image`.
+    """
+    image = dataclasses.replace(image, rgb=image.rgb.copy())
+    outcomes, kept = apply_treatments(
         image.rgb,
-        _find_faces(image, detector),
+        treatments,
         painter or shipped_painter(),
         steer=steer,
         rng=rng or np.random.default_rng(),
         network=detector.network if isinstance(detector, FaceSearch) and detector.checks_results else None,
         stand_ins=stand_ins,
+        cover=Cover(cover),
     )
     if image.alpha is not None:
-        image.alpha[kept == 0] = OPAQUE
+        image = dataclasses.replace(image, alpha=np.where(kept == 0, np.uint8(OPAQUE), image.alpha))
     height, width = kept.shape
-    return AnonymizedImage(data=image.encode(), width=width, height=height, faces=faces, notes=image.notes)
+    return AnonymizedImage(
+        data=image.encode(keep_credit=keep_credit),
+        width=width,
+        height=height,
+        faces=tuple(sorted(filter(None, outcomes), key=lambda face: face.box)),
+        notes=image.notes,
+        treatments=tuple(treatments),
+        outcomes=outcomes,
+    )
 
 
-def _find_faces(image: BareImage, detector: Detector) -> list[Face]:
-    """Return the faces in an image.
+def find_faces(image: BareImage, detector: Detector) -> Findings:
+    """Return the faces in an image, and the doubtful detections that a person should look at.
 
     A face can be drawn with transparency alone. An image with an alpha channel is therefore also searched as
     it appears on a white and on a black background.
     """
-    faces = list(detector.find(image.rgb))
+    found = _search(image.rgb, detector)
     if image.alpha is not None:
         on_white = flatten(np.dstack((image.rgb, image.alpha)))
         for shown in (on_white, on_white - (OPAQUE - image.alpha[..., None])):
-            faces += [
-                face
-                for face in detector.find(shown)
-                if not any(_is_same_face(face, other) for other in faces)
-            ]
-    return faces
+            found = found.merged(_search(shown, detector))
+    return found
 
 
-def _is_same_face(face: Face, other: Face) -> bool:
-    size = max(face.box[2] - face.box[0], face.box[3] - face.box[1])
-    return all(abs(one - two) < size / 3 for one, two in zip(face.box, other.box, strict=True))
+def face_in_box(image: BareImage, box: Box, detector: Detector) -> Face:
+    """Return the face that a person has marked with `box`. It can be replaced only if `detector` can align it."""
+    box = clipped(box, image.rgb)
+    return (
+        detector.find_in_box(image.rgb, box)
+        if isinstance(detector, FaceSearch)
+        else Face(box=box, placement=None)
+    )
+
+
+def _search(rgb: Array, detector: Detector) -> Findings:
+    return (
+        detector.search(rgb)
+        if isinstance(detector, FaceSearch)
+        else Findings(faces=tuple(detector.find(rgb)))
+    )

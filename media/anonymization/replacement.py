@@ -5,14 +5,15 @@ skin colour, are measured. Then all faces are erased from the image, at its full
 image resampled for the painting network. Resampling therefore cannot carry in a pixel of the erased face or
 of a neighbouring one.
 
-If a new face fails the checks in the module `quality`, the area is covered with solid grey instead.
+If a new face fails the checks in the module `quality`, the area gets a cover instead (see `covers`).
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from enum import StrEnum
 from functools import cache
 from itertools import islice
 from typing import TYPE_CHECKING, Final
@@ -20,7 +21,9 @@ from typing import TYPE_CHECKING, Final
 import cv2
 import numpy as np
 
-from .alignment import Array, Box, Placement
+from .alignment import Array, Box, Placement, clipped, within
+from .covers import FILL as FILL  # noqa: PLC0414 - released under this path
+from .covers import Cover, CoverArea
 from .detection import Face
 from .face_crop import CROP, DETAIL, MARGIN, PADDED_SIDE, SIDE, enlarged
 from .fill_reasons import FillReason
@@ -30,8 +33,6 @@ if TYPE_CHECKING:
     from .painter import FacePainter
     from .stand_ins.portraits import StandIns
 
-FILL: Final = 96
-"""The grey level (0 to 255) with which a face is covered if it cannot be replaced."""
 RIM: Final = 0.75
 """Width of an extra margin that is erased around a face, so that rounding leaves none of its pixels.
 
@@ -56,6 +57,32 @@ The limit is this many times the resolution of an aligned 64 x 64 face crop.
 """
 
 
+class Action(StrEnum):
+    """What to do with a face or a rectangle: paint a new face, leave it as it is, or hide it under a `Cover`."""
+
+    REPLACE = "replace"
+    KEEP = "keep"
+    BLUR = "blur"
+    MOSAIC = "mosaic"
+    FILL = "fill"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Treatment:
+    """A face or a rectangle of an image, and what to do with it."""
+
+    target: Face | Box
+    """A face gets an oval cover. A rectangle, such as a number plate, is covered entirely and never replaced."""
+    action: Action
+    seed: int | None = None
+    """The same seed paints the same new face again. Choose it at random, and do not publish it."""
+
+    @property
+    def box(self) -> Box:
+        """The target's rectangle."""
+        return self.target.box if isinstance(self.target, Face) else self.target
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CoveredFace:
     """A face that was removed from an image."""
@@ -63,33 +90,37 @@ class CoveredFace:
     box: Box
     """Left, top, right and bottom of the erased area, in pixels of the result."""
     is_replaced: bool
-    """True for a synthetic face, and False for a solid fill."""
+    """True for a synthetic face, and False for a cover."""
     fill_reason: str | None = None
-    """Why the face got a solid fill, such as `cut-off` or `too-large`; None if it was replaced or no reason is known."""
+    """Why the face got a cover, such as `cut-off` or `too-large`; None if it was replaced or no reason is known."""
     has_stand_in: bool = False
     """Whether the new face was taken from a ready-made generated portrait, instead of painted by the network."""
+    cover: Cover | None = None
+    """The kind of cover that hides the face; None if it was replaced or the kind is not known."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Patch:
     """The part of an image that a new face changes."""
 
-    face: Face
     aligned: Placement
     placement: Placement
     """The position, scale and rotation, within the image, of the square crop that holds the face and a margin."""
     box: Box
     weight: Array
     """The opacity of the new face at each pixel of `box`. The real pixel is erased where it is 1."""
+    fallback: CoverArea
+    """The cover that the face gets if no new face passes the quality checks."""
 
     @classmethod
-    def of(cls, face: Face, placement: Placement, mask: Array, image: Array) -> _Patch:
+    def of(cls, face: Face, placement: Placement, mask: Array, image: Array, cover: Cover) -> _Patch:
         padded = placement.padded(MARGIN)
         box = padded.bounds(PADDED_SIDE, image)
         outside = (~mask).astype(np.uint8)
         distance = padded.spread(cv2.distanceTransform(outside, cv2.DIST_L2, cv2.DIST_MASK_PRECISE), box)
         weight = np.clip(1 - (distance - RIM) / FEATHER, 0, 1)
-        return cls(face=face, aligned=placement, placement=padded, box=box, weight=weight)
+        fallback = CoverArea.of(image, _union(face.box, _erased_box(box, weight)), cover, is_oval=True)
+        return cls(aligned=placement, placement=padded, box=box, weight=weight, fallback=fallback)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -101,9 +132,34 @@ class _FaceMaker:
     painter: FacePainter
     network: Network | None
     stand_ins: StandIns | None
-    rng: np.random.Generator
 
-    def from_stand_in(self, patch: _Patch, surroundings: Array, values: Array) -> Array | None:
+    def without(self, boxes: Sequence[Box]) -> _FaceMaker:
+        """Return a maker that cannot see the real faces in `boxes` either, although they stay in the image."""
+        if not boxes:
+            return self
+        image, kept = self.image.copy(), self.kept.copy()
+        for box in boxes:
+            within(image, box)[:] = within(kept, box)[:] = 0
+        return replace(self, image=image, kept=kept)
+
+    def make(
+        self, patch: _Patch, values: Array | None, rng: np.random.Generator
+    ) -> tuple[Array, bool] | FillReason:
+        """Return a crop with a new face and whether it is from a stand-in, or the reason why there is none.
+
+        `values` are the real face's attributes. If they are None, they are guessed from the surroundings.
+        """
+        crop = _surroundings(self.image, self.kept, patch.placement)
+        if values is None:
+            values = self.painter.describe(crop[None, *CROP], blind=True)[0]
+        if (stand_in := self.from_stand_in(patch, crop, values, rng)) is not None:
+            return stand_in, True
+        new = self.paint(patch, crop, values, rng)
+        return new if isinstance(new, FillReason) else (new, False)
+
+    def from_stand_in(
+        self, patch: _Patch, surroundings: Array, values: Array, rng: np.random.Generator
+    ) -> Array | None:
         """Return a crop in which the erased face is replaced with that of a randomly chosen generated portrait.
 
         `values` are the real face's attributes, such as pose and age. Return None if there are no portraits,
@@ -118,23 +174,25 @@ class _FaceMaker:
         missing = 1 - view.cut(self.kept, side, interpolation=cv2.INTER_CUBIC)[..., None] / np.float32(255)
         sharp = cv2.convertScaleAbs(sharp + missing * enlarged(surroundings, side))
         is_blurred = cache(lambda detail: looks_blurred(self.image, self.kept, patch.placement, detail))
-        drawn = self.stand_ins.draw(values, self.painter, self.rng)
+        drawn = self.stand_ins.draw(values, self.painter, rng)
         for stand_in in islice((item for item in drawn if not is_blurred(int(item.portrait.detail))), DRAWS):
             crop = _in_colours_of(surroundings, stand_in.fit(sharp, values, self.painter.model.mask))
             if not (self.network and find_flaw(crop, self.network)):
                 return crop
         return None
 
-    def paint(self, patch: _Patch, surroundings: Array, values: Array) -> Array | FillReason:
+    def paint(
+        self, patch: _Patch, surroundings: Array, values: Array, rng: np.random.Generator
+    ) -> Array | FillReason:
         """Paint a new face into the crop `surroundings`, and return the first attempt that passes the quality checks.
 
         `values` are the wanted attributes, such as pose and age. If no acceptable face can be painted, return
-        the reason. The caller then covers the area with grey.
+        the reason. The caller then covers the area.
         """
         if self.network and looks_blurred(self.image, self.kept, patch.placement):
             return FillReason.TOO_LARGE
         for _ in range(DRAWS):
-            crop = _in_colours_of(surroundings, self.painter.model.paint(surroundings, values, self.rng))
+            crop = _in_colours_of(surroundings, self.painter.model.paint(surroundings, values, rng))
             flaw = find_flaw(crop, self.network) if self.network else None
             if flaw is None:
                 break
@@ -155,67 +213,119 @@ def replace_faces(
     rng: np.random.Generator,
     network: Network | None = None,
     stand_ins: StandIns | None = None,
+    cover: Cover = Cover.FILL,
 ) -> tuple[tuple[CoveredFace, ...], Array]:
-    """Replace the `faces` of an RGB image with synthetic ones, changing the image in place.
+    """Replace all `faces` of an RGB image in place, with `apply_treatments`. The descriptions are sorted by box."""
+    treatments = [Treatment(target=face, action=Action.REPLACE) for face in faces]
+    outcomes, kept = apply_treatments(
+        image, treatments, painter, steer=steer, rng=rng, network=network, stand_ins=stand_ins, cover=cover
+    )
+    return tuple(sorted(filter(None, outcomes), key=lambda face: face.box)), kept
 
-    Return a description of each removed face, and a mask that is 0 where pixels were erased and 255
-    elsewhere.
+
+def apply_treatments(
+    image: Array,
+    treatments: Sequence[Treatment],
+    painter: FacePainter,
+    *,
+    steer: bool,
+    rng: np.random.Generator,
+    network: Network | None = None,
+    stand_ins: StandIns | None = None,
+    cover: Cover = Cover.FILL,
+) -> tuple[tuple[CoveredFace | None, ...], Array]:
+    """Replace, cover or keep faces and rectangles of an RGB image, changing the image in place.
+
+    Return what became of each treatment's target (None if it was kept), and a mask that is 0 where pixels
+    were erased and 255 elsewhere.
 
     `network` is the face detector, which the quality checks of the new faces need. Without it, those checks
-    are skipped.
+    are skipped. A face that cannot be replaced gets `cover`.
     """
-    patches, covered = [], []
-    for face in faces:
-        if placement := face.placement or (face.profile_placement if painter.model.paints_profiles else None):
-            patches.append(_Patch.of(face, placement, painter.model.mask, image))
+    patches: dict[int, _Patch] = {}
+    covers: dict[int, tuple[CoverArea, FillReason]] = {}
+    spared: list[Box] = []
+    for number, item in enumerate(treatments):
+        face = item.target if isinstance(item.target, Face) else None
+        if item.action is Action.KEEP:
+            spared.append(clipped(item.box, image))
+        elif item.action is not Action.REPLACE or face is None:
+            kind = cover if item.action is Action.REPLACE else Cover(item.action)
+            covers[number] = _cover_area(image, item.target, kind), FillReason.REQUESTED
+        elif placement := face.placement or (
+            face.profile_placement if painter.model.paints_profiles else None
+        ):
+            patches[number] = _Patch.of(face, placement, painter.model.mask, image, cover)
         else:
-            covered.append(CoveredFace(box=face.box, is_replaced=False, fill_reason=face.fill_reason))
-    # Larger faces are in front, so they are pasted last.
-    patches.sort(key=lambda patch: patch.placement.scale)
-    values = None
-    if steer and patches:
-        values = painter.describe(np.stack([patch.aligned.cut(image, SIDE) for patch in patches]))
+            covers[number] = _cover_area(image, face, cover), face.fill_reason
+    values = {}
+    if steer:
+        values = {
+            at: painter.describe(patch.aligned.cut(image, SIDE)[None])[0] for at, patch in patches.items()
+        }
 
-    kept = _erase(image, patches, [face.box for face in covered])
-    crops = [_surroundings(image, kept, patch.placement) for patch in patches]
-    if patches and values is None:
-        values = painter.describe(np.stack(crops)[:, *CROP], blind=True)
-    maker = _FaceMaker(image=image, kept=kept, painter=painter, network=network, stand_ins=stand_ins, rng=rng)
+    kept = _erase(image, patches.values(), [area for area, _ in covers.values()])
+    maker = _FaceMaker(image=image, kept=kept, painter=painter, network=network, stand_ins=stand_ins)
+    maker = maker.without(spared)
     accepted = []
-    for patch, crop, row in zip(patches, crops, () if values is None else values, strict=True):
-        stand_in = maker.from_stand_in(patch, crop, row)
-        new = maker.paint(patch, crop, row) if stand_in is None else stand_in
+    for number, patch in patches.items():
+        seed = treatments[number].seed
+        new = maker.make(patch, values.get(number), rng if seed is None else np.random.default_rng(seed))
         if isinstance(new, FillReason):
-            box = _union(patch.face.box, _erased_box(patch))
-            covered.append(CoveredFace(box=box, is_replaced=False, fill_reason=new))
+            covers[number] = patch.fallback, new
         else:
-            accepted.append((patch, new, stand_in is not None))
-
-    for fill in covered:
-        _part(image, fill.box)[:], _part(kept, fill.box)[:] = FILL, 0
-    for patch, new, has_stand_in in accepted:
-        _paste(image, patch, new)
-        covered.append(CoveredFace(box=_erased_box(patch), is_replaced=True, has_stand_in=has_stand_in))
-    return tuple(sorted(covered, key=lambda face: face.box)), kept
+            accepted.append((number, patch, *new))
+    return _draw(image, kept, covers, accepted, len(treatments)), kept
 
 
-def _erase(image: Array, patches: Sequence[_Patch], boxes: Sequence[Box]) -> Array:
+def _draw(
+    image: Array,
+    kept: Array,
+    covers: Mapping[int, tuple[CoverArea, FillReason]],
+    new_faces: Sequence[tuple[int, _Patch, Array, bool]],
+    count: int,
+) -> tuple[CoveredFace | None, ...]:
+    """Draw covers and new faces into an erased image, and describe them in the order of the `count` treatments.
+
+    Each new face comes with the number of its treatment, and with whether it is from a stand-in.
+    """
+    outcomes: list[CoveredFace | None] = [None] * count
+    for number, (area, reason) in covers.items():
+        area.erase(image, kept)
+        outcomes[number] = CoveredFace(box=area.box, is_replaced=False, fill_reason=reason, cover=area.cover)
+    for area, _ in covers.values():
+        area.draw(image, kept)
+    # Larger faces are in front, so they are pasted last.
+    for number, patch, crop, has_stand_in in sorted(new_faces, key=lambda item: item[1].placement.scale):
+        _paste(image, patch, crop)
+        outcomes[number] = CoveredFace(
+            box=_erased_box(patch.box, patch.weight), is_replaced=True, has_stand_in=has_stand_in
+        )
+    for area, _ in covers.values():
+        if not area.is_oval and new_faces:  # a rectangle hides all that it contains, new faces too
+            area.draw(image, kept)
+    return tuple(outcomes)
+
+
+def _cover_area(image: Array, target: Face | Box, cover: Cover) -> CoverArea:
+    if isinstance(target, Face):
+        return CoverArea.of(image, target.box, cover, is_oval=not target.is_distorted)
+    return CoverArea.of(image, target, cover, is_oval=False)
+
+
+def _erase(image: Array, patches: Iterable[_Patch], areas: Iterable[CoverArea]) -> Array:
     """Blacken the faces of an image. Return a mask that is 0 where pixels were erased, and 255 elsewhere."""
     kept = np.full(image.shape[:2], 255, np.uint8)
-    for box in boxes:
-        _part(image, box)[:] = _part(kept, box)[:] = 0
+    for area in areas:
+        area.erase(image, kept)
     for patch in patches:
         erased = patch.weight == 1
-        _part(image, patch.box)[erased] = _part(kept, patch.box)[erased] = 0
+        within(image, patch.box)[erased] = within(kept, patch.box)[erased] = 0
     return kept
 
 
 def _union(one: Box, other: Box) -> Box:
     return min(one[0], other[0]), min(one[1], other[1]), max(one[2], other[2]), max(one[3], other[3])
-
-
-def _part(image: Array, box: Box) -> Array:
-    return image[box[1] : box[3], box[0] : box[2]]
 
 
 def _surroundings(image: Array, kept: Array, placement: Placement) -> Array:
@@ -244,11 +354,11 @@ def _paste(image: Array, patch: _Patch, crop: Array) -> None:
     if placement.scale < 1:
         crop = cv2.GaussianBlur(crop, (0, 0), 0.35 / placement.scale)
     new = placement.spread(crop, patch.box, interpolation=cv2.INTER_CUBIC)
-    part = _part(image, patch.box)
+    part = within(image, patch.box)
     part[:] = cv2.blendLinear(new, part, patch.weight, 1 - patch.weight)
 
 
-def _erased_box(patch: _Patch) -> Box:
-    left, top, width, height = cv2.boundingRect((patch.weight == 1).astype(np.uint8))
-    left, top = left + patch.box[0], top + patch.box[1]
+def _erased_box(box: Box, weight: Array) -> Box:
+    left, top, width, height = cv2.boundingRect((weight == 1).astype(np.uint8))
+    left, top = left + box[0], top + box[1]
     return left, top, left + width, top + height

@@ -47,7 +47,7 @@ class BareImage:
     is_lossy: bool
     notes: tuple[str, ...]
 
-    def encode(self) -> bytes:
+    def encode(self, *, keep_credit: bool = False) -> bytes:
         """Encode the pixels in the format of the original file."""
         image = Image.fromarray(self.rgb)
         if self.is_grey:

@@ -25,7 +25,7 @@ import pytest
 from huggingface_hub import try_to_load_from_cache
 
 from facechain.cli.testnet.network import TrialNetwork
-from facechain.media.anonymization import yunet
+from facechain.media.anonymization.detection import yunet
 from support.deadline import wait_until
 from support.photographs import YUNET
 

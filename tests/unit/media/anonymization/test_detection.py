@@ -7,7 +7,8 @@ import numpy as np
 import pytest
 
 from facechain.media.anonymization.alignment import LANDMARKS, Placement
-from facechain.media.anonymization.detection import ALIGNED, TILE, FaceSearch
+from facechain.media.anonymization.detection import ALIGNED, FaceSearch
+from facechain.media.anonymization.detection.views import TILE
 from facechain.media.pixels.limits import ImageRejected
 from support.photographs import DETECTOR, drawn_faces, scene
 

@@ -15,7 +15,7 @@ from facechain.media.anonymization.detection import Face, FaceSearch
 from facechain.media.anonymization.face_crop import MARGIN, PADDED_MASK, TEMPLATE
 from facechain.media.anonymization.painter import FacePainter
 from facechain.media.anonymization.quality import find_flaw
-from facechain.media.anonymization.replacement import DRAWS, FILL, replace_faces
+from facechain.media.anonymization.replacement import DRAWS, replace_faces
 from support.commands import output
 from support.photographs import DETECTOR, drawn_faces, file_of, scene
 
@@ -38,7 +38,8 @@ def replace_one(image, scale, network, colours=(TAN,) * DRAWS):
     face = Face(box=(30, 30, 40, 40), placement=Placement(origin=MARGIN * scale * (1 + 1j), step=scale))
     rng = np.random.default_rng(0)
     (covered,), kept = replace_faces(image, [face], painter, steer=True, rng=rng, network=network)
-    assert covered.is_replaced or (image[kept == 0] == FILL).all()
+    assert covered.cover == (None if covered.is_replaced else "fill")
+    assert image[kept == 0].any(axis=1).all()  # no erased pixel is left black
     return covered
 
 
@@ -121,7 +122,7 @@ def test_output_json_record_and_contact_sheet_say_why(tmp_path, capsys, monkeypa
     (tmp_path / "party.png").write_bytes(file_of(scene(240, 180, (90, 50, 60))))
     arguments = ["anonymize", str(tmp_path / "party.png"), "--out", str(tmp_path / "out")]
     assert run(arguments) == 0
-    why = "1 face covered with grey (the new face did not look like an upright face in the right place)"
+    why = "1 face covered (the new face did not look like an upright face in the right place)"
     assert why in capsys.readouterr().out
     assert why in (tmp_path / "out" / "contact-sheet.html").read_text()
     record = json.loads((tmp_path / "out" / "anonymization.json").read_text())

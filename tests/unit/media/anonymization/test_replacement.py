@@ -7,7 +7,7 @@ from facechain.media.anonymization.alignment import LANDMARKS, Placement
 from facechain.media.anonymization.detection import Face
 from facechain.media.anonymization.face_crop import CROP
 from facechain.media.anonymization.painter import FacePainter, shipped_painter
-from facechain.media.anonymization.replacement import FILL, replace_faces
+from facechain.media.anonymization.replacement import replace_faces
 from support.photographs import scene
 from support.stand_ins import Frontal, made_stand_ins
 
@@ -90,16 +90,6 @@ def test_steering_carries_the_skin_tone_over():
     results = [replaced(item, faces, shipped_painter(), steer=True)[0] for item in (light, dark)]
     assert results[0][MASK].mean() > results[1][MASK].mean() + 40
     assert np.array_equal(results[0][~MASK], image[~MASK])
-
-
-def test_a_face_without_placement_gets_a_solid_fill_and_the_rest_stays():
-    image = scene(300, 260)
-    result, (covered,), _ = replaced(
-        image, [Face(box=(10, 20, 60, 90), placement=None)], shipped_painter(), steer=True
-    )
-    image[20:90, 10:60] = FILL
-    assert np.array_equal(result, image)
-    assert (covered.box, covered.is_replaced) == ((10, 20, 60, 90), False)
 
 
 def test_a_black_and_white_photograph_gets_no_coloured_face():

@@ -13,7 +13,7 @@ import pytest
 from PIL import Image
 
 from facechain.media.anonymization import anonymize_image, open_detector
-from facechain.media.anonymization.yunet import FILE, REPOSITORY
+from facechain.media.anonymization.detection.yunet import FILE, REPOSITORY
 from facechain.media.errors import ConfigError, MissingPackageError
 from support.photographs import YUNET, file_of, needs_yunet, scene
 

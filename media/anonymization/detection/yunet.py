@@ -10,9 +10,9 @@ from typing import Final
 import cv2
 import numpy as np
 
-from ..errors import ConfigError, MissingPackageError
-from .alignment import Array
-from .detection import FaceSearch
+from ...errors import ConfigError, MissingPackageError
+from ..alignment import Array
+from .search import FaceSearch
 
 REPOSITORY: Final = "opencv/face_detection_yunet"
 FILE: Final = "face_detection_yunet_2023mar.onnx"

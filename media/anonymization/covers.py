@@ -1,0 +1,143 @@
+"""Hides a face under an oval with a soft rim, or everything in a rectangle, such as a number plate.
+
+An ordinary blur keeps a weakened copy of every detail, and can be partly undone. These covers cannot: the
+pixels are erased, and the cover is drawn from at most 25 rounded mean colours of them. A fill uses none.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final
+
+import cv2
+import numpy as np
+
+from .alignment import Array, Box, clipped, within
+
+FILL: Final = 96
+"""The grey level (0 to 255) of a fill that has no surroundings to take its colours from."""
+CELLS: Final = 5
+"""A blur or mosaic is drawn from a grid of mean colours with at most this many cells along its longer side."""
+CELL_PIXELS_MIN: Final = 4
+COLOUR_STEP: Final = 8
+"""The mean colours of a blur or mosaic are rounded to multiples of this many levels (of 255)."""
+OVAL_SIZE: Final = 1.15
+"""Width and height of the oval that hides a face, as a multiple of those of the face's box."""
+OVAL_EXPONENT: Final = 2.4
+"""The oval is a superellipse with this exponent. It is fuller than an ellipse (2), to take in jaw and temples."""
+SOFT_RIM: Final = 0.2
+"""Width of the band outside an oval in which it fades into the photograph, as a fraction of its radius."""
+
+_GRID: Final = 12
+_POINTS: Final = (np.arange(_GRID) + 1j * np.arange(_GRID)[:, None]).ravel()
+_NEARNESS: Final[Array] = (1 / (np.abs(_POINTS - _POINTS[:, None]) ** 2 + 1) ** 2).astype(np.float32)
+
+
+class Cover(StrEnum):
+    """How a face or a rectangle is hidden."""
+
+    BLUR = "blur"
+    """A smooth blend of a few mean colours of the hidden area."""
+    MOSAIC = "mosaic"
+    """A few large tiles in the mean colours of the hidden area."""
+    FILL = "fill"
+    """The surrounding colours, continued inwards. Nothing of the hidden area is used."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CoverArea:
+    """A cover that is ready to be drawn: where it lies, and the few colours that it keeps of what it hides.
+
+    Make all covers of an image first, then `erase` them all, and then `draw` them. No cover can then take
+    its colours from a neighbouring face.
+    """
+
+    cover: Cover
+    is_oval: bool
+    box: Box
+    """The rectangle around the pixels that are erased."""
+    outer: Box
+    """The rectangle around the pixels that are changed or read."""
+    weight: Array
+    """The cover's opacity at each pixel of `outer`. The real pixel is erased where it is 1."""
+    colours: Array | None
+    """The mean colours of a blur or mosaic, as a tiny image of `outer`; None for a fill."""
+
+    @classmethod
+    def of(cls, image: Array, box: Box, cover: Cover, *, is_oval: bool) -> CoverArea:
+        """Prepare a cover for `box` in an RGB image: an oval around the face in it, or exactly the rectangle."""
+        box = clipped(box, image)
+        outer, weight = _oval(box, image) if is_oval else _rectangle(box, image, cover)
+        left, top, width, height = cv2.boundingRect((weight == 1).astype(np.uint8))
+        left, top = left + outer[0], top + outer[1]
+        return cls(
+            cover=cover,
+            is_oval=is_oval,
+            box=(left, top, left + width, top + height),
+            outer=outer,
+            weight=weight,
+            colours=None if cover is Cover.FILL else _mean_colours(within(image, outer)),
+        )
+
+    def erase(self, image: Array, kept: Array) -> None:
+        """Set the pixels that the cover hides to 0, in `image` and in the mask `kept`."""
+        hidden = self.weight == 1
+        within(image, self.outer)[hidden] = within(kept, self.outer)[hidden] = 0
+
+    def draw(self, image: Array, kept: Array) -> None:
+        """Draw the cover into `image`. The mask `kept` is 0 where pixels were erased, and 255 elsewhere."""
+        part = within(image, self.outer)
+        colours = _continued(part, within(kept, self.outer)) if self.colours is None else self.colours
+        interpolation = cv2.INTER_NEAREST_EXACT if self.cover is Cover.MOSAIC else cv2.INTER_CUBIC
+        new = cv2.resize(colours, part.shape[1::-1], interpolation=interpolation)
+        part[:] = cv2.blendLinear(new, part, self.weight, 1 - self.weight)
+
+
+def _oval(box: Box, image: Array) -> tuple[Box, Array]:
+    """Return the rectangle around the oval that hides the face in `box`, and the oval's opacity in it.
+
+    A face whose box touches an edge of the image continues beyond it, so the oval does not narrow there.
+    """
+    spans, powers = [], []
+    for low, high, length in zip(box[:2], box[2:], image.shape[1::-1], strict=True):
+        middle, radius = (low + high - 1) / 2, OVAL_SIZE * (high - low) / 2
+        reach = radius * (1 + SOFT_RIM) + 1
+        spans.append((max(round(middle - reach), 0), min(round(middle + reach) + 1, length)))
+        offsets = (np.arange(*spans[-1], dtype=np.float32) - middle) / radius
+        offsets = np.clip(offsets, 0 if low == 0 else -2, 0 if high == length else 2)
+        powers.append(np.abs(offsets) ** OVAL_EXPONENT)
+    distance = (powers[0] + powers[1][:, None]) ** (1 / OVAL_EXPONENT)
+    fade = np.clip((distance - 1) / SOFT_RIM, 0, 1)
+    (left, right), (top, bottom) = spans
+    return (left, top, right, bottom), (1 - fade * fade * (3 - 2 * fade)).astype(np.float32)
+
+
+def _rectangle(box: Box, image: Array, cover: Cover) -> tuple[Box, Array]:
+    """Return `box` with the margin from which a fill takes its colours, and an opacity that is 1 in `box` only."""
+    left, top, right, bottom = box
+    margin = min(right - left, bottom - top) // 10 + 2 if cover is Cover.FILL else 0
+    outer = clipped((left - margin, top - margin, right + margin, bottom + margin), image)
+    weight = np.zeros(within(image, outer).shape[:2], np.float32)
+    weight[top - outer[1] : bottom - outer[1], left - outer[0] : right - outer[0]] = 1
+    return outer, weight
+
+
+def _mean_colours(part: Array) -> Array:
+    """Shrink an image to a grid of at most `CELLS` x `CELLS` rounded colours."""
+    cell = max(max(part.shape[:2]) / CELLS, CELL_PIXELS_MIN)
+    size = [max(round(side / cell), 1) for side in part.shape[1::-1]]
+    means = cv2.resize(part, size, interpolation=cv2.INTER_AREA)
+    return np.asarray(means // COLOUR_STEP * COLOUR_STEP + COLOUR_STEP // 2, np.uint8)
+
+
+def _continued(part: Array, kept: Array) -> Array:
+    """Return a tiny copy of the image `part`, in which the nearest colours replace the pixels where `kept` is 0."""
+    colour, share = (
+        cv2.resize(plane.astype(np.float32), (_GRID, _GRID), interpolation=cv2.INTER_AREA).reshape(
+            _GRID**2, -1
+        )
+        for plane in (cv2.bitwise_and(part, part, mask=kept), kept)
+    )
+    mixed = (_NEARNESS @ colour + 1e-9 * FILL) / (_NEARNESS @ share / 255 + 1e-9)
+    return np.asarray(np.rint(mixed).clip(0, 255), np.uint8).reshape(_GRID, _GRID, 3)

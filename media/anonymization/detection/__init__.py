@@ -1,0 +1,7 @@
+"""Finds the faces in an image: the detectors, and the search that runs them at every size and angle."""
+
+from .aligned_crops import ALIGNED, AlignedCrop
+from .faces import Detector, Face, Findings
+from .search import FaceSearch
+
+__all__ = ("ALIGNED", "AlignedCrop", "Detector", "Face", "FaceSearch", "Findings")

@@ -1,0 +1,39 @@
+"""Treats an image as one aligned face crop, without a face detector."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from ...pixels.limits import ImageRejected
+from ..alignment import Array, Placement
+from ..face_crop import SIDE
+from .faces import Detector, Face
+
+CELEBA_SIZE: Final = (178, 218)
+CELEBA_CROP: Final = (15, 35, 148)
+"""The square (left, top, side) that is cut out as the face from a 178 x 218 image of the CelebA data set."""
+
+
+class AlignedCrop:
+    """A `Detector` that treats each image as one face crop in CelebA's framing, without examining its pixels."""
+
+    name = "none (aligned crops)"
+
+    def find(self, image: Array) -> Sequence[Face]:
+        """Return the image as one face. Raise ImageRejected unless it is square or has CelebA's size, 178 x 218."""
+        height, width = image.shape[:2]
+        if width != height and (width, height) != CELEBA_SIZE:
+            raise ImageRejected(
+                "image-size",
+                expected="an aligned face crop, square or of 178 x 218 pixels",
+                got=f"{width} x {height}; use a detector for photographs",
+            )
+        left, top, side = (0, 0, width) if width == height else CELEBA_CROP
+        step = side / SIDE
+        placement = Placement(origin=complex(left, top) + (step - 1) / 2 * (1 + 1j), step=step)
+        return [Face(box=(0, 0, width, height), placement=placement)]
+
+
+ALIGNED: Final[Detector] = AlignedCrop()
+"""Pass this as the detector when each image is already an aligned face crop."""
