@@ -6,7 +6,14 @@ import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
-from ...consensus.audit.declared_image_kind import REPLACED_FACES, STAND_INS, STAND_INS_SOURCE, claimed_as
+from ...consensus.audit.declared_image_kind import (
+    REPLACED_FACES,
+    STAND_INS,
+    STAND_INS_SOURCE,
+    claimed_as,
+    has_replaced_faces,
+)
+from ...consensus.audit.declared_review import declared_review, describe_review, is_review_list
 from ...consensus.audit.privacy_claims import epsilon_warning
 from ...media.verdict.wording import sentence, short, short_hashes
 from ...node.client.auditing.audit import Audit, AuditedRegistration, Result
@@ -184,7 +191,13 @@ def provenance_json(story: Provenance) -> dict[str, Any]:
         "attested_by": [author.hex() for author in story.attestations],
         "attested_by_own_author": story.attested_by_own_author,
         "attested_keys": story.attested_keys,
+        **({"review": _review_json(story)} if story.has_replaced_faces else {}),
     }
+
+
+def _review_json(story: Provenance) -> dict[str, Any] | None:
+    review = story.model and declared_review(story.model.stage.details, story.record.pixel_hash)
+    return {"checked": review.is_checked, "faces_kept": review.faces_kept} if review else None
 
 
 def _stage_json(fact: StageFact | None) -> dict[str, Any] | None:
@@ -359,6 +372,8 @@ def _provenance_rows(story: Provenance, *, trust: str) -> Iterator[tuple[str, ob
     yield "model", _stage_line(story.model, story.author)
     if story.model is not None and STAND_INS in dict(story.model.stage.details):
         yield "new faces", _stand_ins_line(story.model.stage)
+    if story.model is not None and story.has_replaced_faces:
+        yield "review", describe_review(story.model.stage.details, record.pixel_hash)
     for name, kind in (("training data", StageType.DATASET), ("privacy", StageType.PRIVACY)):
         stages = story.of_type(kind)
         for fact in stages:
@@ -416,7 +431,7 @@ def _stage_summary(stage: Stage) -> str:
     details = [
         f"{key.replace('_', ' ')} {short_hashes(value)}"
         for key, value in stage.details
-        if key != VERSION_DETAIL
+        if key != VERSION_DETAIL and not (has_replaced_faces(stage.details) and is_review_list(key))
     ]
     if stage.stage_type is StageType.TRAINING and len(details) > _TRAINING_DETAILS_MAX:
         details = ["--json shows its training settings"]

@@ -1,11 +1,12 @@
 """Builds the contact sheet, an HTML page on which a person checks anonymised images for missed faces.
 
 The page links to the result files and embeds no pixels. So it cannot show an original, and a deleted result
-disappears from it too.
+disappears from it too. It has no script: a click enlarges an image by making it the target of the address.
 """
 
 from __future__ import annotations
 
+import hashlib
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from html import escape
@@ -25,24 +26,33 @@ _HEAD: Final = """<!doctype html>
 body { font: 16px/1.4 system-ui, sans-serif; margin: 1.5rem; }
 section { display: flex; flex-wrap: wrap; gap: 1rem; }
 figure { margin: 0; width: min-content; }
-figure a { display: block; position: relative; width: max-content; }
+.view > a { display: block; position: relative; width: max-content; }
 img { display: block; width: auto; height: auto; min-width: 8rem; max-width: min(30rem, 85vw); max-height: 30rem; }
 svg { position: absolute; inset: 0; width: 100%; height: 100%; }
-a:hover svg { display: none; }
 rect { fill: none; stroke: #0c6; stroke-width: 2; vector-effect: non-scaling-stroke; }
 rect.filled { stroke: #f80; stroke-dasharray: 6 3; }
+rect.kept { stroke: #f2f; stroke-dasharray: 2 3; }
+.view nav, .view .full { display: none; }
+.view:target, .view:has(:target) { position: fixed; inset: 0; z-index: 1; overflow: auto; background: #222; }
+.view:target nav, .view:has(:target) nav { display: block; position: fixed; top: 0; left: 0; padding: 0.4rem; background: #fff; }
+.view:target > a, .view:has(:target) > a { margin: auto; }
+.view:target img { max-width: 100vw; max-height: 100vh; }
+.view:target .full { display: block; position: absolute; inset: 0; width: auto; cursor: zoom-in; }
+.view:has(:target) img { max-width: none; max-height: none; }
+nav a { margin: 0 0.4rem; }
 .no-face { order: -1; }
 .no-face figcaption::after { content: ": no face found"; font-weight: bold; }
 figcaption { font-size: 0.8rem; overflow-wrap: anywhere; }
 </style>
 <h1>Contact sheet</h1>
 <p><b>Look for faces without a frame: they were missed, and are real.</b> A green frame shows a new face, a dashed orange
-one a solid fill. Click an image to see it at full size. Most browsers cannot show TIFF and HEIC: open those in an image viewer.</p>
+one a cover, and a dotted violet one a real face that was kept on purpose. Click an image to enlarge it, and again for its full
+size. To correct a result, run the command again with <code>--review</code>. Most browsers cannot show TIFF and HEIC: open those in an image viewer.</p>
 """
 
 
 UNFINISHED_RUN: Final = b"<h2>Results of a run that has not finished</h2>\n<section>\n"
-"""The HTML heading under which `facechain anonymize` appends each image to the review page while it runs.
+"""The HTML heading under which `facechain anonymize` appends each image to the contact sheet while it runs.
 
 The `<section>` is left open on purpose. Browsers close it themselves.
 """
@@ -58,8 +68,11 @@ def contact_sheet(images: Mapping[str, ResultEntry], unrecorded: Sequence[str] =
     results = sorted(images.items())
     sections = {
         "Not in the record, so possibly not anonymised": [figure(name, None) for name in unrecorded],
-        "No face found": [figure(name, entry) for name, entry in results if not entry.has_faces],
-        "Faces replaced": [figure(name, entry) for name, entry in results if entry.has_faces],
+        "No face found": [figure(name, entry) for name, entry in results if _has_no_face(entry)],
+        "Real faces kept": [figure(name, entry) for name, entry in results if entry.kept],
+        "Faces replaced": [
+            figure(name, entry) for name, entry in results if entry.has_faces and not entry.kept
+        ],
     }
     parts = [f"{_HEAD}<p>{LIMITS}</p>\n".encode()]
     for title, figures in sections.items():
@@ -75,19 +88,36 @@ def figure(name: str, entry: ResultEntry | None) -> bytes:
     """
     address, frames, fills = f"./{quote(os.fsencode(name))}", "", ""
     if entry is not None:
-        fills = "".join(f"<br>{phrase}" for phrase in explain_fills(reason for _, reason in entry.fills))
+        fills = "".join(f"<br>{phrase}" for phrase in _remarks(entry))
         frames = (
             f'<svg viewBox="0 0 {entry.width} {entry.height}" preserveAspectRatio="none" aria-hidden="true">'
             f"{''.join(_frames(entry))}</svg>"
         )
-    tag = "figure" if entry is None or entry.has_faces else 'figure class="no-face"'
+    tag = "figure" if entry is None or not _has_no_face(entry) else 'figure class="no-face"'
+    target = hashlib.sha256(os.fsencode(name)).hexdigest()[:16]
     return (
-        f'<{tag}><a href="{address}"><img src="{address}" alt="{escape(name)}" loading="lazy">'
-        f"{frames}</a><figcaption>{escape(name)}{fills}</figcaption></figure>\n"
+        f'<{tag}><div class="view" id="{target}"><span id="{target}-full"></span>'
+        f'<a href="#{target}"><img src="{address}" alt="{escape(name)}" loading="lazy">{frames}</a>'
+        f'<a class="full" href="#{target}-full" aria-label="Full size"></a>'
+        f'<nav><a href="#-">Close</a><a href="#{target}-full">Full size</a><a href="{address}">Without frames</a></nav>'
+        f"</div><figcaption>{escape(name)}{fills}</figcaption></figure>\n"
     ).encode(errors="replace")
 
 
+def _has_no_face(entry: ResultEntry) -> bool:
+    return not (entry.has_faces or entry.kept)
+
+
+def _remarks(entry: ResultEntry) -> Iterator[str]:
+    yield from explain_fills(reason for _, reason in entry.fills)
+    if entry.kept:
+        yield f"<b>{len(entry.kept):,} real face{'' if len(entry.kept) == 1 else 's'} kept</b>"
+    if entry.is_checked:
+        yield "checked by a person"
+
+
 def _frames(entry: ResultEntry) -> Iterator[str]:
-    for kind, boxes in (("replaced", entry.replaced), ("filled", entry.filled)):
+    kinds = {"replaced": entry.replaced, "filled": (*entry.filled, *entry.boxes), "kept": entry.kept}
+    for kind, boxes in kinds.items():
         for left, top, right, bottom in boxes:
             yield f'<rect class="{kind}" x="{left}" y="{top}" width="{right - left}" height="{bottom - top}"/>'

@@ -16,6 +16,7 @@ from itertools import chain, repeat
 from typing import Any, Final
 
 from ...consensus.audit.declared_image_kind import REPLACED_FACES_DETAIL, stand_in_details
+from ...consensus.audit.declared_review import DeclaredReview
 from ...consensus.base.hashing import HASH_BYTES, sha256
 from ..errors import FileRejected, MarkError
 from ..marks.anonymized_guard import FORMAT, FORMAT_1
@@ -81,15 +82,26 @@ class ResultEntry:
     """The bounding boxes of those replaced faces for which a ready-made synthetic portrait (a stand-in) was used."""
     fill_reasons: tuple[str, ...] = ()
     """Why each face in `filled` was covered with grey instead of replaced. Empty if no reasons were recorded."""
+    boxes: tuple[Box, ...] = ()
+    """The rectangles that were covered because a person or a program asked for it, such as over a name tag."""
+    kept: tuple[Box, ...] = ()
+    """The boxes of the real faces that were kept on purpose."""
+    is_checked: bool = False
+    """Whether a person has checked this version of the image."""
 
     @property
     def has_faces(self) -> bool:
-        """Whether any face was found in the photograph.
+        """Whether any face was replaced, or anything was covered.
 
-        An image without faces is never registered, because its pixels may be identical to the original
+        Any other image is never registered, because its pixels may be identical to the original
         photograph's.
         """
-        return bool(self.replaced or self.filled)
+        return bool(self.replaced or self.filled or self.boxes)
+
+    @property
+    def review(self) -> DeclaredReview:
+        """Whether a person checked the image, and how many real faces were kept, as its registration states it."""
+        return DeclaredReview(is_checked=self.is_checked, faces_kept=len(self.kept))
 
     @property
     def fills(self) -> list[tuple[Box, str | None]]:
@@ -113,6 +125,10 @@ class ResultEntry:
             "filled": self.filled,
             "fill_reasons": self.fill_reasons,
             **({"from_stand_ins": self.from_stand_ins} if self.from_stand_ins else {}),
+            **({"boxes": self.boxes} if self.boxes else {}),
+            **({"kept": self.kept} if self.kept else {}),
+            "faces_kept": len(self.kept),
+            "checked": self.is_checked,
         }
         return f"{'' if is_first else ','}{json.dumps(name)}: {json.dumps(content)}\n".encode()
 
@@ -150,6 +166,8 @@ class AnonymizationRecord:
             "faces_replaced": sum(len(entry.replaced) for entry in entries),
             "faces_filled": sum(len(entry.filled) for entry in entries),
         }
+        if boxes := sum(len(entry.boxes) for entry in entries):
+            details["boxes_covered"] = boxes
         details |= stand_in_details(entry.method.stand_ins for entry in entries)
         return tuple(sorted((REPLACED_FACES_DETAIL, *((key, str(value)) for key, value in details.items()))))
 
@@ -214,9 +232,10 @@ def _method(item: Any) -> AnonymizationMethod:
 
 
 def _entry(item: Any, default: AnonymizationMethod) -> ResultEntry:
-    replaced, filled, from_stand_ins = (
+    optional = (item.get(key, ()) for key in ("from_stand_ins", "boxes", "kept"))
+    replaced, filled, from_stand_ins, covered, kept = (
         tuple((int(left), int(top), int(right), int(bottom)) for left, top, right, bottom in boxes)
-        for boxes in (item["replaced"], item["filled"], item.get("from_stand_ins", ()))
+        for boxes in (item["replaced"], item["filled"], *optional)
     )
     return ResultEntry(
         file_hash=_digest(item["sha256"]),
@@ -227,6 +246,9 @@ def _entry(item: Any, default: AnonymizationMethod) -> ResultEntry:
         filled=filled,
         from_stand_ins=from_stand_ins,
         fill_reasons=tuple(map(str, item.get("fill_reasons", ()))),
+        boxes=covered,
+        kept=kept,
+        is_checked=item.get("checked") is True,
     )
 
 

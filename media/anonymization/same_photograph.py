@@ -54,7 +54,7 @@ def is_result_of(result: bytes, entry: ResultEntry, photograph: bytes) -> bool:
     block, tolerance = (LOSSY_BLOCK, LOSSY_TOLERANCE) if is_lossy else (1, LOSSLESS_TOLERANCE)
     first, second = _brightness(original, block), _brightness(written, block)
     is_compared = np.ones(first.shape, np.bool_)
-    for left, top, right, bottom in (*entry.replaced, *entry.filled):
+    for left, top, right, bottom in (*entry.replaced, *entry.filled, *entry.boxes):
         margin = round(FACE_MARGIN * max(right - left, bottom - top)) + 1
         rows = slice(max(top - margin, 0) // block, (bottom + margin) // block + 1)
         is_compared[rows, max(left - margin, 0) // block : (right + margin) // block + 1] = False

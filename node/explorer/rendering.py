@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined, select_autoescape
 
+from ...consensus.audit.declared_review import describe_review
 from ...media.marks.generator_model import VERSION_DETAIL, model_label
 from ...media.verdict.wording import on_date, sentence, short, short_hashes
 from ..api.views.revocation_status import claims_composite, claims_replaced_faces
@@ -24,6 +25,11 @@ FOLDER: Final = Path(__file__).parent
 MEDIA_TYPES: Final = MappingProxyType({".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"})
 MILLISECONDS: Final = 1000
 YEAR_9999_MS: Final = 253_402_300_799_000
+
+
+def review(claim: Mapping[str, Any]) -> str:
+    """Say what the registration of an anonymised photograph declares about its review by a person."""
+    return describe_review(claim["model"]["details"].items(), bytes.fromhex(claim["pixel_hash"]))
 
 
 def stage_label(stage: Mapping[str, Any]) -> str:
@@ -81,7 +87,7 @@ def environment() -> Environment:
     made.filters.update(short=short, when=when, iso=iso, count=count, size=size, ago=ago)
     made.tests.update(replaced_faces=claims_replaced_faces, composite=claims_composite)
     made.filters.update(
-        on_date=on_date, sentence=sentence, short_hashes=short_hashes, stage_label=stage_label
+        on_date=on_date, sentence=sentence, short_hashes=short_hashes, stage_label=stage_label, review=review
     )
     made.globals.update(static_version=static_version(), terms=TERMS)
     return made

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from ....consensus.audit.declared_image_kind import REPLACED_FACES_DETAIL, stand_in_details
+from ....consensus.audit.declared_review import review_details
 from ....media.anonymization.record import (
     MODEL_NAME,
     RECORD_BYTES_MAX,
@@ -48,7 +49,7 @@ def select_results(path: Path, source: Source, found: PlainImages) -> tuple[Plai
     record = _record_of(path, source, found)
     if record is None:
         return _by_manifests(path, found)
-    results = {entry.file_hash: entry.method for entry in record.images.values() if entry.has_faces}
+    results = {entry.file_hash: entry for entry in record.images.values() if entry.has_faces}
     images = tuple(image for image in found.images if image.file_hash in results)
     if not images:
         raise BatchRejected(
@@ -58,7 +59,10 @@ def select_results(path: Path, source: Source, found: PlainImages) -> tuple[Plai
     others = {*found.left_out, *(image.name for image in found.images if image.file_hash not in results)}
     left_out = sorted(name for name in others if name.rpartition("/")[2] not in {RECORD_FILE, SHEET_FILE})
     details = record.details(frozenset(image.file_hash for image in images))
-    methods = [results[image.file_hash] for image in images]
+    details += tuple(
+        review_details({image.pixel_hash: results[image.file_hash].review for image in images}).items()
+    )
+    methods = [results[image.file_hash].method for image in images]
     stage = _stage(path, Counter((method.weights, method.stand_ins) for method in methods), details)
     sets = [record.stand_in_sets.get(digest) for digest in {method.stand_ins for method in methods} if digest]
     portraits = frozenset(file for files in sets if files for file in files) if all(sets) else frozenset()
