@@ -38,6 +38,9 @@ def erase(
     manifest and the small copy used to recognise edits of it. They never accept or fetch the file again. The
     registration stays valid, and audits say that the file was erased. Sign with the key that first registered
     the file, or with an administrator's key.
+
+    An image that still waits in the outbox of the data directory is never uploaded. It is registered all the
+    same, and the erasure request is sent with it.
     """
     from ...node.client.base.api_tokens import ask_node
     from ...node.client.submitting import erasure
@@ -55,7 +58,20 @@ def erase(
     for warning in done.warnings:
         say(f"warning: {warning}")
     receipts = [receipt_json(status) for status in done.statements]
-    content = {**receipts[-1], "statements": receipts, "files": done.files, "warnings": list(done.warnings)}
+    content = {
+        **(receipts[-1] if receipts else {}),
+        "statements": receipts,
+        "files": done.files,
+        "waiting": done.waiting,
+        "warnings": list(done.warnings),
+    }
     lines = [line for status in done.statements for line in receipt_lines("erasure", status)]
     files = f"{done.files:,} {'file' if done.files == 1 else 'files'}"
-    emit(content, as_json=as_json, lines=[*lines, "", f"Each node deletes {files} when it has that block."])
+    if receipts:
+        lines += ["", f"Each node deletes {files} when it has that block."]
+    if done.waiting:
+        lines.append(
+            "The image waits in the outbox, and its file will not be uploaded. The erasure request is sent with "
+            "its registration, by a marking client or by `facechain submit --resume`."
+        )
+    emit(content, as_json=as_json, lines=lines)

@@ -7,7 +7,7 @@ import socket
 import ssl
 import subprocess
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from http.client import HTTPSConnection
 from pathlib import Path
 
@@ -52,7 +52,8 @@ def proxy(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, Path]
         )
         paths = "".join(f"{name}_temp_path {folder}/{name};" for name in TEMPORARY)
         (folder / "nginx.conf").write_text(
-            f"daemon off; master_process off; pid {folder}/pid; events {{}} http {{ access_log off; {paths}\n{site} }}"
+            f"daemon off; master_process off; pid {folder}/pid; error_log {folder}/log warn; "
+            f"events {{}} http {{ access_log off; {paths}\n{site} }}"
         )
         with subprocess.Popen([NGINX, "-e", "stderr", "-p", folder, "-c", folder / "nginx.conf"]) as nginx:
             try:
@@ -90,6 +91,16 @@ def test_an_image_is_marked_through_the_proxy(proxy: tuple[str, Path], visitor: 
     with visitor.getresponse() as answer:
         assert answer.status == 200
         assert hashlib.sha256(answer.read()).hexdigest() == answer.headers["Facechain-File-Hash"]
+
+
+@pytest.mark.parametrize("path", ["/v1/detect", "/detect", "/audit", "/v1/references", "/v1/marked-images"])
+def test_no_upload_is_written_to_a_temporary_file(
+    proxy: tuple[str, Path], visitor: HTTPSConnection, path: str
+) -> None:
+    with suppress(OSError):  # the node may refuse the request before it has read the body
+        visitor.request("POST", path, bytes(200_000), {"Content-Type": "image/png"})
+        visitor.getresponse().close()
+    assert "temporary file" not in (proxy[1].parent / "log").read_text()
 
 
 def test_the_proxy_takes_requests_as_large_as_the_node_does() -> None:

@@ -7,7 +7,7 @@ import os
 import threading
 import weakref
 from collections.abc import Callable, Coroutine
-from concurrent.futures import Future
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, suppress
 from typing import Any, Generic, ParamSpec, TypeVar
 
@@ -43,7 +43,7 @@ class LoopThread:
         """Start the thread, and enter the context manager `context` in it. Re-raise any error from entering it."""
         ready: Future[tuple[asyncio.AbstractEventLoop, asyncio.Event]] = Future()
         self._thread = threading.Thread(
-            target=lambda: asyncio.run(_keep_open(context, ready)), name="facechain-client", daemon=True
+            target=lambda: _run_loop(_keep_open(context, ready)), name="facechain-client", daemon=True
         )
         self._thread.start()
         self._process = os.getpid()
@@ -103,6 +103,39 @@ class _Cancellable(Generic[ResultT]):
         self._is_stopped = True
         if self._task is not None:
             self._task.cancel()
+
+
+class _ExitSafeExecutor(ThreadPoolExecutor):
+    """A thread pool that runs work in the caller's thread once the interpreter has begun to exit.
+
+    Python stops all thread pools before it runs exit handlers, but a client still has files to write then.
+    """
+
+    def submit(
+        self, fn: Callable[ArgumentsP, ResultT], /, *args: ArgumentsP.args, **kwargs: ArgumentsP.kwargs
+    ) -> Future[ResultT]:
+        try:
+            return super().submit(fn, *args, **kwargs)
+        except RuntimeError as error:
+            if "cannot schedule new futures" not in str(error):
+                raise
+        done: Future[ResultT] = Future()
+        try:
+            done.set_result(fn(*args, **kwargs))
+        except Exception as error:  # noqa: BLE001 - the future passes it on
+            done.set_exception(error)
+        return done
+
+
+def _run_loop(work: Coroutine[Any, Any, None]) -> None:
+    """Run a coroutine in a new event loop, as `asyncio.run` does, but in a way that also works at process exit."""
+    runner = asyncio.Runner()
+    runner.get_loop().set_default_executor(_ExitSafeExecutor(thread_name_prefix="asyncio"))
+    try:
+        runner.run(work)
+    finally:
+        with suppress(RuntimeError):  # closing starts a thread, which Python 3.12 forbids at exit
+            runner.close()
 
 
 async def _keep_open(

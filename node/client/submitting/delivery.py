@@ -16,14 +16,23 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
-from ....consensus.publication import Publication
+from ....consensus.publication import Erasure, Publication
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from ..base.http import NodeRefused
 from ..base.responses import Receipt
 from .file_upload import send_objects
+from .key_succession import NO_ROLE, advice_without_role
 from .parts_and_receipts import MISSING, Part, StatementProgress, SubmissionReceipt, part_header, split
-from .unpublished_batch_steps import ALREADY_PUBLIC, find_public, publication_of, send_references
+from .pending_erasures import PendingErasures
+from .unpublished_batch_steps import (
+    ALREADY_PUBLIC,
+    OLD_NODE_PUBLISHES,
+    find_public,
+    is_too_old,
+    publication_of,
+    send_references,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -72,13 +81,17 @@ class BatchDelivery:
         folder: BatchFolder | None = None,
         with_objects: bool | None = None,
         on_progress: Progress = lambda *_: None,
+        lineage: Sequence[bytes] = (),
     ) -> None:
         """Prepare to send `group`, a batch that is stored in the outbox.
 
         `folder` is the batch's images if they are already loaded; otherwise they are read from disk again for
         the upload. `with_objects` says whether to upload the image files; None keeps the choice of the
-        original submission.
+        original submission. `lineage` is a public key followed by the keys that were rotated to it. If the
+        batch's author is among them, the first of them signs, and statements by any of them are reused.
         """
+        self._lineage = lineage
+        self._erasures = PendingErasures(outbox.root)
         self._with_objects = with_objects
         self._client = client
         self._outbox = outbox
@@ -105,9 +118,15 @@ class BatchDelivery:
         await in_thread(self._prepare, await self._client.genesis())
         if self._folder is not None and self.draft.publication is not Publication.PUBLISHED:
             self._warnings += await find_public(self._client, self._folder, self.draft.publication)
+        if self.draft.publication is Publication.UNPUBLISHED and is_too_old(await self._client.status()):
+            self._warnings.append(OLD_NODE_PUBLISHES)
         try:
             await self._submit_all()
             await self._upload_while(self._wait(wait))
+        except NodeRefused as error:
+            if error.code == NO_ROLE:
+                error.advice = await advice_without_role(self._client, self._keys[0])
+            raise
         finally:
             await in_thread(self._group.keep_receipt, self._update_receipt().to_json())
         if self.draft.sealed and self._objects.get("failed"):
@@ -121,6 +140,11 @@ class BatchDelivery:
         """Load the batch from the outbox, and split it into parts that each fit into one statement."""
         self.draft = self._bind_to_network(genesis)
         self.genesis = genesis
+        # Encrypted files are tied to their author's key, so a successor cannot take them over.
+        is_inherited = self.draft.author in self._lineage and not self.draft.sealed
+        self._keys = self._lineage if is_inherited else (self.draft.author,)
+        self._registered_by = self.draft.author
+        self._erased = self._erasures.hashes()
         before = self._group.receipt()
         self._was_complete = bool(before and before["complete"])
         records = self._group.records()
@@ -162,14 +186,14 @@ class BatchDelivery:
 
         self.receipt = SubmissionReceipt(
             network=self.genesis.network_id,
-            author=self.draft.author,
+            author=self._registered_by,
             group=group_id(part.records_root for part in self.parts),
             images=sum(item.images for item in self._part_items),
             stages=self._stage_items,
             parts=self._part_items,
             objects=self._objects,
             left_out=() if self._folder is None else self._folder.omitted,
-            warnings=() if self._folder is None else (*self._folder.warnings, *self._warnings),
+            warnings=(*(() if self._folder is None else self._folder.warnings), *self._warnings),
         )
         return self.receipt
 
@@ -185,10 +209,11 @@ class BatchDelivery:
             self._on_progress("submit", number + 1, steps)
         for part, item in zip(self.parts, self._part_items, strict=True):
             await self._submit_part(part, item, ids)
+            await self._submit_erasures(part, item)
             self._on_progress("submit", len(self._stage_items) + part.index + 1, steps)
 
     async def _submit_stage(self, stage: StageDraft, item: StatementProgress, ids: dict[str, bytes]) -> None:
-        network, author = self.genesis.network_id, self.draft.author
+        network, author = self.genesis.network_id, self._keys[0]
         payload = stage.payload(ids)
         encoded = payload.encode()
         kept = self._group.statement(item.slot)
@@ -216,10 +241,19 @@ class BatchDelivery:
             kept = None
 
         async def others() -> Sequence[bytes]:
-            found = await self._client.batches_by_root(self.draft.author, part.records_root)
-            return [other for other in found if await self._can_reuse(other, header)]
+            found = [await self._client.batches_by_root(key, part.records_root) for key in self._keys]
+            return [other for some in found for other in some if await self._can_reuse(other, header)]
 
         await self._ensure_submitted(item, part.payload, header, kept=kept, others=others)
+        if item.id is not None and (signed := self._group.statement(item.slot)) and signed.id == item.id:
+            self._registered_by = signed.author
+
+    async def _submit_erasures(self, part: Part, item: StatementProgress) -> None:
+        """Send an erasure request for each image in a part of the batch that was erased while it waited."""
+        for record, digest in enumerate(part.payload.records.file_hashes() if self._erased else ()):
+            if digest in self._erased and item.id is not None:
+                request = Erasure(batch=item.id, record=record)
+                await self._erasures.send(self._client, self._author, digest, request)
 
     async def _can_reuse(self, statement_id: bytes, header: BatchHeader) -> bool:
         """Return whether the earlier registration `statement_id` of these images makes a new one unnecessary.
@@ -262,7 +296,7 @@ class BatchDelivery:
         if kept is not None and await self._is_held(item, kept.id):
             item.reused = self._was_complete
             return None
-        statement = kept
+        statement = kept if kept is not None and kept.author == self._keys[0] else None
         for _ in range(SIGNINGS_MAX):
             # Check before each attempt, since an earlier statement with the same records may have taken the
             # sequence number.
@@ -330,8 +364,15 @@ class BatchDelivery:
         return statement
 
     def _author(self) -> LedgerKey:
+        """Open the signing key. Raise RefusedError if the batch belongs to another key."""
         if self._key is None:
             self._key = self._open_key()
+        if self._key.public != self._keys[0]:
+            name = self.draft.key or self.draft.author.hex()
+            raise RefusedError(
+                f"the batch from {self.draft.source} belongs to key {name}, not to key {self._key.public.hex()}",
+                advice="name its own key with --key, or submit the images again with the other key",
+            )
         return self._key
 
     async def _send(self, statement: Statement) -> StatementStatus:
@@ -374,8 +415,8 @@ class BatchDelivery:
             self._objects = {"sent": 0, "skipped": "not asked for" if leaves else "a private batch"}
             return
         if draft.publication is Publication.UNPUBLISHED:
-            records = self._group.records()
-            self._objects = await send_references(self._client, draft, records, self._folder, self._author())
+            files = frozenset(self._group.records().file_hashes()) - self._erased
+            self._objects = await send_references(self._client, draft, files, self._folder, self._author())
             return
         # Skip a finished upload, with two exceptions. Encrypted files are always checked, because viewers
         # need them. And a node that lacked a statement may lack the images too: it is another node, or has
@@ -395,6 +436,7 @@ class BatchDelivery:
             self._folder,
             self._on_progress,
             content_key=self._content_key() if draft.sealed else None,
+            erased=self._erased,
         )
 
     def _content_key(self) -> bytes:

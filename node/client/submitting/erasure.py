@@ -1,18 +1,26 @@
 """Asks all nodes to erase the files of an image or a batch.
 
 The chain accepts an erasure request from anyone, but nodes ignore it unless its key is entitled to erase the
-files. That is checked here first, so that the user finds out.
+files. That is checked here first, so that the user finds out. An image that still waits in an outbox is
+withheld from its upload, which needs no node.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from ....consensus.enums_and_permissions import Kind
 from ....consensus.publication import Erasure
-from ..base.errors import NotFoundError, RefusedError, UsageError
+from ..base.asyncio_bridge import in_thread
+from ..base.errors import CheckFailedError, NotFoundError, RefusedError, UnreachableError, UsageError
+from ..base.responses import Receipt
+from .key_succession import predecessors
+from .pending_erasures import PendingErasures, WaitingImage
+from .unpublished_batch_steps import is_too_old
 from .withdrawal_targets import (
     RegistrationRecord,
     WithdrawalTarget,
@@ -25,13 +33,16 @@ if TYPE_CHECKING:
     from ..base.listing_responses import ImageStatus
     from ..base.low_level_client import NodeApi
     from ..base.responses import StatementStatus
-    from .outbox import Outbox
+    from .outbox import Outbox, OutboxBatch
     from .statement_signing import Author
 
 OLD_NODE: Final = (
     "the node that was asked runs a release without erasure, and keeps its files until it is upgraded"
 )
 WHO_MAY: Final = "only the key that registered a file first, or an administrator, can erase it"
+NODE_NOT_ASKED: Final = (
+    "the node was not reached, so it is not known whether this image was also registered earlier"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,6 +58,8 @@ class ErasureReceipt:
     files: int
     warnings: tuple[str, ...]
     """Warnings about files that will not be erased."""
+    waiting: int = 0
+    """How many more files had not left the outbox. They are never uploaded, and their requests follow later."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -64,39 +77,138 @@ async def erase(
     *,
     wait: int,
     timeout_seconds: float,
+    queued: Sequence[WaitingImage] = (),
 ) -> ErasureReceipt:
     """Ask all nodes to delete the files of an image or a batch, and wait for `wait` confirmations of the request.
 
     `target` identifies the image or batch. It may also identify a large submission that was split into
-    several batches.
+    several batches. `queued` lists the target's entries in the queues of marking clients.
 
     Raises:
-        NotFoundError: the node knows no such image or batch.
+        NotFoundError: neither the node nor the outbox knows such an image or batch.
         UsageError: `target` is the id of a statement that is not a batch.
         RefusedError: the author's key may erase none of the files, or the batch is not in a block yet.
     """
     clock = asyncio.get_running_loop().time
-    deadline = clock() + timeout_seconds
-    await author.greet(client)
-    key = author.key.public
+    deadline, key = clock() + timeout_seconds, author.key.public
+    waiting = [*await in_thread(list, _waiting_in(outbox, target)), *queued]
+    withheld = await _withhold([item for item in waiting if item.author == key])
+    try:
+        is_old_node = is_too_old(await author.greet(client))
+    except UnreachableError:
+        if not withheld or withheld != waiting or any(item.request for item in waiting):
+            raise
+        return ErasureReceipt(statements=(), files=0, warnings=(NODE_NOT_ASKED,), waiting=len(withheld))
     is_admin = await is_administrator(client, key)
-    parts = outbox.parts_of(target.digest)
-    if not parts and (claims := await claims_of(client, target)):
-        plans = [await _plan_image(client, target, claims, None if is_admin else key)]
-    else:
-        batches = parts or (target.digest,)
-        plans = [await _plan_batch(client, batch, None if is_admin else key) for batch in batches]
-    warnings = tuple(dict.fromkeys(text for plan in plans for text in plan.warnings))
+    if others := [item for item in waiting if item.author != key]:
+        earlier = await predecessors(client, key)
+        withheld += await _withhold([item for item in others if is_admin or item.author in earlier])
+    plans = await _plan(client, outbox, target, None if is_admin else key, waiting, is_old_node=is_old_node)
+    planned = {request for plan in plans for request in plan.requests}
+    plans += [await _plan_sent(client, item, key) for item in withheld if item.request not in planned]
+    warnings = [text for plan in plans for text in plan.warnings]
+    warnings += (
+        f"the image waits in the outbox of key {item.author.hex()}"
+        for item in waiting
+        if item not in withheld
+    )
     requests = [request for plan in plans for request in plan.requests]
-    if not requests:
-        raise RefusedError(f"nothing was erased: {'; '.join(warnings)}", advice=WHO_MAY)
+    later = sum(item.request not in requests for item in withheld)
+    if not requests and not later:
+        raise RefusedError(f"nothing was erased: {'; '.join(dict.fromkeys(warnings))}", advice=WHO_MAY)
     sent = [await author.say(client, Kind.CANCEL, item.payload(), wait=0, timeout=0) for item in requests]
+    for item in withheld:
+        if item.request in requests:
+            statement = sent[requests.index(item.request)].id
+            await in_thread(item.erasures.keep_sent, item.file_hash, item.request, statement)
     if wait:
         sent = [
             await client.wait(item.id, confirmations=wait, timeout_seconds=deadline - clock())
             for item in sent
         ]
-    return ErasureReceipt(statements=tuple(sent), files=sum(plan.files for plan in plans), warnings=warnings)
+    return ErasureReceipt(
+        statements=tuple(sent),
+        files=sum(plan.files for plan in plans),
+        warnings=(*dict.fromkeys(warnings), *([OLD_NODE] if is_old_node else [])),
+        waiting=later,
+    )
+
+
+async def _withhold(images: list[WaitingImage]) -> list[WaitingImage]:
+    for image in images:
+        await in_thread(image.withhold)
+    return images
+
+
+def _waiting_in(outbox: Outbox, target: WithdrawalTarget) -> Iterator[WaitingImage]:
+    """Yield the entries of an image in those batches of the outbox that are not known to be in a block."""
+    wanted, erasures = {target.digest, target.pixel_hash}, PendingErasures(outbox.root)
+    for group in outbox.groups():
+        with suppress(CheckFailedError, OSError, KeyError):  # a damaged batch cannot be sent either
+            receipt = group.receipt()
+            if receipt and receipt["complete"] and receipt["confirmations"]:
+                continue
+            records = group.records()
+            pairs = zip(records.pixel_hashes(), records.file_hashes(), strict=True)
+            for digest in dict.fromkeys(file for pixels, file in pairs if pixels in wanted or file in wanted):
+                request = _request_for(group, digest)
+                yield WaitingImage(
+                    author=group.draft().author, file_hash=digest, request=request, erasures=erasures
+                )
+
+
+def _request_for(group: OutboxBatch, file_hash: bytes) -> Erasure | None:
+    """Return the request that erases a file of a batch in the outbox; None if its part has not been signed."""
+    from ....consensus.payloads import ImageBatch
+
+    for path in sorted(group.path.glob("part-*.statement")):
+        statement = group.statement(path.stem)
+        if statement is not None and isinstance(payload := statement.decode_payload(), ImageBatch):
+            hashes = payload.records.file_hashes()
+            if file_hash in hashes:
+                return Erasure(batch=statement.id, record=hashes.index(file_hash))
+    return None
+
+
+async def _plan(
+    client: NodeApi,
+    outbox: Outbox,
+    target: WithdrawalTarget,
+    key: bytes | None,
+    waiting: Sequence[WaitingImage],
+    *,
+    is_old_node: bool,
+) -> list[_Plan]:
+    """Work out the erasure requests for the target's registrations in blocks. `key` is None for an administrator."""
+    parts = outbox.parts_of(target.digest)
+    try:
+        claims = [] if parts else await claims_of(client, target)
+    except NotFoundError as error:
+        if waiting:
+            return []
+        error.advice = (
+            f"if it still waits in an outbox, name that data directory with --data-dir; else {error.advice}"
+        )
+        raise
+    if claims or waiting:
+        return [await _plan_image(client, target, claims, key)]
+    return [
+        await _plan_batch(client, batch, key, is_old_node=is_old_node) for batch in parts or (target.digest,)
+    ]
+
+
+async def _plan_sent(client: NodeApi, image: WaitingImage, key: bytes) -> _Plan:
+    """Plan the erasure of a waiting image whose batch is in the node's mempool, since its file may be uploaded.
+
+    Only the batch's own key can do that, because only its statements are sure to enter the chain after the
+    batch.
+    """
+    if image.request is not None:
+        with suppress(NotFoundError):
+            status = await client.statement(image.request.batch)
+            if status.receipt is not Receipt.REFUSED and status.content.get("author") == key.hex():
+                return _Plan(requests=(image.request,), files=1)
+    return _Plan(requests=(), files=0)
 
 
 async def _plan_image(
@@ -119,12 +231,10 @@ async def _plan_image(
             warnings.append(
                 f"the file {file_hash.hex()} stays, since key {oldest.author.hex()} registered it first"
             )
-    if requests and all(item.file_state is None for item in await client.find([claims[0].file_hash])):
-        warnings.append(OLD_NODE)
     return _Plan(requests=tuple(requests), files=len(requests), warnings=tuple(warnings))
 
 
-async def _plan_batch(client: NodeApi, batch: bytes, key: bytes | None) -> _Plan:
+async def _plan_batch(client: NodeApi, batch: bytes, key: bytes | None, *, is_old_node: bool) -> _Plan:
     try:
         found = await client.statement(batch)
     except NotFoundError as error:
@@ -146,9 +256,11 @@ async def _plan_batch(client: NodeApi, batch: bytes, key: bytes | None) -> _Plan
         raise UsageError(f"statement {batch.hex()} is not a batch, so it has no files to erase")
     if key is not None and author != key.hex():
         return _Plan(requests=(), files=0, warnings=(f"batch {batch.hex()} belongs to key {author}",))
+    if is_old_node:  # it cannot say who registered a file first
+        return _Plan(requests=(request,), files=await client.record_count(batch))
     files = await client.find(list({image.file_hash: None async for image in client.batch_images(batch)}))
     others = sum([await _belongs_to_another(client, item, bytes.fromhex(str(author))) for item in files])
-    warnings = [OLD_NODE] if all(item.file_state is None for item in files) else []
+    warnings = []
     if others:
         warnings.append(
             f"{others} of the {len(files)} files of the batch stay, since other keys registered them first"

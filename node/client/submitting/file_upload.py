@@ -60,30 +60,35 @@ async def send_objects(
     on_progress: Progress,
     *,
     content_key: bytes | None = None,
+    erased: frozenset[bytes] = frozenset(),
 ) -> dict[str, Any]:
     """Upload the batch's image files that the node lacks, encrypted if `content_key` is given.
 
-    Return a summary with these keys, of which only the first is always present:
+    Files whose hashes are in `erased` are left out. Return a summary with these keys, of which only the first
+    is always present:
 
     - `sent`: the number of the batch's files that the node now has.
     - `failed`: the number that it still lacks.
     - `skipped`: the reason why it lacks them.
     - `not_shared`: the number of uploaded files that are too large for nodes to pass on to each other.
     """
-    from ..batch.batch_reader import read_batch, read_objects
+    from ..batch.batch_reader import read_objects
 
     hashes = records.file_hashes()
-    unique = list(dict.fromkeys(hashes))
+    unique = [digest for digest in dict.fromkeys(hashes) if digest not in erased]
     upload = _Upload(client, len(unique), on_progress)
     try:
-        missing = await client.missing_objects(unique)
+        missing = await client.missing_objects(unique) if unique else frozenset()
         if missing is not None:
             upload.count(len(unique) - len(missing))
             if not missing:
                 return upload.result()
         if folder is None:
-            folder = await asyncio.to_thread(read_batch, Path(draft.path), skip_damaged=True)
+            folder = await read_again(draft)
         is_same, read = folder.records == records, read_objects
+        if erased and content_key is None:  # the user may have deleted the erased files too
+            hashes = folder.records.file_hashes()
+            is_same = set(unique) <= set(hashes)
         if content_key is not None:
             from ..batch.encryption import read_encrypted_files
 
@@ -93,7 +98,7 @@ async def send_objects(
             raise ClientError(f"{draft.path} now contains a different batch")
         upload.names = dict(zip(hashes, folder.names, strict=True))
         if missing is None:
-            await upload.run(([file] for file in read(folder)), UPLOADS_AT_ONCE)
+            await upload.run(([file] for file in read(folder, wanted=frozenset(unique))), UPLOADS_AT_ONCE)
         else:
             await upload.run(_groups(read(folder, wanted=missing)), GROUPS_AT_ONCE)
     except ClientError as error:
@@ -102,6 +107,18 @@ async def send_objects(
         upload.stop(error)
     await upload.recount(unique)
     return upload.result()
+
+
+async def read_again(draft: Draft) -> BatchFolder:
+    """Read the images of a resumed batch from their path. Raise ClientError if that is no longer possible."""
+    from ..batch.batch_reader import read_batch
+
+    if draft.is_list:
+        raise ClientError(
+            "a program passed these images as a list, and the outbox keeps only their hashes",
+            advice="to upload them, let the program submit the same list again",
+        )
+    return await in_thread(read_batch, Path(draft.path), skip_damaged=True)
 
 
 async def max_file_bytes(client: NodeApi) -> int:

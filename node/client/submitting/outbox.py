@@ -13,11 +13,13 @@ registers a slice of the images. A "slot" is the name of either within its batch
     outbox/groups/NAME/SLOT.statement the latest signed statement for a slot (`stage-0000`, `part-0000`)
     outbox/groups/NAME/receipt.json   the latest receipt
     outbox/stages/DIGEST              the id of the statement that already registered this stage
+    outbox/erasures/FILE_HASH         a file that was erased while it waited (see `PendingErasures`)
 """
 
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass, fields
@@ -109,6 +111,17 @@ class Draft:
         """
         details = (item for stage in self.stages if stage.label == self.model for item in stage.details)
         return Publication.of(public=self.public, model_details=details)
+
+    @property
+    def is_list(self) -> bool:
+        """Whether a program passed the images as a list. `path` then only says how many there are."""
+        path = Path(self.path)
+        return re.fullmatch(r"\d+ images", path.name) is not None and not path.exists()
+
+    @property
+    def source(self) -> str:
+        """Where the images came from, for messages: their path, or words for a list."""
+        return "a program's list" if self.is_list else self.path
 
     def to_json(self) -> dict[str, Any]:
         """Return this description of a batch as a JSON object, for saving in the outbox as `batch.json`."""

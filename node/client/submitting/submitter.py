@@ -7,6 +7,7 @@ client classes all call `submit_batch` and `resume_batches`.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -14,9 +15,10 @@ from typing import TYPE_CHECKING, NotRequired, TypedDict, Unpack
 
 from ....consensus.audit.declared_image_kind import COMPOSITE_DETAIL
 from ..base.asyncio_bridge import in_thread
-from ..base.errors import ClientError, UsageError
+from ..base.errors import ClientError, UnreachableError, UsageError
 from .delivery import BatchDelivery, Progress
 from .file_upload import max_file_bytes
+from .key_succession import predecessors
 from .planning import DraftOptions, draft_batch
 
 if TYPE_CHECKING:
@@ -45,6 +47,8 @@ class Submitter:
     """
     on_warning: Callable[[str], object] = lambda _warning: None
     """Called before anything is sent, for each warning that is known by then. The receipt lists all warnings."""
+    lineage: tuple[bytes, ...] = ()
+    """The public key that signs, followed by the keys that were rotated to it. It may sign their batches too."""
 
     async def submit(self, folder: BatchFolder, **options: Unpack[DraftOptions]) -> SubmissionReceipt:
         """Save a batch in the on-disk queue (the outbox), send it to the node, and return its receipt."""
@@ -94,6 +98,7 @@ class Submitter:
             folder=folder,
             with_objects=upload,
             on_progress=self.on_progress,
+            lineage=self.lineage,
         )
         with group.locked():
             try:
@@ -146,18 +151,26 @@ async def resume_batches(
     *,
     wait: int,
     author: bytes | None = None,
+    signer: bytes | None = None,
 ) -> AsyncIterator[ResumedBatch]:
     """Finish submitting each incomplete batch in the on-disk queue `outbox`, and yield its result.
 
     A failure does not stop the other batches. `open_key` returns the signing key for the key name saved with
-    a batch. That name is empty if a program submitted the batch. With `author`, only the batches of that
-    public key are resumed.
+    a batch. That name is empty if a program submitted the batch. If `open_key` always returns the same key,
+    pass its public key as `signer`: it then also signs the batches of keys that were rotated to it. `author`
+    does the same, and leaves out the batches of all other keys.
     """
-    for group, wanted in unfinished(outbox, wait):
+    signer, batches = signer or author, list(unfinished(outbox, wait))
+    lineage: tuple[bytes, ...] = () if signer is None else (signer,)
+    if signer is not None and any(group.draft().author != signer for group, _ in batches):
+        with suppress(UnreachableError):  # each batch reports that error itself
+            lineage = (signer, *await predecessors(client, signer))
+    for group, wanted in batches:
         draft = group.draft()
-        if author not in (None, draft.author):
+        if author is not None and draft.author not in lineage:
             continue
-        submitter = Submitter(client=client, outbox=outbox, open_key=partial(open_key, draft.key), **delivery)
+        opener = partial(open_key, draft.key)
+        submitter = Submitter(client=client, outbox=outbox, open_key=opener, lineage=lineage, **delivery)
         try:
             yield ResumedBatch(path=draft.path, receipt=await submitter.deliver(group, wait=wanted))
         except ClientError as error:

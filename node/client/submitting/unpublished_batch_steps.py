@@ -8,18 +8,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import islice
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.publication import FileState, Publication
 from ....media.files.image_finder import join_names
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, NotFoundError, RefusedError
+from .file_upload import read_again
 
 if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
-    from ....consensus.records import Records
     from ..base.low_level_client import NodeApi
+    from ..base.responses import NodeStatus
     from ..batch.batch_reader import BatchFolder
     from .outbox import Draft
 
@@ -32,6 +32,15 @@ ALREADY_PUBLIC: Final = {
     ),
     Publication.UNPUBLISHED: "the perceptual hashes are already public, which this submission does not undo: {names}",
 }
+OLD_NODE_PUBLISHES: Final = (
+    "the node runs a release without unpublished batches. No file is sent to it, but until it is upgraded it accepts "
+    "and serves these files if someone with an API token uploads them"
+)
+
+
+def is_too_old(status: NodeStatus) -> bool:
+    """Return whether a node runs a release (a9bab1c or earlier) that ignores unpublished batches and erasures."""
+    return "uploads" not in status.content
 
 
 async def find_public(client: NodeApi, folder: BatchFolder, chosen: Publication) -> list[str]:
@@ -76,19 +85,17 @@ async def publication_of(client: NodeApi, batch: dict[str, Any]) -> Publication:
 
 
 async def send_references(
-    client: NodeApi, draft: Draft, records: Records, folder: BatchFolder | None, key: LedgerKey
+    client: NodeApi, draft: Draft, wanted: frozenset[bytes], folder: BatchFolder | None, key: LedgerKey
 ) -> dict[str, Any]:
-    """Upload a thumbnail of each image in a batch, and return a summary of the upload.
+    """Upload a thumbnail of each image in a batch whose file hash is in `wanted`, and return a summary of the upload.
 
     The node later compares a similar-looking image with the thumbnail, to confirm that it is an edited copy.
     """
-    from ..batch.batch_reader import read_batch
-
     held, why = 0, "the files are not published"
     try:
         if folder is None:
-            folder = await in_thread(read_batch, Path(draft.path), skip_damaged=True)
-        made = _references(folder, frozenset(records.file_hashes()))
+            folder = await read_again(draft)
+        made = _references(folder, wanted)
         while some := await in_thread(dict, islice(made, REFERENCES_AT_ONCE)):
             held += await client.put_references(key, some)
     except ClientError as error:
