@@ -417,11 +417,13 @@ class _EvidenceChecks:
     def _check_later(self) -> None:
         """Check the withdrawals that are newer than the proof's last block.
 
-        Each must be signed by an administrator or by the author of the statement that it withdraws.
+        Each must be signed by an administrator or by the author of the statement that it withdraws. The
+        administrators are those after the proof's last checkpoint or, if it has none, those of the genesis.
         """
         batch, links = self.evidence.batch.statement, self.evidence.links
         authors = {proof.statement.id: proof.statement.author for proof in self.evidence.statements}
         authors[batch.id] = batch.author
+        administrators = links[-1].administrators_after if links else self.genesis.administrators
         for statement in self.evidence.later:
             payload = statement.decode_payload()
             if (
@@ -435,7 +437,7 @@ class _EvidenceChecks:
                     got="another",
                 )
             check_signed(statement, self.genesis.network_id)
-            if statement.author not in {authors[payload.target], *links[-1].administrators_after}:
+            if statement.author not in {authors[payload.target], *administrators}:
                 raise ProofError(
                     "later statement",
                     expected="one by an administrator or the author",

@@ -503,6 +503,17 @@ def test_no_withdrawal_of_the_image_can_be_left_out() -> None:
             )
 
 
+def test_a_later_withdrawal_in_a_proof_without_checkpoints_is_judged_by_its_signer() -> None:
+    evidence, withdrawal = (
+        evidence_of(counted()),
+        Retract(target=counted().batch.id, record=None, reason="later"),
+    )
+    assert not evidence.links
+    for key, is_valid in ((SUBMITTER, True), (ADMIN, True), (PRODUCER, False)):
+        later = counted().builder.statement(key, withdrawal, sequence=99)
+        assert (counted_verdict(replace(evidence, later=(later,))).failure is None) == is_valid
+
+
 def test_counts_belong_to_version_2() -> None:
     evidence = evidence_of(counted())
     failure = counted_verdict(replace(evidence, counts=None)).failure
