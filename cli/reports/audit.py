@@ -288,14 +288,17 @@ def _match_lines(audit: Audit) -> Iterator[str]:
 
     if audit.lookup is None or (match := audit.lookup.match) is None:
         return
-    yield from map(sentence, comparison_lines(match.comparison))
+    if not match.lacks_detail:
+        yield from map(sentence, comparison_lines(match.comparison))
     if match.distance is not None:
         how = "as reported by the node" if match.comparison is None else "computed from the registered pixels"
         yield (
             f"The perceptual hashes differ in {match.distance} of {PERCEPTUAL_HASH_BITS} bits ({how}); up to "
             f"{match.threshold} counts as a possible match."
         )
-        yield describe_false_match_chance(audit.lookup.visual.images)
+        if not match.has_watermark and (provenance := audit.lookup.provenance) is not None:
+            size = (provenance.header.width, provenance.header.height)
+            yield describe_false_match_chance(audit.lookup.visual.images, size)
     yield "The details below describe the registered image."
 
 

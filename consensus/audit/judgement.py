@@ -211,6 +211,7 @@ def judge_copy(
     gaps: Sequence[Reason],
     is_confirmed: bool = True,
     may_be_copy: bool = True,
+    is_similar: bool = True,
 ) -> Judgement:
     """Derive the result for an unregistered image from the result for a registered image that it matches.
 
@@ -222,13 +223,20 @@ def judge_copy(
         is_confirmed: a pixel comparison shows that the image is a copy. Otherwise the two only look similar.
         may_be_copy: False if a pixel comparison found differences and nothing else suggests a copy. If the
             registered image was withdrawn, that is then mentioned, but is not this image's result.
+        is_similar: False if only a watermark leads to the registered image.
     """
     story = None if original.primary is None else original.primary.story
     if story is None or original.result is Result.UNVOUCHED:
         return replace(original, search=search)
-    relation = "altered copy of" if is_confirmed else "resembles"
+    relation = (
+        "altered copy of" if is_confirmed else "resembles" if is_similar else "carries the watermark of"
+    )
     headline = f"{relation} registered image {story.record.pixel_hash.hex()}, {how}"
     is_valid = original.result is Result.VERIFIED
+    if is_valid and story.is_composite:
+        headline += "; that image is partly AI-generated" + (
+            "" if is_confirmed else ", and this may be its source"
+        )
     if against := objections(original.reasons):
         headline += (
             f"; {against}" if is_valid else f"; that one was registered as {story.claimed_as}, but {against}"

@@ -11,10 +11,16 @@ from typing import Final, Protocol, TypeVar
 from .comparison import Comparison, ComparisonOutcome
 
 NOMINATED_MAX: Final = 32
-"""Maximum number of registrations to request from a perceptual hash search. Several may be of the same image."""
+"""How many of the nearest, and of the oldest, registrations to request from a perceptual hash search."""
 
 COMPARED_MAX: Final = 8
-"""Maximum number of distinct candidate images to compare pixel by pixel."""
+"""How many of the nearest, and of the oldest, candidate images are compared pixel by pixel.
+
+If one of them shows the same image, older candidates are compared too, up to `NOMINATED_MAX`.
+"""
+
+CHANGED_SHARE_TIE: Final = 1.25
+"""Two candidates match an edited image equally well if the areas in which they differ from it are within this ratio."""
 
 
 class Nominated(Protocol):
@@ -47,23 +53,41 @@ async def choose_best_match(nominated: Iterable[N], examine: Callable[[N], Await
     `nominated` lists the registered images with a similar perceptual hash, closest first. `examine` compares
     one of them with the checked image, pixel by pixel, or returns None to discard it.
 
-    Among the candidates that show the same image, the earliest registered wins. Nobody can thus claim an
-    image by registering a copy of it. Failing that, the candidate with the smallest edited area wins.
-    Candidates whose pixels are unavailable come last, closest hash first.
+    Among the candidates that show the same image, the earliest registered wins. The oldest are compared as
+    well as the nearest, so that nobody can claim an image by registering copies of it, however many. Failing
+    that, the oldest of those with about the smallest edited area wins. Candidates whose pixels are
+    unavailable come last, closest hash first.
     """
     distinct: dict[bytes, N] = {}
     for item in nominated:
-        distinct.setdefault(item.pixel_hash, item)
-    nearest = list(distinct.values())[:COMPARED_MAX]
-    others: list[tuple[float, int, C]] = []
-    for rank, item in sorted(enumerate(nearest), key=lambda pair: pair[1].height):
-        found = await examine(item)
-        if found is None:
+        known = distinct.setdefault(item.pixel_hash, item)
+        distinct[item.pixel_hash] = min(known, item, key=lambda other: other.height)
+    by_age = sorted(enumerate(distinct.values()), key=lambda pair: pair[1].height)
+    changed: list[tuple[float, C]] = []
+    unseen: dict[int, C] = {}
+    skipped: list[N] = []
+    for age, (rank, item) in enumerate(by_age):
+        if min(age, rank) >= COMPARED_MAX:
+            skipped.append(item)
+        elif (found := await examine(item)) is None:
             continue
-        if found.comparison is None:
-            others.append((2.0, rank, found))
+        elif found.comparison is None:
+            unseen[rank] = found
         elif found.comparison.outcome is ComparisonOutcome.CHANGED:
-            others.append((found.comparison.changed_share, rank, found))
+            changed.append((found.comparison.changed_share, found))
         elif found.comparison.outcome is ComparisonOutcome.SAME:
+            older = [other for other in skipped if other.height < item.height]
+            return await _first_same(older[: NOMINATED_MAX - COMPARED_MAX], examine) or found
+    if changed:
+        least = min(share for share, _ in changed)
+        return next(found for share, found in changed if share <= least * CHANGED_SHARE_TIE)
+    return unseen[min(unseen)] if unseen else None
+
+
+async def _first_same(nominated: Iterable[N], examine: Callable[[N], Awaitable[C | None]]) -> C | None:
+    """Compare registered images with the checked one in turn, and return the first that shows the same image."""
+    for item in nominated:
+        found = await examine(item)
+        if found and found.comparison and found.comparison.outcome is ComparisonOutcome.SAME:
             return found
-    return min(others)[2] if others else None
+    return None

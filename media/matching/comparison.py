@@ -7,7 +7,7 @@ The outcome is `SAME`, `CHANGED` or `DIFFERENT`, and the thresholds between them
 from __future__ import annotations
 
 import math
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final
 
@@ -88,6 +88,8 @@ class Comparison:
     is_mirrored: bool = False
     rotation_degrees: float = 0.0
     """Degrees by which the image is turned clockwise from the original, after any mirroring; -180 to 180."""
+    lacks_detail: bool = False
+    """True if the outcome is `DIFFERENT`, but one of the images has so little detail that even a copy might get it."""
 
     def as_json(self) -> dict[str, Any]:
         """Return the comparison as a JSON object."""
@@ -108,11 +110,15 @@ def compare(image: Pixels, reference: Pixels) -> Comparison:
     Copies of a transparent image often have a solid background. A transparent `reference` is therefore drawn
     on white and, if that does not match, also on the background colour of `image`.
     """
-    on_white = _compare(image, reference)
-    flattened = None if on_white.outcome is ComparisonOutcome.SAME else on_background_of(reference, image)
-    if flattened is None:
-        return on_white
-    return min(on_white, _compare(image, flattened), key=lambda found: found.changed_share)
+    from .plain_images import is_plain
+
+    found = _compare(image, reference)
+    flattened = None if found.outcome is ComparisonOutcome.SAME else on_background_of(reference, image)
+    if flattened is not None:
+        found = min(found, _compare(image, flattened), key=lambda item: item.changed_share)
+    if found.outcome is ComparisonOutcome.DIFFERENT and (is_plain(reference) or is_plain(image)):
+        return replace(found, lacks_detail=True)
+    return found
 
 
 def _compare(image: Pixels, reference: Pixels) -> Comparison:

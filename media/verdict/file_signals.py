@@ -83,7 +83,7 @@ def check_metadata(file: FileFacts) -> SignalResult:
     """
     source, tools = file.source_field, listed([label.tool for label in file.labels])
     if not source and not tools:
-        return SignalResult(layer=Signal.FIELD, finding=Finding.NOT_FOUND, text=_NONE)
+        return SignalResult(layer=Signal.FIELD, finding=Finding.NOT_FOUND, text="no AI label in the metadata")
     is_synthetic = bool(tools) or source in SYNTHETIC
     what = SYNTHETIC.get(source or "", "AI-generated") if is_synthetic else _other_words([source or ""])
     found = [f"{label.tool} in the {label.field}" for label in file.labels]

@@ -6,13 +6,14 @@ and the node each implement `Registry`, so both take the same steps and reach th
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from ...consensus.audit.combine_registrations import Result
 from ...consensus.audit.judgement import Judgement, judge_copy, not_found
 from ...consensus.audit.revocation import Cause, Reason, Severity
+from ..matching.best_match import NOMINATED_MAX, choose_best_match
 from ..matching.comparison import Comparison, ComparisonOutcome
 from ..matching.false_match_rate import false_match_chance
 
@@ -64,12 +65,19 @@ class Candidate:
     change: str = ""
     """The edit that had to be undone for the perceptual hashes to match, such as `mirrored`."""
     height: int = 0
-    """The height of the block that registered this image. It is set only if a node did the lookup, else 0."""
+    """The height of the block that registered this image; 0 if only the watermark leads to it."""
     recomputed: bool = False
     """True if the client verified `distance` by hashing the registered file itself. False if it relies on the node."""
     has_watermark: bool = False
     has_manifest: bool = False
     """Whether the checked image contains the same C2PA manifest as the file of this registered image."""
+    lacks_detail: bool = False
+    """Whether `comparison` is None because one of the two images is too plain for a comparison to decide."""
+    may_be_source: bool = False
+    """Whether the checked image may be the one from which this registered image was made, and not a copy of it.
+
+    That is so if this one is only partly AI-generated, and the checked image lacks its watermark and manifest.
+    """
 
     @property
     def outcome(self) -> ComparisonOutcome | None:
@@ -82,11 +90,12 @@ class Candidate:
 
         It is confirmed if the pixel comparison finds the two the same. If some regions differ, the checked
         image could show something else on the same backdrop. It is then confirmed only if it also carries the
-        registered image's watermark or C2PA manifest.
+        registered image's watermark or C2PA manifest. The same is required if the registered image is only
+        partly AI-generated, because the photograph from which it was made matches it too.
         """
         if self.outcome is ComparisonOutcome.CHANGED:
             return self.has_watermark or self.has_manifest
-        return self.outcome is ComparisonOutcome.SAME
+        return self.outcome is ComparisonOutcome.SAME and not self.may_be_source
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -97,6 +106,13 @@ class VisualSearch:
     images: int = 0
     """How many registered images were searched."""
     is_complete: bool = True
+    nominated: tuple[Candidate, ...] = ()
+    """The registered images with a similar perceptual hash, each with its comparison if one was made."""
+
+    @property
+    def is_crowded(self) -> bool:
+        """Whether so many registered images have a similar perceptual hash that `nominated` may lack some."""
+        return len(self.nominated) >= NOMINATED_MAX
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -127,6 +143,22 @@ class Lookup:
         """
         return None if self.judgement.primary is None else self.judgement.primary.story
 
+    @property
+    def older(self) -> tuple[Candidate, ...]:
+        """The images registered before the matching one that may be the checked image's original too.
+
+        They have a similar perceptual hash, and no comparison has shown a difference.
+        """
+        if self.match is None or (provenance := self.provenance) is None:
+            return ()
+        return tuple(
+            item
+            for item in self.visual.nominated
+            if item.height < provenance.height
+            and item.pixel_hash != self.match.pixel_hash
+            and item.outcome in {None, ComparisonOutcome.SAME}
+        )
+
     def match_json(self) -> dict[str, Any] | None:
         """Return JSON about the registered image that the checked one copies or resembles, or None if there is none."""
         match = self.match
@@ -139,6 +171,7 @@ class Lookup:
             "comparison": None if match.comparison is None else match.comparison.as_json(),
             "has_watermark": match.has_watermark,
             "has_manifest": match.has_manifest,
+            "may_be_source": match.may_be_source,
             "distance": match.distance,
             "threshold": match.threshold,
             "change": match.change or None,
@@ -193,6 +226,29 @@ class Registry(Protocol):
         ...
 
 
+async def compare_nominated(
+    nominated: Sequence[Candidate],
+    examine: Callable[[Candidate], Awaitable[Candidate | None]],
+    *,
+    images: int,
+    is_complete: bool = True,
+) -> VisualSearch:
+    """Compare the checked image with the results of a perceptual hash search, and pick the best match.
+
+    `examine` adds the pixel comparison to one result, or returns None to discard it. `images` is the number
+    of registered images that were searched, and `is_complete` says whether those are all.
+    """
+    examined: dict[bytes, Candidate | None] = {}
+
+    async def record(item: Candidate) -> Candidate | None:
+        examined[item.pixel_hash] = await examine(item)
+        return examined[item.pixel_hash]
+
+    best = await choose_best_match(nominated, record)
+    kept = filter(None, (examined.get(item.pixel_hash, item) for item in nominated))
+    return VisualSearch(best=best, images=images, is_complete=is_complete, nominated=tuple(kept))
+
+
 async def look_up(registry: Registry, *, always_read_watermark: bool = False) -> Lookup:
     """Find an image's registration, or the registered image that it is a copy of.
 
@@ -206,12 +262,13 @@ async def look_up(registry: Registry, *, always_read_watermark: bool = False) ->
         first = min(named, key=lambda item: item.pixel_hash not in own, default=None)
         return Lookup(judgement=exact, watermark=watermark, named=first)
     visual = await registry.search_visually()
-    closest = await _closest_named(registry, named, visual.best)
+    closest = await _closest_named(registry, named, visual)
     found = Lookup(judgement=exact, watermark=watermark, named=closest, visual=visual)
     gaps = () if exact.search is None else exact.search.gaps(registry.network_id)
-    for candidate in await _ranked(registry, closest, visual.best):
-        original = await registry.judge_original(candidate)
-        if _is_proven(candidate, original):
+    for ranked in await _ranked(registry, closest, visual.best):
+        original = await registry.judge_original(ranked)
+        if _is_proven(ranked, original):
+            candidate = await _with_source_type(registry, ranked, original)
             is_settled = visual.is_complete or candidate.is_confirmed
             judgement = judge_copy(
                 original,
@@ -219,7 +276,9 @@ async def look_up(registry: Registry, *, always_read_watermark: bool = False) ->
                 search=exact.search,
                 gaps=gaps if is_settled else (INCOMPLETE, *gaps),
                 is_confirmed=candidate.is_confirmed,
-                may_be_copy=candidate.is_confirmed or candidate.comparison is None,
+                may_be_copy=candidate.is_confirmed
+                or (candidate.comparison is None and not candidate.may_be_source),
+                is_similar=candidate.distance is not None or candidate.comparison is not None,
             )
             return _with_other_watermark(replace(found, judgement=judgement, match=candidate))
     if not visual.is_complete:
@@ -227,24 +286,40 @@ async def look_up(registry: Registry, *, always_read_watermark: bool = False) ->
     return _with_other_watermark(found)
 
 
+async def _with_source_type(registry: Registry, candidate: Candidate, original: Judgement) -> Candidate:
+    """Note on a matching image whether the checked image may be its source, given its verified registration."""
+    provenance = None if original.primary is None else original.primary.story
+    if provenance is None or not provenance.is_composite or candidate.has_watermark:
+        return candidate
+    has_manifest = await registry.has_manifest_of(candidate)
+    return replace(candidate, has_manifest=has_manifest, may_be_source=not has_manifest)
+
+
 async def _closest_named(
-    registry: Registry, named: Sequence[Candidate], similar: Candidate | None
+    registry: Registry, named: Sequence[Candidate], visual: VisualSearch
 ) -> Candidate | None:
     """Among the images registered under the checked image's watermark code, return the one that looks most like it.
 
     `named` lists those images, and None is returned if it is empty. There can be several, because anyone can
-    reuse a code. `similar` is the image that the perceptual hash search found; passing it saves comparing
-    that image again.
+    reuse a code. `visual` is the perceptual hash search, which supplies their distances and any comparisons
+    that were already made.
     """
     oldest: dict[bytes, Candidate] = {}
     for item in named:
         oldest.setdefault(item.pixel_hash, item)
     compared = []
     for item in list(oldest.values())[:NAMED_COMPARED_MAX]:
-        if similar is not None and similar.pixel_hash == item.pixel_hash:
-            compared.append(replace(similar, has_watermark=True))
-        else:
-            compared.append(replace(item, comparison=await registry.compare(item), has_watermark=True))
+        near = (
+            other
+            for other in (visual.best, *visual.nominated)
+            if other and other.pixel_hash == item.pixel_hash
+        )
+        found = replace(next(near, item), has_watermark=True)
+        if found.comparison is None:
+            found = replace(found, comparison=await registry.compare(found))
+        if found.comparison is not None and found.comparison.lacks_detail:
+            found = replace(found, comparison=None, lacks_detail=True)
+        compared.append(found)
         if compared[-1].outcome is ComparisonOutcome.SAME:
             break
     return min(compared, key=_rank, default=None)
@@ -253,7 +328,8 @@ async def _closest_named(
 async def _ranked(registry: Registry, named: Candidate | None, similar: Candidate | None) -> list[Candidate]:
     """Rank the candidates found by watermark (`named`) and by perceptual hash (`similar`), the best match first.
 
-    A candidate whose pixels show a different image is left out.
+    A candidate whose pixels show a different image is left out. If both watermark and perceptual hash lead to
+    an image that is unavailable for comparison, no later registration outranks it.
     """
     if named is not None and similar is not None and named.pixel_hash == similar.pixel_hash:
         similar = None
@@ -262,6 +338,14 @@ async def _ranked(registry: Registry, named: Candidate | None, similar: Candidat
         if item is not None and item.outcome is not ComparisonOutcome.DIFFERENT:
             is_changed = item.outcome is ComparisonOutcome.CHANGED
             found.append(replace(item, has_manifest=is_changed and await registry.has_manifest_of(item)))
+    if (
+        named
+        and similar
+        and named.comparison is None
+        and named.distance is not None
+        and named.height <= similar.height
+    ):
+        return found
     return sorted(found, key=_rank)
 
 
@@ -284,6 +368,8 @@ def _is_proven(candidate: Candidate, original: Judgement) -> bool:
 
 
 def _how_found(candidate: Candidate) -> str:
+    if candidate.distance is None and candidate.comparison is None:
+        return "too plain to be compared" if candidate.lacks_detail else "not compared"
     parts = (
         "" if candidate.distance is None else f"distance {candidate.distance}",
         candidate.change,

@@ -32,6 +32,10 @@ _FINDINGS: Final = {
 }
 _OF_THE_SEARCH: Final = frozenset({Cause.SEARCH_INCOMPLETE, Cause.OTHER_WATERMARK, Cause.UNVOUCHED})
 _NO_ANCHOR: Final = "; you have no trust anchor for that registry"
+_MAY_BE_SOURCE: Final = (
+    "Neither that image's watermark nor its manifest was recognised in it, so it may be the source from which that "
+    "image was made, such as an untouched photograph."
+)
 
 
 def check_registry(lookup: Lookup) -> tuple[SignalResult, SignalResult]:
@@ -51,7 +55,8 @@ def check_registry(lookup: Lookup) -> tuple[SignalResult, SignalResult]:
         return replace(pixels, headline=headline, note=headline), visual
     visual = _about_match(visual, lookup, match, provenance)
     if match.distance is None:
-        is_other = lookup.visual.best is not None
+        best = lookup.visual.best
+        is_other = best is not None and best.pixel_hash != match.pixel_hash
         text = (
             "another registered image is similar too" if is_other else "none; only the watermark leads to one"
         )
@@ -195,16 +200,51 @@ def _about_match(
         and lookup.judgement.result is Result.CANNOT_TELL
     ):
         found = replace(found, finding=Finding.CANNOT_TELL, sure=None)
-    resembles = f"resembles one that {_author(provenance)} registered{on_date(provenance.block_time_ms)}"
-    headline = _describe_copy(lookup, match, provenance) if match.is_confirmed else ""
-    if not headline:
-        headline = f"This image {resembles}{_doubt(lookup, match)}{_objections_to_other(lookup, provenance)}"
-    return replace(
-        found,
-        headline=sentence(headline),
-        note=sentence(f"This image {resembles}{_objections_to_other(lookup, provenance)}"),
-        confirmed=match.is_confirmed,
+    is_only_watermark = match.distance is None and match.comparison is None
+    if is_only_watermark and found.sure is not None:
+        found = replace(found, sure=Confidence.LOW)
+    caveats = _objections_to_other(lookup, provenance)
+    if match.has_watermark and match.comparison is None:
+        note = f"This image carries the watermark of an image that {_registered_as(provenance)}{caveats}"
+        headline = f"{sentence(note)} {_without_comparison(lookup, match, provenance)}"
+    elif match.may_be_source:
+        resembles = f"This image resembles one that {_registered_as(provenance)}"
+        note = f"{sentence(resembles + caveats)} {_MAY_BE_SOURCE}"
+        headline = f"{sentence(resembles + _doubt(lookup, match) + caveats)} {_MAY_BE_SOURCE}"
+    else:
+        partly = f" as {provenance.claimed_as}" if provenance.is_composite else ""
+        when = on_date(provenance.block_time_ms)
+        resembles = f"This image resembles one that {_author(provenance)} registered{partly}{when}"
+        note, headline = resembles + caveats, resembles + _doubt(lookup, match) + caveats
+    if match.is_confirmed:
+        headline = _describe_copy(lookup, match, provenance)
+    return replace(found, headline=sentence(headline), note=sentence(note), confirmed=match.is_confirmed)
+
+
+def _without_comparison(lookup: Lookup, match: Candidate, provenance: Provenance) -> str:
+    """Return the sentences on an image that has a registered image's watermark, if no pixel comparison settles it.
+
+    They say whether the perceptual hashes agree, and that the pixels were not compared.
+    """
+    pixels = (
+        "there is too little detail to compare the pixels"
+        if match.lacks_detail
+        else "the pixels were not compared"
     )
+    if match.distance is not None:
+        return f"Their perceptual hashes agree, but {pixels}."
+    if not provenance.header.public:
+        hashes = "No perceptual hash of that image is registered"
+    elif match.lacks_detail or lookup.visual.is_crowded or not lookup.visual.is_complete:
+        hashes = "The perceptual hash does not confirm that"
+    else:
+        hashes = "Their perceptual hashes do not agree"
+    return f"{hashes}, and {pixels}: it may be a copy, or another image into which the watermark was copied."
+
+
+def _registered_as(provenance: Provenance) -> str:
+    when = on_date(provenance.block_time_ms)
+    return f"{_author(provenance)} registered as {provenance.claimed_as}{when}{_model(provenance)}"
 
 
 def _describe_exact(lookup: Lookup, provenance: Provenance) -> str:
@@ -220,7 +260,8 @@ def _describe_copy(lookup: Lookup, match: Candidate, provenance: Provenance) -> 
     copy = "a copy" if match.outcome is ComparisonOutcome.SAME else "an edited copy"
     if not _is_valid(lookup):
         return f"This is {copy} of an image that {_was_registered(lookup, provenance)}"
-    what = provenance.claimed_as if provenance.has_replaced_faces else "an AI-generated image"
+    what = "a partly AI-generated image" if provenance.is_composite else "an AI-generated image"
+    what = provenance.claimed_as if provenance.has_replaced_faces else what
     return f"This is {copy} of {what}, {_according_to(provenance, 'the original')}{_caveats(lookup)}"
 
 
@@ -230,8 +271,9 @@ def _doubt(lookup: Lookup, match: Candidate) -> str:
     `match` is a registered image that looks similar.
     """
     if match.comparison is None:
-        doubt = " and carries its watermark" if match.has_watermark else ""
-        doubt += ", but that image is not available for comparison"
+        doubt = ", but that image is not available for comparison"
+    elif match.outcome is ComparisonOutcome.SAME:
+        doubt = ""
     elif not match.comparison.regions:  # comparisons with an unpublished image omit the regions
         doubt = ", but it differs in places and may be another image"
     else:

@@ -192,7 +192,7 @@ class Detection:
     sure: Confidence | None
     """The verdict's confidence: the highest among the checks that reached the same finding."""
     headline: str
-    """One sentence: what the image is, who says so, when, and with which model."""
+    """One or two sentences: what the image is, who says so, when, and with which model."""
     layers: tuple[SignalResult, ...]
     confirmed: bool | None = None
     """Whether a pixel comparison confirmed that the image is a copy of a registered one.

@@ -93,8 +93,7 @@ def make_verdict(file: FileFacts, lookup: Lookup | NoLookup, *, not_checked: Ite
         return replace(found, file=file, not_checked=omitted)
     found = conclude((*own, check_watermark(lookup), *check_registry(lookup)))
     primary, notes = lookup.judgement.primary, found.notes
-    if lookup.match is not None and not lookup.match.is_confirmed and lookup.match.distance is not None:
-        notes += (describe_false_match_chance(lookup.visual.images),)
+    notes += tuple(_match_notes(lookup))
     if (note := _file_note(lookup)) is not None:
         notes += (note,)
     registration = None
@@ -103,6 +102,24 @@ def make_verdict(file: FileFacts, lookup: Lookup | NoLookup, *, not_checked: Ite
     return replace(
         found, notes=notes, not_checked=omitted, registration=registration, file=file, lookup=lookup
     )
+
+
+def _match_notes(lookup: Lookup) -> Iterator[str]:
+    """Yield notes for the user on why the matching registered image may not be the checked image's original."""
+    match, provenance = lookup.match, lookup.provenance
+    if match is None or provenance is None:
+        return
+    if match.comparison is None and not match.has_watermark:
+        size = (provenance.header.width, provenance.header.height)
+        yield describe_false_match_chance(lookup.visual.images, size)
+    if lookup.older:
+        first = min(lookup.older, key=lambda item: (item.comparison is None, item.height))
+        how = (
+            "has a similar perceptual hash, and was not compared"
+            if first.comparison is None
+            else "matches too"
+        )
+        yield f"An image that was registered earlier, in block {first.height}, {how}. It may be the original."
 
 
 def _file_note(lookup: Lookup) -> str | None:
@@ -115,7 +132,7 @@ def _file_note(lookup: Lookup) -> str | None:
         return None
     if erased_by(story, (claim.story for claim in lookup.judgement.claims)) is not None:
         return "The registered file was erased from the nodes. That does not withdraw its registration."
-    is_open = lookup.match is not None and lookup.match.comparison is None
+    is_open = lookup.match is not None and lookup.match.comparison is None and not lookup.match.lacks_detail
     if is_open and story.publication is Publication.UNPUBLISHED:
         return "The registered file is not published. Its author's own node may be able to confirm the match."
     return None
@@ -190,7 +207,7 @@ def _omitted_in_registry(lookup: Lookup | NoLookup) -> Iterator[str]:
         what = "The registry was" if lookup.is_decoded else "Watermark and registry were"
         yield sentence(f"{what} not checked: {lookup.reason}")
         return
-    if lookup.match is not None and lookup.match.comparison is None:
+    if lookup.match is not None and lookup.match.comparison is None and not lookup.match.lacks_detail:
         is_published = (
             lookup.provenance is None or lookup.provenance.publication is not Publication.UNPUBLISHED
         )

@@ -48,7 +48,7 @@ _COMPARISON: Final = record(
 _MATCH: Final = record(
     pixel_hash=HEX, file_hash=HEX, confirmed=FLAG, comparison=maybe(_COMPARISON), has_watermark=FLAG, has_manifest=FLAG,
     distance=maybe(NUMBER), threshold=maybe(NUMBER), change=maybe(TEXT), images_searched=NUMBER,
-    false_match_chance=maybe(REAL),
+    false_match_chance=maybe(REAL), may_be_source=FLAG,
 )  # fmt: skip
 _BLOCK_NAME: Final = record(height=NUMBER, hash=HEX)
 _SYNC: Final = {
@@ -380,6 +380,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             scanned=NUMBER,
             complete=FLAG,
             matches=some(record(distance=NUMBER, look=HEX, claim=named("Claim"))),
+            older=some(record(distance=NUMBER, look=HEX, claim=named("Claim"))),
         ),
         "get_watermark": record(
             code={"type": "string", "pattern": "^[0-9a-f]{16}$"},

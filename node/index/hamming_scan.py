@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import heapq
 from bisect import bisect_right
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import accumulate
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
 from ...media.pixels.perceptual_hashing import HASH_BYTES
@@ -43,19 +44,27 @@ class HashMatch:
     """Which of the searched-for hashes this image matched, as an index into the list of queries."""
 
 
+def match_order(*, oldest: bool) -> Callable[[HashMatch], tuple[object, ...]]:
+    """Return the sort key that puts the nearest search result first, or with `oldest` the earliest registered."""
+    return attrgetter("place", "distance", "wanted") if oldest else attrgetter("distance", "place", "wanted")
+
+
 def find_near(
     columns: Iterable[tuple[Place, bytes]],
     wanted: Sequence[HashQuery],
     *,
     limit: int,
     scanned_max: int | None = None,
+    oldest: bool = False,
 ) -> tuple[list[HashMatch], int, bool]:
     """Scan batches' perceptual hashes for the `limit` images nearest to `wanted` by Hamming distance.
 
     `columns` has one pair for each batch: its position on the chain, and its images' concatenated hashes. The
     scan stops after about `scanned_max` hashes. Returns the matches, the number of hashes compared, and
-    whether all batches were scanned.
+    whether all batches were scanned. With `oldest`, the earliest registered matches are returned instead of
+    the nearest.
     """
+    order = match_order(oldest=oldest)
     best: list[HashMatch] = []
     scanned, is_complete = 0, True
     held: list[tuple[Place, bytes]] = []
@@ -67,18 +76,20 @@ def find_near(
         held.append((place, column))
         waiting += len(column) // HASH_BYTES
         if waiting >= HASHES_AT_ONCE:
-            best = heapq.nsmallest(limit, [*best, *_near(held, wanted, limit)])
+            best = heapq.nsmallest(limit, [*best, *_near(held, wanted, limit, oldest=oldest)], key=order)
             scanned, waiting, held = scanned + waiting, 0, []
     if held:
-        best = heapq.nsmallest(limit, [*best, *_near(held, wanted, limit)])
+        best = heapq.nsmallest(limit, [*best, *_near(held, wanted, limit, oldest=oldest)], key=order)
     return best, scanned + waiting, is_complete
 
 
-def scan(hashes: NDArray[np.uint64], wanted: Sequence[HashQuery], limit: int) -> list[tuple[int, int, int]]:
+def scan(
+    hashes: NDArray[np.uint64], wanted: Sequence[HashQuery], limit: int, *, oldest: bool = False
+) -> list[tuple[int, int, int]]:
     """Find the `limit` rows of `hashes` that are nearest to the `wanted` hashes by Hamming distance.
 
     Each row is one 256-bit perceptual hash, as four 64-bit words. Each match is returned as (distance, row
-    number, index into `wanted`).
+    number, index into `wanted`). With `oldest`, the first matching rows are returned instead of the nearest.
     """
     import numpy as np  # noqa: PLC0415 - loaded at the first search
 
@@ -86,16 +97,16 @@ def scan(hashes: NDArray[np.uint64], wanted: Sequence[HashQuery], limit: int) ->
     for start in range(0, len(hashes), HASHES_AT_ONCE):
         distances, nearest = _compare(hashes[start : start + HASHES_AT_ONCE], wanted)
         rows = np.flatnonzero(nearest >= 0)
-        rows = rows[np.argsort(distances[rows], kind="stable")[:limit]]
+        rows = rows[:limit] if oldest else rows[np.argsort(distances[rows], kind="stable")[:limit]]
         found = zip(distances[rows].tolist(), (start + rows).tolist(), nearest[rows].tolist(), strict=True)
-        best = heapq.nsmallest(limit, [*best, *found])
+        best = [*best, *found][:limit] if oldest else heapq.nsmallest(limit, [*best, *found])
     return best
 
 
 def _near(
-    held: Sequence[tuple[Place, bytes]], wanted: Sequence[HashQuery], limit: int
+    held: Sequence[tuple[Place, bytes]], wanted: Sequence[HashQuery], limit: int, *, oldest: bool
 ) -> Iterator[HashMatch]:
-    """Yield the `limit` images whose perceptual hashes are nearest to the `wanted` ones by Hamming distance.
+    """Yield the `limit` images whose perceptual hashes are nearest to the `wanted` ones, or the `oldest` matches.
 
     `held` has the batches to search, each as (position on the chain, concatenated perceptual hashes).
     """
@@ -103,7 +114,7 @@ def _near(
 
     hashes = np.frombuffer(b"".join(column for _, column in held), dtype=np.uint64).reshape(-1, _WORDS)
     ends = list(accumulate(len(column) // HASH_BYTES for _, column in held))
-    for distance, row, number in scan(hashes, wanted, limit):
+    for distance, row, number in scan(hashes, wanted, limit, oldest=oldest):
         column = bisect_right(ends, row)
         place, record = held[column][0], row - (ends[column - 1] if column else 0)
         yield HashMatch(distance, RecordPlace(place.height, place.index, record), number)

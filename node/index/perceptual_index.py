@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from ...media.pixels.perceptual_hashing import HASH_BYTES
 from .chain_index import ChainReader, RecordPlace
-from .hamming_scan import HashMatch, HashQuery, find_near
+from .hamming_scan import HashMatch, HashQuery, find_near, match_order
 
 if TYPE_CHECKING:
     from .perceptual_segment import Segment
@@ -48,12 +48,13 @@ class HashIndex:
         return sum(len(segment.hashes) for segment in self._segments)
 
     def search(
-        self, chain: ChainReader, wanted: Sequence[HashQuery], *, limit: int
+        self, chain: ChainReader, wanted: Sequence[HashQuery], *, limit: int, oldest: bool = False
     ) -> tuple[list[HashMatch], int]:
         """Find the registered images whose perceptual hashes are nearest to those in `wanted`, by Hamming distance.
 
         Returns (up to `limit` matches with each image at most once, number of registered hashes searched).
-        The call blocks, and takes longest when it has to extend the index.
+        With `oldest`, these are the earliest registered matches instead of the nearest. The call blocks, and
+        takes longest when it has to extend the index.
         """
         # While one thread indexes, the others scan what is missing.
         if self._updating.acquire(blocking=False):
@@ -62,10 +63,10 @@ class HashIndex:
             finally:
                 self._updating.release()
         segments = self._segments_on(chain)
-        found, scanned, _ = find_near(chain.looks(_next_height(segments)), wanted, limit=limit)
-        found += (near for segment in segments for near in segment.nearest(wanted, limit))
+        found, scanned, _ = find_near(chain.looks(_next_height(segments)), wanted, limit=limit, oldest=oldest)
+        found += (near for segment in segments for near in segment.nearest(wanted, limit, oldest=oldest))
         nearest: dict[RecordPlace, HashMatch] = {}
-        for near in sorted(found):
+        for near in sorted(found, key=match_order(oldest=oldest)):
             nearest.setdefault(near.place, near)
         return list(nearest.values())[:limit], scanned + sum(segment.count for segment in segments)
 

@@ -86,10 +86,11 @@ class Segment:
                 return replace(self, anchors=self.anchors[number:], count=int(self.first_rows[after]))
         return None
 
-    def nearest(self, wanted: Sequence[HashQuery], limit: int) -> list[HashMatch]:
+    def nearest(self, wanted: Sequence[HashQuery], limit: int, *, oldest: bool = False) -> list[HashMatch]:
         """Search this segment for the `limit` images whose hashes are nearest to `wanted` by Hamming distance.
 
-        The result may also contain more distant images, and an image may appear more than once.
+        With `oldest`, search for the earliest registered matches instead. The result may also contain further
+        matches, and an image may appear more than once.
         """
         found: list[tuple[int, int, int]] = []
         scanned: list[int] = []
@@ -99,10 +100,13 @@ class Segment:
                 scanned.append(number)
                 continue
             rows, distances = near
-            ranked = np.unique((distances.astype(np.int64) << 32 | rows)[rows < self.count])[:limit]
+            ranked = np.unique((distances.astype(np.int64) << 32 | rows)[rows < self.count])
+            ranked = (ranked[np.argsort(ranked % (1 << 32))] if oldest else ranked)[:limit]
             found += ((*divmod(rank, 1 << 32), number) for rank in ranked.tolist())
         if scanned:
-            near_rows = scan(self.hashes[: self.count], [wanted[number] for number in scanned], limit)
+            near_rows = scan(
+                self.hashes[: self.count], [wanted[number] for number in scanned], limit, oldest=oldest
+            )
             found += ((distance, row, scanned[number]) for distance, row, number in near_rows)
         return [HashMatch(distance, self._place(row), number) for distance, row, number in found]
 

@@ -10,17 +10,24 @@ from PIL import Image
 
 from facechain.cli.main import run
 from facechain.consensus.payloads import Retract
+from facechain.media.marks import MarkOptions, SourceType
 from facechain.media.marks.source_type_writer import add_source
+from facechain.media.matching.best_match import NOMINATED_MAX
 from facechain.media.pixels.pixel_hashing import MAX_SIDE_PIXELS, decode_image
 from facechain.media.watermark import read
 from facechain.media.watermark.embedding import embed
+from facechain.media.watermark.registration_code import watermark_code
 from facechain.node.api.views import images
+from facechain.node.client import MarkingClient
 from facechain.node.maintenance.prune import prune_store
 from support.answers import check_answer
+from support.api import write_objects
 from support.chain import PRODUCER, SUBMITTER
 from support.commands import output, report
 from support.credentials import action, created, maker, signed
-from support.pictures import make_picture, picture_batch
+from support.marking import marker, signer_files
+from support.photographs import file_of
+from support.pictures import describe, make_picture, picture_batch
 from support.portrait import make_portrait, picture_of, portrait_file
 from support.submitting import submit
 
@@ -103,6 +110,95 @@ def test_a_trusted_camera_outranks_a_match_that_only_resembles(keeper, tmp_path,
     found = json.loads(capsys.readouterr().out)
     assert (found["result"], found["sure"]) == ("says-otherwise", "high")
     assert "resembles" in found["notes"][0]
+
+
+def test_a_photograph_is_not_called_a_copy_of_its_retouched_version(keeper, tmp_path, capsys):
+    original, retouched = tmp_path / "original.png", tmp_path / "retouched.png"
+    original.write_bytes(portrait_file(3, side=192))
+    enlarged = file_of(picture_of(make_portrait(192, seed=3)).resize((288, 288)))
+    with marker(marking=MarkOptions(source_type=SourceType.COMPOSITE)) as mark:
+        retouched.write_bytes(mark(enlarged, watermark_code(bytes(32), 0), seed=bytes(32)))
+    (batch,) = output(capsys, *submit(retouched))["batches"]
+
+    found = verdict(keeper, capsys, original)
+    assert (found["result"], found["confirmed"], found["match"]["may_be_source"]) == ("altered", False, True)
+    assert "registered as partly AI-generated" in found["headline"]
+    assert "may be the source" in found["headline"]
+    assert "copy" not in found["headline"]
+    assert not found["notes"]
+    assert run(["audit", str(original)]) == 2
+    assert "this may be its source" in " ".join(report(capsys).split())
+
+    picture_of(decode_image(retouched.read_bytes())).save(tmp_path / "copy.jpg", quality=90)
+    found = answers(keeper, capsys, tmp_path / "copy.jpg")[1]
+    assert found["confirmed"]
+    assert found["headline"].startswith("This is a copy of a partly AI-generated image")
+    assert run(["retract", batch, "--reason", "a mistake", "--key", "sam", "--wait", "1"]) == 0
+    assert run(["detect", str(original)]) == 2
+
+
+def test_the_oldest_registration_decides_among_more_renditions_than_a_search_lists(keeper, tmp_path, capsys):
+    whole = picture_of(make_portrait(128, seed=5))
+    cut = whole.crop((3, 3, 125, 125))
+    whole.save(tmp_path / "first.png")
+    (batch,) = output(capsys, *submit(tmp_path / "first.png"))["batches"]
+    later = [describe(file_of(cut.resize((side, side)))) for side in range(130, 130 + NOMINATED_MAX + 2)]
+    keeper._call(keeper.node.put(PRODUCER, *picture_batch(later)))
+    write_objects(tmp_path / "objects", later)
+    cut.save(tmp_path / "copy.jpg", quality=90)
+    look = describe((tmp_path / "copy.jpg").read_bytes()).look.hex()
+    search = json.loads(request(f"{keeper.url}/v1/looks/{look}?limit={NOMINATED_MAX}"))
+    assert batch not in {item["claim"]["batch"] for item in search["matches"]}
+    found = verdict(keeper, capsys, tmp_path / "copy.jpg")
+    assert (found["confirmed"], found["registration"]["batch"]) == (True, batch)
+
+
+def test_the_watermark_of_an_unpublished_image_says_what_is_known(keeper, tmp_path, capsys):
+    arguments = {"key": SUBMITTER, "token": keeper.token, "data_dir": tmp_path, **signer_files(tmp_path)}
+    with MarkingClient(keeper.url, **arguments) as client:
+        marked = client.mark(picture_of(make_portrait(256, seed=1)), "sdxl")
+        client.flush(wait=1)
+    image = picture_of(decode_image(marked.data))
+    image.save(tmp_path / "copy.jpg", quality=90)
+    picture_of(embed(make_portrait(256, seed=2), marked.watermark)).save(tmp_path / "other.png")
+    start = r"This image carries the watermark of an image that .* registered as AI-generated on .* \(model: sdxl\)\. "
+
+    found = verdict(keeper, capsys, tmp_path / "copy.jpg")
+    assert re.fullmatch(
+        start + "Their perceptual hashes agree, but the pixels were not compared.", found["headline"]
+    )
+    assert (found["result"], found["confirmed"], found["sure"]) == ("altered", False, "medium")
+    assert "perceptual" not in "".join(found["notes"])
+    other = answers(keeper, capsys, tmp_path / "other.png")[0]
+    assert re.match(start + "Their perceptual hashes do not agree", other["headline"])
+    assert (other["result"], other["sure"], "resembl" in json.dumps(other)) == ("altered", "low", False)
+    assert run(["audit", str(tmp_path / "other.png")]) == 2
+    assert "resembl" not in report(capsys)
+
+    # A later rendition whose file can be compared does not take over.
+    later = [describe(file_of(image.resize((280, 280))))]
+    keeper._call(keeper.node.put(PRODUCER, *picture_batch(later)))
+    write_objects(tmp_path / "objects", later)
+    for answer in answers(keeper, capsys, tmp_path / "copy.jpg"):
+        assert answer["headline"] == found["headline"]
+    picture_of(make_portrait(256, seed=1)).save(tmp_path / "unmarked.png")
+    assert "registered earlier" in "".join(answers(keeper, capsys, tmp_path / "unmarked.png")[0]["notes"])
+
+
+def test_a_copy_with_too_little_detail_to_compare_is_not_denied(keeper, tmp_path, capsys):
+    with marker() as mark:
+        marked = mark(
+            file_of(Image.new("RGB", (320, 320), "gainsboro")), watermark_code(bytes(32), 0), seed=bytes(32)
+        )
+    (tmp_path / "grey.png").write_bytes(marked)
+    output(capsys, *submit(tmp_path / "grey.png"))
+    screen = Image.new("RGB", (360, 520), "white")
+    screen.paste(picture_of(decode_image(marked)).resize((360, 360)), (0, 80))
+    screen.save(tmp_path / "screenshot.jpg", quality=70)
+    for found in answers(keeper, capsys, tmp_path / "screenshot.jpg"):
+        assert (found["result"], found["confirmed"]) == ("altered", False)
+        assert "too little detail to compare" in found["headline"]
+        assert "file" not in "".join(found["not_checked"])
 
 
 def answers(keeper, capsys, path):

@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from ....media.matching.best_match import NOMINATED_MAX, choose_best_match
+from ....media.matching.best_match import NOMINATED_MAX
 from ....media.matching.comparison import Comparison, compare_file
 from ....media.pixels.pixel_hashing import Pixels
 from ....media.pixels.query_transforms import QueryHash
-from ....media.verdict.registry_search import Candidate, VisualSearch
+from ....media.verdict.registry_search import Candidate, VisualSearch, compare_nominated
 from ...index.hamming_scan import HashQuery
 from ..base.chain_snapshot import ChainSnapshot
-from ..views.images import search_perceptual_hashes
+from ..views.images import older_matches, search_perceptual_hashes
 from .context import ApiContext
 
 
@@ -37,7 +37,7 @@ async def search_near_duplicates(
         )
         return replace(item, comparison=comparison)
 
-    return VisualSearch(best=await choose_best_match(nominated, examine), images=scanned)
+    return await compare_nominated(nominated, examine, images=scanned)
 
 
 async def compare_registered(
@@ -60,7 +60,7 @@ async def compare_registered(
 
 
 def _nominate(snapshot: ChainSnapshot, readings: Sequence[QueryHash]) -> tuple[list[Candidate], int]:
-    """Find the registered images that look most like an upload, as candidates for a pixel comparison.
+    """Find the registered images that look most like an upload, and the oldest that look like it, for a comparison.
 
     `readings` are the perceptual hashes of the upload and of its mirrored, rotated and trimmed forms. Returns
     the candidates and the number of registered hashes searched. Images whose records this node has pruned are
@@ -69,7 +69,7 @@ def _nominate(snapshot: ChainSnapshot, readings: Sequence[QueryHash]) -> tuple[l
     wanted = [HashQuery(look=item.look, max_distance=item.match_distance) for item in readings]
     nearest, scanned, _ = search_perceptual_hashes(snapshot, wanted, limit=NOMINATED_MAX)
     candidates = []
-    for near in nearest:
+    for near in (*nearest, *older_matches(snapshot, wanted, nearest, limit=NOMINATED_MAX)):
         batch = snapshot.batches.open(snapshot.chain, near.place.place)
         if batch is not None:
             record, reading = batch.records[near.place.record], readings[near.wanted]

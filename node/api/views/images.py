@@ -243,6 +243,17 @@ def visual_matches_view(
     """
     wanted = (HashQuery(look=look, max_distance=max_distance), *also)
     nearest, scanned, complete = search_perceptual_hashes(snapshot, wanted, limit=limit)
+
+    def views(matches: Sequence[HashMatch]) -> list[JsonObject]:
+        return [
+            {
+                "distance": near.distance,
+                "look": wanted[near.wanted].look.hex(),
+                "claim": claim_view(snapshot, near.place),
+            }
+            for near in matches
+        ]
+
     return {
         "look": look.hex(),
         "max_distance": max_distance,
@@ -251,15 +262,23 @@ def visual_matches_view(
         "false_match_bound": LOOK_FALSE_MATCH_BOUND,
         "scanned": scanned,
         "complete": complete,
-        "matches": [
-            {
-                "distance": near.distance,
-                "look": wanted[near.wanted].look.hex(),
-                "claim": claim_view(snapshot, near.place),
-            }
-            for near in nearest
-        ],
+        "matches": views(nearest),
+        "older": views(older_matches(snapshot, wanted, nearest, limit=limit)),
     }
+
+
+def older_matches(
+    snapshot: ChainSnapshot, wanted: Sequence[HashQuery], nearest: Sequence[HashMatch], *, limit: int
+) -> list[HashMatch]:
+    """Return those of the `limit` oldest matches of a perceptual hash search that are not among its `nearest` results.
+
+    Without them, many later copies of an image could hide its first registration.
+    """
+    if len(nearest) < limit:
+        return []
+    listed = {near.place for near in nearest}
+    oldest, _ = snapshot.hashes.search(snapshot.chain, wanted, limit=limit, oldest=True)
+    return [near for near in oldest if near.place not in listed]
 
 
 def search_perceptual_hashes(

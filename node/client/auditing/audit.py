@@ -140,7 +140,7 @@ async def audit_image(
     found = _audit(
         JudgedClaims(judgement=lookup.judgement, proofs=proofs), image.digest, image.without_pixels(), trusted
     )
-    likeness = None if match is None or match.distance is None else lookup.visual.best
+    likeness = None if match is None or match.distance is None else match
     return replace(found, likeness=likeness, lookup=lookup)
 
 

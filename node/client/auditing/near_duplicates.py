@@ -6,11 +6,12 @@ compared locally.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from ....media.matching.best_match import NOMINATED_MAX, choose_best_match
+from ....media.matching.best_match import NOMINATED_MAX
 from ....media.matching.comparison import Comparison, compare, compare_file, open_reference
-from ....media.verdict.registry_search import Candidate, VisualSearch
+from ....media.verdict.registry_search import Candidate, VisualSearch, compare_nominated
 from ..base.asyncio_bridge import in_thread
 
 if TYPE_CHECKING:
@@ -37,14 +38,20 @@ async def search_near_duplicates(client: NodeApi, image: AuditedImage) -> Visual
     for item in alone:
         found = found.joined(await client.search_looks([item], limit=NOMINATED_MAX))
 
-    async def examine(match: PerceptualMatch) -> Candidate | None:
-        reading = readings.get(match.look or image.look)
-        if reading is None:
-            return None
-        return await in_thread(_examine, image, reading, match, await client.image_object(match.file_hash))
+    nominated = {
+        _candidate(match, reading): reading
+        for match in found.matches
+        if (reading := readings.get(match.look or image.look)) and match.distance <= reading.match_distance
+    }
 
-    best = await choose_best_match(found.matches, examine)
-    return VisualSearch(best=best, is_complete=found.is_complete, images=found.scanned)
+    async def examine(item: Candidate) -> Candidate | None:
+        return await in_thread(
+            _examine, image, nominated[item], item, await client.image_object(item.file_hash)
+        )
+
+    return await compare_nominated(
+        list(nominated), examine, images=found.scanned, is_complete=found.is_complete
+    )
 
 
 async def find_visual_match(client: NodeApi, image: AuditedImage) -> Candidate | None:
@@ -63,30 +70,35 @@ async def compare_registered(
     return await in_thread(compare_file, pixels, data, file_hash=file_hash, pixel_hash=pixel_hash)
 
 
+def _candidate(match: PerceptualMatch, reading: QueryHash) -> Candidate:
+    """Describe a registered image that a node found for the perceptual hash `reading`, without checking it."""
+    return Candidate(
+        distance=match.distance,
+        pixel_hash=match.pixel_hash,
+        file_hash=match.file_hash,
+        change=reading.change.value,
+        threshold=reading.match_distance,
+        height=match.height,
+    )
+
+
 def _examine(
-    image: AuditedImage, reading: QueryHash, match: PerceptualMatch, data: bytes | None
+    image: AuditedImage, reading: QueryHash, item: Candidate, data: bytes | None
 ) -> Candidate | None:
-    """Check a node's suggestion that `image` is a copy of the registered image `match`, and describe that candidate.
+    """Check a node's suggestion that `image` is a copy of the registered image `item`, and add the comparison to it.
 
     `data` is the registered file, if available. Return None if that file does not have the registered hashes,
     or if the two images' perceptual hashes are too far apart.
     """
     from ....media.pixels.perceptual_hashing import hamming, perceptual_hash
 
-    distance, reference = match.distance, None
-    if data is not None:
-        reference = open_reference(data, file_hash=match.file_hash, pixel_hash=match.pixel_hash)
-        if reference is None:
-            return None
-        distance = hamming(reading.look, perceptual_hash(reference))
-    if distance > reading.match_distance:
+    if data is None:
+        return item
+    reference = open_reference(data, file_hash=item.file_hash, pixel_hash=item.pixel_hash)
+    if (
+        reference is None
+        or (distance := hamming(reading.look, perceptual_hash(reference))) > reading.match_distance
+    ):
         return None
-    return Candidate(
-        distance=distance,
-        recomputed=reference is not None,
-        pixel_hash=match.pixel_hash,
-        file_hash=match.file_hash,
-        change=reading.change.value,
-        threshold=reading.match_distance,
-        comparison=None if reference is None or image.pixels is None else compare(image.pixels, reference),
-    )
+    comparison = None if image.pixels is None else compare(image.pixels, reference)
+    return replace(item, distance=distance, recomputed=True, comparison=comparison)

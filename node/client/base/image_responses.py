@@ -38,7 +38,10 @@ class PerceptualSearch:
     """A node's answer to a search for registered images with a similar perceptual hash."""
 
     matches: tuple[PerceptualMatch, ...]
-    """The matches, by ascending Hamming distance. Images of batches that the node has pruned are omitted."""
+    """The nearest matches by ascending Hamming distance, then the oldest of the others.
+
+    Images of batches that the node has pruned are omitted.
+    """
     scanned: int
     is_complete: bool
     """Whether all registered images were searched. Older nodes search only the first 2 million."""
@@ -46,9 +49,10 @@ class PerceptualSearch:
     @classmethod
     def of(cls, fields: Fields, look: bytes) -> Self:
         """Parse the response to a search for the perceptual hash `look`."""
+        older = fields.objects("older") if "older" in fields.content else ()  # earlier releases lack it
         matches = (
             PerceptualMatch.of(item)
-            for item in fields.objects("matches")
+            for item in (*fields.objects("matches"), *older)
             if not Fields.of("claim", item.content.get("claim")).flag("pruned")
         )
         return cls(

@@ -151,7 +151,7 @@ async def test_a_nearer_stranger_and_a_later_copy_do_not_hide_the_original() -> 
     async def examine(item: Nominee) -> Nominee:
         return item
 
-    strangers = [nominee(b"stranger", 1, ComparisonOutcome.DIFFERENT)] * 20
+    strangers = [nominee(b"stranger %d" % number, 1, ComparisonOutcome.DIFFERENT) for number in range(4)]
     unseen, edited = nominee(b"unseen", 2, None), nominee(b"edited", 3, ComparisonOutcome.CHANGED)
     later, original = (
         nominee(b"later", 9, ComparisonOutcome.SAME),
@@ -162,9 +162,20 @@ async def test_a_nearer_stranger_and_a_later_copy_do_not_hide_the_original() -> 
     assert await choose_best_match([*strangers, unseen], examine) is unseen
     assert await choose_best_match(strangers, examine) is None
 
+    renditions = [nominee(b"rendition %d" % number, 9, ComparisonOutcome.SAME) for number in range(40)]
+    lookalikes = [nominee(b"lookalike %d" % number, 1, ComparisonOutcome.DIFFERENT) for number in range(20)]
+    forgeries = [nominee(b"forgery %d" % number, 9, ComparisonOutcome.DIFFERENT) for number in range(40)]
+    for nearer in (renditions, renditions + lookalikes, forgeries):
+        assert await choose_best_match([*nearer, original], examine) is original
+    assert (
+        await choose_best_match([nominee(b"edited later", 9, ComparisonOutcome.CHANGED), edited], examine)
+        is edited
+    )
+
 
 def test_the_chance_of_a_false_match_grows_with_the_chain() -> None:
     assert false_match_chance(0) == 0
     assert false_match_chance(1_000) < false_match_chance(10**7) < false_match_chance(10**8) < 1
     assert f"{false_match_chance(10**7):.0%} of queries" in describe_false_match_chance(10**7)
-    assert "Among 1,000 registered images" in describe_false_match_chance(1_000)
+    assert "Among 1,000 registered images" in describe_false_match_chance(1_000, (32, 32))
+    assert "1,000" not in describe_false_match_chance(1_000, (1_024, 768))

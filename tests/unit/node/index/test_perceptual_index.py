@@ -89,6 +89,8 @@ class Chain:
             expected, scanned, _ = find_near(reader.looks(), wanted, limit=limit)
             assert expected
             assert self.index.search(reader, wanted, limit=limit) == (expected, scanned)
+            oldest = sorted(find_near(reader.looks(), wanted, limit=999)[0], key=lambda near: near.place)
+            assert self.index.search(reader, wanted, limit=limit, oldest=True)[0] == oldest[:limit]
         return scanned
 
 
