@@ -63,6 +63,15 @@ class C2paStore:
         return tuple(str(item.get("code")) for item in self.content.get("validation_status") or ())
 
     @property
+    def own_faults(self) -> tuple[str, ...]:
+        """The failure codes of the newest manifest, except those for an unknown signer and for earlier manifests."""
+        results = self.content.get("validation_results", {}).get("activeManifest", {})
+        codes = (str(item.get("code")) for item in results.get("failure", ()))
+        return tuple(
+            code for code in codes if not code.startswith(("signingCredential.untrusted", "ingredient."))
+        )
+
+    @property
     def state(self) -> str:
         """The C2PA library's verdict on the image's manifest.
 
@@ -77,22 +86,26 @@ class C2paStore:
 def open_context(*, roots: bytes = b"", time_stamp_url: str | None = None) -> Any:
     """Return the settings object with which the C2PA library reads and signs manifests.
 
-    The library trusts the certificate authorities in `roots` (PEM). It may contact the host of
-    `time_stamp_url`, and no other.
+    The library trusts the certificate authorities in `roots` (PEM), and accepts every extended key usage that
+    C2PA allows a signer. It may contact the host of `time_stamp_url`, and no other. It does not verify what it
+    signs, because facechain has it sign only drafts.
     """
     import c2pa
+
+    from .certificates import PURPOSES
 
     host = NOWHERE
     if time_stamp_url is not None:
         parts = urlsplit(time_stamp_url)
         host = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
     settings: dict[str, Any] = {
-        "verify": {"remote_manifest_fetch": False, "ocsp_fetch": False},
+        "verify": {"remote_manifest_fetch": False, "ocsp_fetch": False, "verify_after_sign": False},
+        "trust": {"trust_config": "\n".join(sorted(purpose.dotted_string for purpose in PURPOSES))},
         "core": {"allowed_network_hosts": [host], "decode_identity_assertions": False},
         "builder": {"thumbnail": {"enabled": False}},
     }
     if roots:
-        settings["trust"] = {"trust_anchors": roots.decode()}
+        settings["trust"]["trust_anchors"] = roots.decode()
     return c2pa.Context.from_dict(settings)
 
 

@@ -38,9 +38,17 @@ PURPOSES: Final = frozenset(
 
 ANY_PURPOSE: Final = ObjectIdentifier("2.5.29.37.0")
 
+RENEWAL_DAYS: Final = 30
+"""How many days before a signing certificate expires facechain starts to warn of it."""
+RENEW_ADVICE: Final = "replace its files with renewed ones, which are used without a restart"
+
 _BAD_EXTENSIONS: Final = (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType)
 
 _Extension = TypeVar("_Extension", bound=x509.ExtensionType)
+
+
+class CertificateExpiredError(CertificateError):
+    """The certificate that signs C2PA manifests has expired."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,6 +74,32 @@ class Certificates:
         """The whole chain in PEM format."""
         return b"".join(item.public_bytes(serialization.Encoding.PEM) for item in self.chain)
 
+    @property
+    def expires_soon(self) -> bool:
+        """Whether the signer's certificate expires within 30 days, or has expired."""
+        return self.own.not_valid_after_utc - dt.datetime.now(dt.UTC) < dt.timedelta(days=RENEWAL_DAYS)
+
+    @property
+    def validity(self) -> str:
+        """A sentence that says when the signer's certificate expires."""
+        return _validity(self.own)
+
+
+def check_not_expired(certificate: x509.Certificate) -> None:
+    """Raise CertificateExpiredError if a signing certificate has expired."""
+    if _has_expired(certificate):
+        raise CertificateExpiredError(_validity(certificate), hint=RENEW_ADVICE)
+
+
+def _has_expired(certificate: x509.Certificate) -> bool:
+    return certificate.not_valid_after_utc < dt.datetime.now(dt.UTC)
+
+
+def _validity(certificate: x509.Certificate) -> str:
+    verb = "expired" if _has_expired(certificate) else "expires"
+    end = certificate.not_valid_after_utc
+    return f"the signing certificate of {name_of(certificate)} {verb} on {end:%Y-%m-%d at %H:%M} UTC"
+
 
 def read_certificates(pem: bytes, source: str) -> Certificates:
     """Parse a PEM certificate chain and check that it can sign manifests. `source` names the file in messages.
@@ -78,6 +112,10 @@ def read_certificates(pem: bytes, source: str) -> Certificates:
         missing = [text for text, passes in _RULES if not passes(chain[0])]
     except ValueError as error:
         raise CertificateError(f"{source} has no valid certificate in PEM format ({error})") from error
+    if len(missing) == 1 and _has_expired(chain[0]):
+        raise CertificateExpiredError(
+            f"{source}: {_validity(chain[0])}, so it lacks {missing[0]}", hint=RENEW_ADVICE
+        )
     if missing:
         raise CertificateError(
             f"{source}: the certificate of {name_of(chain[0])} cannot sign marks, because it lacks {' and '.join(missing)}",

@@ -31,6 +31,8 @@ BORDER_TOLERANCE: Final = 16
 The limit applies to each colour channel, on a scale of 0 to 255.
 """
 BORDERS_MAX: Final = 16
+_PADDING_BYTES: Final = 8
+"""Spare bytes in a soft binding, so that it can always be re-encoded at the same length."""
 
 
 def describe_binding(
@@ -49,8 +51,9 @@ def describe_binding(
     else:
         value = soft_binding(file) if shown is None else _joined(_image_code(shown), file)
     return {
-        # C2PA's library takes JSON, which has no bytes. IEP-0020 allows a list of numbers for this reason.
+        # C2PA's library takes JSON, which has no bytes. `finish_manifest` converts the two lists.
         "blocks": [{"scope": {}, "value": list(value)}],
+        "pad": [0] * _PADDING_BYTES,
         "bindingMetadata": {
             "informationalUrl": SPECIFICATION,
             "io.iscc.generator": {"name": "facechain", "version": __version__},

@@ -5,20 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
+
+from .signatures.certificate_files import FILE_BYTES_MAX as FILE_BYTES_MAX  # noqa: PLC0414 - a released name
+from .signatures.certificate_files import CertificateFiles
+from .signatures.certificate_files import read_pem as read_pem  # noqa: PLC0414 - same
 
 if TYPE_CHECKING:
     from ..watermark.interface import Watermarks
     from .manifest_builder import Origin
     from .marker import Marker, MarkOptions
-
-FILE_BYTES_MAX: Final = 2**20
-
-
-def read_pem(path: Path) -> bytes:
-    """Read a certificate or key file in PEM format. Anything beyond the first MiB is ignored."""
-    with path.open("rb") as file:
-        return file.read(FILE_BYTES_MAX)
 
 
 @contextmanager
@@ -34,6 +30,8 @@ def open_marker(
     read_key_file: Callable[[Path], bytes] = read_pem,
 ) -> Iterator[Marker]:
     """Check a certificate chain and its key, and return a marker that signs with them.
+
+    If the files are replaced while the marker is open, it signs the next image with the new certificate.
 
     Args:
         certificate: a PEM file with the certificate chain, the signer's certificate first.
@@ -54,12 +52,17 @@ def open_marker(
     import iscc_lib  # noqa: F401 - same
 
     from ..watermark.interface import BUILT_IN_WATERMARKS
-    from .certificates import read_certificates, read_key
     from .manifest_builder import Origin
     from .marker import Marker
     from .signing import open_signer
 
-    certificates = read_certificates(read_pem(Path(certificate)), str(certificate))
-    secret = None if key is None else read_key(read_key_file(Path(key)), certificates, str(key))
-    with open_signer(certificates, key=secret, command=sign_command, time_stamp_url=time_stamp_url) as signer:
+    files = CertificateFiles(Path(certificate), None if key is None else Path(key), read_key_file)
+    certificates, secret = files.read()
+    with open_signer(
+        certificates,
+        key=secret,
+        command=sign_command,
+        time_stamp_url=time_stamp_url,
+        renewed=files.read_if_renewed,
+    ) as signer:
         yield Marker(signer, origin or Origin(), watermarks or BUILT_IN_WATERMARKS, options)

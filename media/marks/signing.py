@@ -1,36 +1,48 @@
 """Signs C2PA manifests, with a private key in memory or through an external command such as an HSM client.
 
-The command reads the bytes to sign from standard input and writes the binary signature to standard output. A
-signature that does not verify against the certificate is refused.
+The C2PA library embeds a draft of the manifest, which `signatures.finish_manifest` completes and signs. The
+library then reads the finished file back, so that no invalid manifest is ever handed out.
 """
 
 from __future__ import annotations
 
 import io
-import subprocess
-from collections.abc import Iterator, Sequence
+import logging
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from typing import Any, Final
 
 from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
 from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature, encode_dss_signature
 
-from ..errors import GOT_CHARACTERS_MAX, CertificateError, MarkError, SigningError
-from .certificates import Certificates
+from ..errors import CertificateError, MarkError, SigningError
+from .c2pa_reader import open_context, read_store
+from .certificates import RENEW_ADVICE, Certificates, check_not_expired
+from .signatures.finish_manifest import finish_manifest
+from .signatures.sign_command import COMMAND_SECONDS as COMMAND_SECONDS  # noqa: PLC0414 - a released name
+from .signatures.sign_command import run_sign_command, split_command
+from .signatures.time_stamps import TimeStampAuthority
 
-COMMAND_SECONDS: Final = 60.0
 HASHES: Final = {
     "es256": hashes.SHA256(),
     "es384": hashes.SHA384(),
     "es512": hashes.SHA512(),
     "ps256": hashes.SHA256(),
 }
+REMINDER_SECONDS: Final = 86_400.0
+"""How often the log repeats that the signing certificate is about to expire."""
+
+_PSS: Final = padding.PSS(mgf=padding.MGF1(HASHES["ps256"]), salt_length=padding.PSS.DIGEST_LENGTH)
+_log: Final = logging.getLogger("facechain.marking")
 
 
 class Signer:
-    """Signs C2PA manifests with one certificate. Create it with `open_signer`."""
+    """Signs C2PA manifests with one certificate, or with its renewals. Create it with `open_signer`."""
 
     def __init__(
         self,
@@ -39,30 +51,70 @@ class Signer:
         *,
         command: CommandKey | None,
         time_stamp_url: str | None,
+        key: bytes | None = None,
+        renewed: Callable[[], tuple[Certificates, bytes | None] | None] = lambda: None,
     ) -> None:
+        """Take the C2PA library's signer for drafts (`native`), and either a `command` or a private `key` in PEM."""
         self.certificates = certificates
         self.time_stamp_url = time_stamp_url
         self._native = native
         self._command = command
+        self._key = _load_key(key)
+        self._renewed = renewed
+        self._authority = None if time_stamp_url is None else TimeStampAuthority(time_stamp_url)
+        self._context = open_context()
+        self._lock = threading.Lock()
+        self._remind_at = 0.0
 
     def sign(self, builder: Any, media_type: str, data: bytes) -> bytes:
         """Sign the manifest in the C2PA library's `builder`, and return the image file `data` with it embedded.
 
         Raises:
-            MarkError: the signing command, the time stamp authority or the C2PA library failed.
+            MarkError: the certificate has expired, or the signing command, the time stamp authority or the C2PA
+                library failed.
         """
         import c2pa
 
-        signed = io.BytesIO()
+        native, sign = self._current()
+        draft = io.BytesIO()
         try:
-            builder.sign(self._native, media_type, io.BytesIO(data), signed)
+            builder.sign(native, media_type, io.BytesIO(data), draft)
         except c2pa.C2paError as error:
-            if self._command is not None and self._command.failure is not None:
-                raise self._command.failure from error
-            url = self.time_stamp_url
-            hint = f"{url} may not answer as a time stamp authority" if url else ""
-            raise SigningError(f"the manifest was not signed: {error}", hint=hint) from error
-        return signed.getvalue()
+            raise SigningError(f"the manifest was not signed: {error}") from error
+        stamp = None if self._authority is None else self._authority.stamp
+        signed = finish_manifest(draft.getvalue(), sign, stamp)
+        self._read_back(signed)
+        return signed
+
+    def _current(self) -> tuple[Any, Callable[[bytes], bytes]]:
+        """Take up a renewed certificate. Return the C2PA library's signer for drafts, and the function that signs."""
+        with self._lock:
+            if (renewed := self._renewed()) is not None:
+                certificates, key = renewed
+                # The previous native signer is not closed, because another thread may still be using it.
+                self._native = _draft_signer(certificates, key, self.time_stamp_url)
+                self.certificates, self._key = certificates, _load_key(key)
+                self._command = self._command and CommandKey(self._command.command, certificates)
+            check_not_expired(self.certificates.own)
+            if self.certificates.expires_soon and time.monotonic() >= self._remind_at:
+                self._remind_at = time.monotonic() + REMINDER_SECONDS
+                _log.warning("%s; %s", self.certificates.validity, RENEW_ADVICE)
+            return self._native, self._command or partial(_sign_with_key, self._key, self.certificates)
+
+    def _read_back(self, signed: bytes) -> None:
+        """Raise SigningError unless the C2PA library finds the newest manifest of the file `signed` valid."""
+        try:
+            store = read_store(signed, self._context)
+            faults = ("no manifest",) if store is None else store.own_faults
+        except MarkError as error:
+            store, faults = None, (error.message,)
+        if store is None or faults:
+            raise SigningError(
+                f"the new manifest is not valid when it is read back: {', '.join(faults)}",
+                hint="check the certificate with 'facechain certificate check', and upgrade c2pa-python",
+            )
+        if self._authority is not None and "time" not in store.active.get("signature_info", {}):
+            raise self._authority.error("answered with a time stamp that is not valid")
 
 
 @contextmanager
@@ -72,67 +124,62 @@ def open_signer(
     key: bytes | None = None,
     command: Sequence[str] = (),
     time_stamp_url: str | None = None,
+    renewed: Callable[[], tuple[Certificates, bytes | None] | None] = lambda: None,
 ) -> Iterator[Signer]:
     """Open a signer for C2PA manifests, which uses either a private key or an external program.
 
     `key` is the private key as `read_key` returns it (PKCS#8 in PEM). If it is None, the program `command` is
-    run to make each signature.
+    run to make each signature. `renewed` is called before each signature, and returns the certificates and key
+    to use from then on, or None to keep the present ones.
+    """
+    external = None if key is not None else CommandKey(command, certificates)
+    with _draft_signer(certificates, key, time_stamp_url) as native:
+        yield Signer(
+            certificates, native, command=external, time_stamp_url=time_stamp_url, key=key, renewed=renewed
+        )
+
+
+def _draft_signer(certificates: Certificates, key: bytes | None, time_stamp_url: str | None) -> Any:
+    """Return the signer with which the C2PA library embeds a draft manifest. The draft's signature is replaced.
+
+    For a callback, the library reserves 10 kB in the manifest. A time stamp needs that room.
     """
     import c2pa
 
-    if time_stamp_url is not None and not time_stamp_url.startswith(("http://", "https://")):
-        raise MarkError(
-            f"the time stamp authority's URL {time_stamp_url} must start with http:// or https://"
-        )
-    external = None if key is not None else CommandKey(command, certificates)
-    if external is None:
-        info = c2pa.C2paSignerInfo(certificates.algorithm, certificates.pem, key, time_stamp_url)
-        native = c2pa.Signer.from_info(info)
-    else:
-        algorithm = c2pa.C2paSigningAlg[certificates.algorithm.upper()]
-        native = c2pa.Signer.from_callback(external, algorithm, certificates.pem.decode(), time_stamp_url)
-    with native:
-        yield Signer(certificates, native, command=external, time_stamp_url=time_stamp_url)
+    if key is not None and time_stamp_url is None:
+        return c2pa.Signer.from_info(c2pa.C2paSignerInfo(certificates.algorithm, certificates.pem, key, None))
+    algorithm = c2pa.C2paSigningAlg[certificates.algorithm.upper()]
+    return c2pa.Signer.from_callback(lambda _: bytes(64), algorithm, certificates.pem.decode(), None)
+
+
+def _load_key(pem: bytes | None) -> Any:
+    return pem and serialization.load_pem_private_key(pem, None)
+
+
+def _sign_with_key(key: Any, certificates: Certificates, data: bytes) -> bytes:
+    """Sign `data` with a private key in memory, and return the signature in the encoding that manifests use."""
+    if isinstance(key, ed25519.Ed25519PrivateKey):
+        return key.sign(data)
+    digest = HASHES[certificates.algorithm]
+    if isinstance(key, rsa.RSAPrivateKey):
+        return key.sign(data, _PSS, digest)
+    return _from_der(key.sign(data, ec.ECDSA(digest)), (key.curve.key_size + 7) // 8)
 
 
 class CommandKey:
-    """A signing callback for the C2PA library that runs an external command."""
+    """Signs with the key of a certificate by running an external command, and verifies each signature."""
 
     def __init__(self, command: Sequence[str], certificates: Certificates) -> None:
-        self._command = tuple(command)
+        self.command = split_command(command)
         self._certificates = certificates
-        self.failure: MarkError | None = None
-        """Why the last attempt to sign failed, or None if it did not.
-
-        The error is kept here because the C2PA library discards the exceptions of its callbacks.
-        """
 
     def __call__(self, data: bytes) -> bytes:
-        """Return the signature of `data`, or empty bytes if signing failed."""
-        self.failure = None
-        try:
-            return self._sign(data)
-        except MarkError as error:
-            self.failure = error
-            return b""
-
-    def _sign(self, data: bytes) -> bytes:
-        name = self._command[0] if self._command else "no command"
-        try:
-            done = subprocess.run(
-                self._command, input=data, capture_output=True, check=False, timeout=COMMAND_SECONDS
-            )
-        except (OSError, IndexError, subprocess.TimeoutExpired) as error:
-            raise SigningError(f"the signing command could not be run: {str(error) or name}") from error
-        if done.returncode:
-            stderr = done.stderr.decode(errors="replace").strip()[:GOT_CHARACTERS_MAX] or "no message"
-            raise SigningError(
-                f"the signing command {name} failed with exit code {done.returncode}: {stderr}"
-            )
-        signature = to_cose_signature(done.stdout, data, self._certificates)
+        """Return the signature of `data`. Raise MarkError if the command fails or signs with another key."""
+        output = run_sign_command(self.command, data)
+        signature = to_cose_signature(output, data, self._certificates)
         if signature is None:
             raise CertificateError(
-                f"the signing command {name} wrote {len(done.stdout)} bytes that are not a signature "
+                f"the signing command {self.command[0]} wrote {len(output)} bytes that are not a signature "
                 f"by the key of {self._certificates.name}'s certificate"
             )
         return signature
@@ -150,15 +197,17 @@ def to_cose_signature(signature: bytes, data: bytes, certificates: Certificates)
         size = (key.curve.key_size + 7) // 8
         for der in (signature, _to_der(signature, size)):
             if _verifies(key, der, data, ec.ECDSA(digest)):
-                return b"".join(number.to_bytes(size, "big") for number in decode_dss_signature(der))
+                return _from_der(der, size)
         return None
     if isinstance(key, ed25519.Ed25519PublicKey):
         return signature if _verifies(key, signature, data) else None
     if isinstance(key, rsa.RSAPublicKey):
-        digest = HASHES[certificates.algorithm]
-        scheme = padding.PSS(mgf=padding.MGF1(digest), salt_length=padding.PSS.DIGEST_LENGTH)
-        return signature if _verifies(key, signature, data, scheme, digest) else None
+        return signature if _verifies(key, signature, data, _PSS, HASHES[certificates.algorithm]) else None
     return None
+
+
+def _from_der(signature: bytes, size: int) -> bytes:
+    return b"".join(number.to_bytes(size, "big") for number in decode_dss_signature(signature))
 
 
 def _to_der(signature: bytes, size: int) -> bytes:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime as dt
 import io
 import subprocess
 import threading
@@ -12,13 +13,16 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any, Self
 
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
 from PIL import Image
 
 from facechain.media.marks.certificates import read_certificates, read_key
 from facechain.media.marks.manifest_builder import Origin
 from facechain.media.marks.marker import Marker, MarkOptions
 from facechain.media.marks.signing import open_signer
-from facechain.media.marks.trial_certificates import TrialChain, make_trial_chain
+from facechain.media.marks.trial_certificates import USAGES, TrialChain, make_trial_chain
 from support.pictures import make_picture
 
 ORIGIN = Origin(network=b"\x01" * 32, author=b"\x02" * 32, generator=b"\x03" * 32)
@@ -31,7 +35,39 @@ def chain(name: str = "Example GmbH") -> TrialChain:
 
 @cache
 def _chain(name: str) -> TrialChain:
-    return make_trial_chain(name, days=2)
+    return make_trial_chain(name, days=90)
+
+
+def issued(
+    subject: str = "CN=Generator,O=Example Inc",
+    *,
+    key: Any = None,
+    purposes: tuple[str, ...] = ("1.3.6.1.4.1.62558.2.1",),
+    days: float = 90,
+) -> TrialChain:
+    """Return a signer's certificate as an authority issues it, by default for C2PA claim signing alone."""
+    root_key, root_name = ec.generate_private_key(ec.SECP256R1()), "CN=Root,O=Example Authority"
+    key, now, pem = key or ec.generate_private_key(ec.SECP256R1()), dt.datetime.now(dt.UTC), b""
+    for name, holder, usage in ((subject, key, "digital_signature"), (root_name, root_key, "key_cert_sign")):
+        issuer, owner = map(x509.Name.from_rfc4514_string, (root_name, name))
+        serial, end = x509.random_serial_number(), now + dt.timedelta(days if holder is key else 999)
+        builder = x509.CertificateBuilder(
+            issuer, owner, holder.public_key(), serial, now - dt.timedelta(9), end
+        )
+        for extension in (
+            x509.BasicConstraints(ca=holder is root_key, path_length=None),
+            x509.KeyUsage(**{item: item == usage for item in USAGES}),
+            x509.SubjectKeyIdentifier.from_public_key(holder.public_key()),
+            x509.AuthorityKeyIdentifier.from_issuer_public_key(root_key.public_key()),
+            *([x509.ExtendedKeyUsage(map(x509.ObjectIdentifier, purposes))] if holder is key else []),
+        ):
+            builder = builder.add_extension(extension, critical=isinstance(extension, x509.BasicConstraints))
+        last = builder.sign(root_key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
+        pem += last
+    secret = key.private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+    return TrialChain(root=last, certificates=pem, key=secret)
 
 
 @contextmanager
@@ -150,9 +186,10 @@ def time_stamps(folder: Path) -> Any:
     return answer
 
 
-def signer_files(folder: Path) -> dict[str, Path]:
+def signer_files(folder: Path, made: TrialChain | None = None) -> dict[str, Path]:
     """Write the certificates and their key; return them as the arguments of a marking client."""
     files = {"certificate": folder / "chain.pem", "certificate_key": folder / "signer.pem"}
-    files["certificate"].write_bytes(chain().certificates)
-    files["certificate_key"].write_bytes(chain().key)
+    files["certificate"].write_bytes((made or chain()).certificates)
+    files["certificate_key"].write_bytes((made or chain()).key)
+    files["certificate_key"].chmod(0o600)
     return files

@@ -92,7 +92,7 @@ def test_units_are_found_behind_longer_headers_but_not_behind_damaged_ones():
 def test_a_manifest_has_what_the_conformance_programme_asks_of_a_generator():
     with marker() as mark:
         marked = mark(picture())
-    assert b"evalue\x98\x66" in marked, "in CBOR, a list of 102 numbers and no text"
+    assert b"evalue\x58\x66" in marked, "in CBOR, a byte string of 102 bytes"
     with c2pa.Reader("image/png", io.BytesIO(marked)) as reader:
         (manifest,) = json.loads(reader.detailed_json())["manifests"].values()
     assert manifest["claim"]["claim_generator_info"]["specVersion"] == "2.4.0"

@@ -153,7 +153,7 @@ def test_an_authority_that_stamps_nothing_is_named() -> None:
     with (
         Listener() as authority,
         marker(time_stamp_url=authority.url) as mark,
-        pytest.raises(MarkError, match=f"{authority.url} may not answer as a time stamp authority"),
+        pytest.raises(MarkError, match=f"time stamp authority {authority.url} answered with HTTP status 404"),
     ):
         mark(picture())
 

@@ -1,0 +1,104 @@
+"""Requests time stamps from an RFC 3161 authority over HTTP.
+
+The C2PA library verifies each token when the finished manifest is read back.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import http.client
+import secrets
+import time
+import urllib.request
+from typing import Final
+from urllib.parse import unquote, urlsplit
+
+from ...errors import MarkError, SigningError
+
+ANSWER_SECONDS: Final = 10.0
+"""How long a time stamp authority may stay silent before the request fails."""
+PAUSE_SECONDS: Final = 5.0
+"""After a request has timed out, further ones fail at once for this long, so that images do not pile up."""
+ANSWER_BYTES_MAX: Final = 2**16
+
+_SEQUENCE: Final = 0x30
+_VERSION: Final = bytes.fromhex("020101")
+_SHA256: Final = bytes.fromhex("300d06096086480165030402010500")
+_WITH_CERTIFICATES: Final = bytes.fromhex("0101ff")
+_GRANTED: Final = (bytes.fromhex("020100"), bytes.fromhex("020101"))
+"""The statuses "granted" and "granted with modifications", in DER (RFC 3161, section 2.4.2)."""
+
+
+class TimeStampError(SigningError):
+    """The time stamp authority cannot be reached, or did not answer with a valid time stamp."""
+
+
+class TimeStampAuthority:
+    """A client of one time stamp authority. Several threads may share it."""
+
+    def __init__(self, url: str) -> None:
+        """Use the authority at `url`, which may include a user name and a password. Raise MarkError if it is invalid."""
+        if not url.startswith(("http://", "https://")):
+            raise MarkError(f"the time stamp authority's URL {url} must start with http:// or https://")
+        try:
+            parts = urlsplit(url)
+        except ValueError as error:
+            raise MarkError(f"the time stamp authority's URL is invalid: {error}") from error
+        self._url = parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()
+        self._headers = {"Content-Type": "application/timestamp-query", "User-Agent": "facechain"}
+        if parts.username is not None:
+            login = f"{unquote(parts.username)}:{unquote(parts.password or '')}"
+            self._headers["Authorization"] = f"Basic {base64.b64encode(login.encode()).decode()}"
+        self._paused_until = 0.0
+
+    def stamp(self, message: bytes) -> bytes:
+        """Return the authority's time stamp token for `message`, in DER. Raise TimeStampError if there is none."""
+        imprint = _der(_SEQUENCE, _SHA256 + _der(0x04, hashlib.sha256(message).digest()))
+        nonce = _der(0x02, b"\x01" + secrets.token_bytes(7))
+        answer = self._post(_der(_SEQUENCE, _VERSION + imprint + nonce + _WITH_CERTIFICATES))
+        status, token = _split_der(_split_der(answer)[0])
+        if not status.startswith(_GRANTED) or nonce not in token:
+            raise self.error("did not answer with a time stamp for this request")
+        return token
+
+    def error(self, reason: str) -> TimeStampError:
+        """Return the error that names this authority, without its password or query, and says `reason` about it."""
+        return TimeStampError(
+            f"the time stamp authority {self._url.partition('?')[0]} {reason}",
+            hint="try again later, or name another authority",
+        )
+
+    def _post(self, query: bytes) -> bytes:
+        silence = f"did not answer within {ANSWER_SECONDS:g} s"
+        if time.monotonic() < self._paused_until:
+            raise self.error(silence)
+        opener = urllib.request.OpenerDirector()  # unlike `urlopen`, it follows no redirect to another host
+        for handler in (urllib.request.ProxyHandler, urllib.request.HTTPHandler, urllib.request.HTTPSHandler):
+            opener.add_handler(handler())
+        try:
+            request = urllib.request.Request(self._url, query, self._headers)  # noqa: S310 - HTTP or HTTPS
+            with opener.open(request, timeout=ANSWER_SECONDS) as response:
+                if response.status != http.HTTPStatus.OK:
+                    raise self.error(f"answered with HTTP status {response.status}")
+                return bytes(response.read(ANSWER_BYTES_MAX))
+        except (OSError, ValueError, http.client.HTTPException) as error:
+            cause = getattr(error, "reason", error)
+            if not isinstance(cause, TimeoutError):
+                raise self.error(f"cannot be reached ({cause})") from error
+            self._paused_until = time.monotonic() + PAUSE_SECONDS
+            raise self.error(silence) from error
+
+
+def _der(tag: int, content: bytes) -> bytes:
+    """Encode an ASN.1 element of fewer than 128 bytes in DER."""
+    return bytes([tag, len(content)]) + content
+
+
+def _split_der(data: bytes) -> tuple[bytes, bytes]:
+    """Return the content of the first DER element in `data`, and the bytes that follow that element."""
+    start, size = 2, int.from_bytes(data[1:2])
+    if size & 0x80:
+        start += size & 0x7F
+        size = int.from_bytes(data[2:start])
+    return data[start : start + size], data[start + size :]
