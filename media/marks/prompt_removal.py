@@ -1,11 +1,8 @@
 """Removes the prompts and workflows that generators leave in an image file.
 
-It searches text chunks, EXIF and XMP, the thumbnails and additional images of a JPEG, the file's existing
-C2PA manifests, and the lowest bits of the pixels. `facts.generator_labels` decides which fields hold a
-prompt. Labels that name the generator are kept, as are copyright notices.
-
-Sources for how prompts are hidden in pixels: `nai_meta.py` of NovelAI's `novelai-image-metadata`, and the
-"stealth pnginfo" extension.
+Of the text chunks, EXIF and XMP, also in the thumbnails and additional images of a JPEG, it keeps only what
+`facts.harmless_fields` knows to be harmless. It drops the parts of a file that it does not know, and erases
+text that is hidden in the lowest bits of the pixels. Earlier C2PA manifests are searched for prompts.
 """
 
 from __future__ import annotations
@@ -16,23 +13,25 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Final
 
-import numpy as np
-
 from ..errors import MarkError
 from ..formats.chunks import COMMENT, SEGMENT_BYTES_MAX, jpeg_segment
-from ..formats.identification import GIF, JPEG, PNG, WEBP, format_of
+from ..formats.identification import JPEG, PNG, WEBP, format_of
 from ..metadata import xmp
-from ..metadata.blocks import MetadataBlock, MetadataKind, edit_blocks, find_blocks
+from ..metadata.blocks import BLOCKS_MAX, MetadataBlock, MetadataKind, edit_blocks, find_blocks
 from ..metadata.exif import without_texts
 from ..metadata.jpeg_mpf_index import first_image_end
+from ..metadata.unknown_parts import without_unknown_parts
 from ..pixels.frames import read_frames
-from ..pixels.full_depth_frame import OPAQUE, RGBA, Frame, Samples
-from ..pixels.open_image import open_with_pillow
+from ..pixels.full_depth_frame import OPAQUE, Frame, Samples
 from ..reencoding.edit_helpers import Survival
 from ..reencoding.edit_result import EditedFile
 from ..reencoding.reencode import reencode
 from .c2pa_reader import C2paStore
 from .facts.generator_labels import NOVELAI, is_prompt_field, read_labels
+from .facts.harmless_fields import is_harmless, is_harmless_property
+from .facts.hidden_text import HIDDEN_HEAD_BITS as HIDDEN_HEAD_BITS  # noqa: PLC0414 - a released name
+from .facts.hidden_text import HIDDEN_NAMES as HIDDEN_NAMES  # noqa: PLC0414 - same
+from .facts.hidden_text import locate_hidden_text
 from .manifest_parser import find_store
 
 EMBEDDED_IMAGES_MAX: Final = 16
@@ -46,14 +45,10 @@ DISTINCTIVE_TEXT_BYTES: Final = 24
 Shorter texts could match by chance.
 """
 
-HIDDEN_NAMES: Final = (b"stealth_pnginfo", b"stealth_pngcomp", b"stealth_rgbinfo", b"stealth_rgbcomp")
-"""The byte strings that start a prompt hidden in an image's pixels by the "stealth pnginfo" technique.
-
-That technique stores text, column by column, in the lowest bits of the alpha or RGB values.
-"""
-HIDDEN_HEAD_BITS: Final = 8 * (15 + 4)
+NAMES_SHOWN_MAX: Final = 5
 
 _JPEG_START: Final = re.compile(rb"\xff\xd8\xff[\xe0-\xef\xfe]")
+_CAPTION: Final = re.compile(r"(?i)description|comment")
 _IN_MANIFEST: Final = re.compile(rb"(?i)prompt|workflow|class_type|invokeai_|Steps: \d+, ")
 
 
@@ -64,6 +59,9 @@ class PromptRemoval:
         self._data = data
         self._tools = {label.tool for label in read_labels(data)}
         self._removed: set[bytes] = set()
+        self._captions: set[bytes] = set()
+        self._unknown: dict[str, None] = {}
+        """The names of the removed fields that were not recognised as prompts, in order."""
 
     def remove(self) -> EditedFile:
         """Return the file without its prompts, or unchanged if it has none.
@@ -72,71 +70,97 @@ class PromptRemoval:
         prompt.
 
         Raises:
-            MarkError: the file has text that cannot be read completely, or is a GIF with a prompt in its
-                comment.
+            MarkError: the file has text that cannot be read completely.
         """
-        hidden = format_of(self._data) in {PNG, WEBP} and _find_hidden(next(read_frames(self._data)))
+        hidden = format_of(self._data) in {PNG, WEBP} and locate_hidden_text(next(read_frames(self._data)))
         if hidden:
             self._tools.add(NOVELAI)
         data = self._from_metadata(self._data)
         if format_of(data) is JPEG:
             data = self._from_embedded_images(data)
-        if format_of(data) is GIF:
-            comment = open_with_pillow(data).info.get("comment", b"").decode(errors="replace")
-            if self._holds_prompt("Comment", comment):
-                raise MarkError(
-                    "its prompt is in a GIF comment, which facechain does not edit",
-                    hint="remove it with exiftool -Comment=",
-                )
-        if not all(block.is_complete for block in find_blocks(data)):
-            raise MarkError(
-                "it has text that is damaged or too long to check for prompts", hint="remove its metadata"
+        written = EditedFile(data=data)
+        if self._unknown:
+            names = [name[:40] for name in islice(self._unknown, NAMES_SHOWN_MAX)]
+            more = ", and more" * (len(self._unknown) > len(names))
+            written = written.noting(
+                f"Metadata that may hold a prompt was removed: {', '.join(names)}{more}."
             )
         if not hidden:
-            return EditedFile(data=data)
-        written = reencode(data, _WithoutHiddenText())
+            return written
         note = "A prompt was hidden in the lowest bits of its pixels, which were changed."
-        return written.noting(note)
+        return written.then(lambda file: reencode(file, _WithoutHiddenText())).noting(note)
 
     def is_in_manifests(self, store: C2paStore) -> bool:
         """Return whether the file's C2PA manifests may contain a prompt. They are signed, so they cannot be edited."""
         content = (find_store(self._data) or b"") + json.dumps(store.content.get("manifests", {})).encode()
-        return _IN_MANIFEST.search(content.replace(b"\0", b"")) is not None or self._is_in(content)
+        return _IN_MANIFEST.search(content.replace(b"\0", b"")) is not None or any(
+            text in content for text in self._removed | self._captions
+        )
 
     def check_gone(self, data: bytes) -> None:
         """Raise MarkError if the finished file still contains a copy of a removed prompt."""
         if self._is_in(data) or any(self._is_in(block.content) for block in find_blocks(data)):
             raise MarkError(
-                "a copy of its prompt is in a field that facechain does not edit",
+                "a copy of its prompt is in a field that facechain keeps",
                 hint="find and remove that field, for example with exiftool",
             )
 
     def _is_in(self, data: bytes) -> bool:
         return any(text in data for text in self._removed)
 
-    def _holds_prompt(self, key: str, text: str) -> bool:
+    def _must_go(self, key: str, text: str) -> bool:
+        """Return whether a metadata field must be removed. If so, remember its text or its name."""
+        if self._is_prompt(key, text):
+            return True
+        if is_harmless(key, text):
+            return False
+        self._note_unknown(key, text)
+        return True
+
+    def _is_prompt(self, key: str, text: str) -> bool:
         found = is_prompt_field(key, text, self._tools)
         if found and len(text.encode()) >= DISTINCTIVE_TEXT_BYTES:
             self._removed.add(text.encode())
         return found
 
+    def _note_unknown(self, key: str, *texts: str) -> None:
+        self._unknown[key if key.isprintable() else ascii(key)] = None
+        if _CAPTION.search(key):
+            self._captions.update(text.encode() for text in texts if len(text) >= DISTINCTIVE_TEXT_BYTES)
+
     def _from_metadata(self, data: bytes) -> bytes:
         edits: dict[MetadataKind, Callable[[MetadataBlock], bytes]] = {
             MetadataKind.TEXT: self._from_text,
-            MetadataKind.EXIF: lambda block: without_texts(block.content, self._holds_prompt),
+            MetadataKind.EXIF: lambda block: without_texts(block.content, self._must_go),
             MetadataKind.XMP: self._from_xmp,
         }
         for kind, edit in edits.items():
             data = edit_blocks(data, kind, edit)
-        return data
+        blocks = list(find_blocks(data))
+        if len(blocks) == BLOCKS_MAX or not all(block.is_complete for block in blocks):
+            raise MarkError(
+                "it has text that is damaged or too long to check for prompts", hint="remove its metadata"
+            )
+        known = without_unknown_parts(data)
+        if known != data:
+            self._note_unknown("data outside of EXIF and XMP")
+        return known
 
     def _from_text(self, block: MetadataBlock) -> bytes:
-        return b"" if self._holds_prompt(block.key, block.content.decode(errors="replace")) else block.content
+        return b"" if self._must_go(block.key, block.content.decode(errors="replace")) else block.content
 
     def _from_xmp(self, block: MetadataBlock) -> bytes:
-        found = xmp.properties(block.content)
-        prompts = (item for item in found if any(self._holds_prompt(item.name, text) for text in item.values))
-        return xmp.without(block.content, prompts)
+        removed = []
+        for item in xmp.properties(block.content):
+            if any(self._is_prompt(item.name, text) for text in item.values):
+                removed.append(item)
+            elif not is_harmless_property(item, block.content):
+                self._note_unknown(item.name, *item.values)
+                removed.append(item)
+        if xmp.has_stray_text(block.content):
+            self._note_unknown("XMP")
+            return b""
+        return xmp.without(block.content, removed)
 
     def _from_embedded_images(self, data: bytes) -> bytes:
         """Remove prompts from the smaller JPEGs, such as thumbnails, that are embedded in a JPEG file.
@@ -158,21 +182,6 @@ def _padded(jpeg: bytes, size: int) -> bytes:
     return jpeg[:-2] + padding + b"\xff" * missing + jpeg[-2:]
 
 
-def _find_hidden(frame: Frame) -> tuple[slice, int] | None:
-    """Locate a "stealth pnginfo" prompt hidden in the lowest bits of a frame's pixels.
-
-    Return (slice of colour channels, number of pixel columns) that it occupies, or None if there is none.
-    """
-    corner = frame.crop((0, 0, min(frame.width, -(-HIDDEN_HEAD_BITS // frame.height)), frame.height))
-    for channels in (slice(3, RGBA), slice(0, 3)):
-        columns = corner[..., channels].swapaxes(0, 1)
-        head = np.packbits(columns.reshape(-1)[:HIDDEN_HEAD_BITS] & 1).tobytes()
-        if head.startswith(HIDDEN_NAMES):
-            bits = HIDDEN_HEAD_BITS + int.from_bytes(head[-4:], "big")
-            return channels, -(-bits // (frame.height * columns.shape[2]))
-    return None
-
-
 class _WithoutHiddenText:
     """A pixel edit that overwrites the lowest bits in which a prompt is hidden."""
 
@@ -182,7 +191,7 @@ class _WithoutHiddenText:
         The bit becomes 0 in values below 128, and 1 in the others. Hiding the prompt may have changed an
         alpha of 0 to 1, or 255 to 254, so this makes such pixels fully transparent or opaque again.
         """
-        found = _find_hidden(Frame.of(samples))
+        found = locate_hidden_text(Frame.of(samples))
         if found is not None:
             channels, columns = found
             hiding = samples[:, :columns, channels]
@@ -195,4 +204,4 @@ class _WithoutHiddenText:
         `samples` are the pixel values after encoding. Return `STURDY` (the removal survived) if they hide no
         prompt, and `LOST` if they do.
         """
-        return Survival.LOST if _find_hidden(Frame.of(samples)) else Survival.STURDY
+        return Survival.LOST if locate_hidden_text(Frame.of(samples)) else Survival.STURDY

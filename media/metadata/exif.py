@@ -13,7 +13,7 @@ from types import MappingProxyType
 from typing import Final
 
 from .blocks import MetadataKind, find_blocks
-from .tiff import ASCII, XMP_TAG, Directory, Tiff, TiffField
+from .tiff import ASCII, BYTE, C2PA_TAG, UNDEFINED, XMP_TAG, Directory, Tiff, TiffField
 
 EXIF_DIRECTORY: Final = 0x8769
 USER_COMMENT: Final = 0x9286
@@ -41,6 +41,13 @@ NAMES: Final[Mapping[int, str]] = MappingProxyType(
 )
 """The names of EXIF text fields by tag. Other fields are named by their tag in hex, such as `0x010c`."""
 
+_UTF8: Final = 129
+_IPTC: Final = 33_723
+_BINARY_TAGS: Final = frozenset({XMP_TAG, C2PA_TAG, 0x015B, 0x8773})
+"""The tags whose bytes are not free text: XMP, C2PA manifests, JPEG tables and the ICC profile."""
+_CODE_BYTES_MAX: Final = 8
+"""A field of bytes up to this length is a code, such as the EXIF version, and not text."""
+
 TEXT_BYTES_MAX: Final = 2**24
 """Limit on the total bytes of text read from one EXIF block.
 
@@ -49,7 +56,7 @@ Without it, a malicious file could make all its fields point to the same long te
 
 
 def exif_texts(data: bytes) -> Iterator[tuple[str, str]]:
-    """Yield the name and text of each EXIF field of an image file that holds text."""
+    """Yield the name and text of each EXIF field of an image file that may hold text."""
     for block in find_blocks(data):
         tiff = Tiff.of(block.content) if block.kind is MetadataKind.EXIF else None
         if tiff is not None:
@@ -79,10 +86,16 @@ def _texts(tiff: Tiff) -> Iterator[tuple[Directory, TiffField, str]]:
         pointer = page.fields.get(EXIF_DIRECTORY)
         for directory in (page,) if pointer is None else (page, tiff.directory(tiff.first_number(pointer))):
             for field in directory.fields.values():
-                is_text = field.tag in NAMES or (field.type == ASCII and field.tag != XMP_TAG)
-                if is_text and field.end - field.start <= budget:
+                if _may_be_text(field) and field.end - field.start <= budget:
                     budget -= field.end - field.start
                     yield directory, field, _decoded(field.tag, tiff.value(field)).strip("\0\ufeff")
+
+
+def _may_be_text(field: TiffField) -> bool:
+    if field.tag in _BINARY_TAGS:
+        return False
+    is_bytes = field.type in {BYTE, UNDEFINED} and field.end - field.start > _CODE_BYTES_MAX
+    return is_bytes or field.type in {ASCII, _UTF8} or field.tag in NAMES or field.tag == _IPTC
 
 
 def _name(field: TiffField) -> str:

@@ -69,6 +69,12 @@ def without(packet: bytes, removed: Iterable[Property]) -> bytes:
     return b"".join((*kept, packet[at:]))
 
 
+def has_stray_text(packet: bytes) -> bool:
+    """Return whether the XMP metadata `packet` has text or comments outside of its properties."""
+    rest = without(packet, properties(packet))
+    return b"<!" in rest or bool(re.sub(rb"<[^<>]*+>|\xef\xbb\xbf", b"", rest).strip())
+
+
 def with_property(packet: bytes, namespace: str, name: str, value: str) -> bytes | None:
     """Return the XMP metadata `packet` with one property added, or None if the packet is damaged.
 

@@ -4,8 +4,7 @@ A field counts only in the exact form that its tool writes, so that a photograph
 a label. The text of a field is never returned, since most contain a prompt.
 Sources: `modules/images.py` and `processing.py` of AUTOMATIC1111's web UI; `nodes.py` and `nodes_images.py`
 of ComfyUI; `image_files_disk.py` of InvokeAI; `meta_parser.py` of Fooocus; NovelAI's
-`novelai-image-metadata`; GB 45438-2025, annex E. Grok's fields are not documented, and are taken from its
-files.
+`novelai-image-metadata`; GB 45438-2025, annex E. The fields of the other tools are taken from their files.
 """
 
 from __future__ import annotations
@@ -27,6 +26,11 @@ COMFYUI: Final = "ComfyUI"
 INVOKEAI: Final = "InvokeAI"
 FOOOCUS: Final = "Fooocus"
 NOVELAI: Final = "NovelAI"
+RUINED_FOOOCUS: Final = "RuinedFooocus"
+SWARMUI: Final = "SwarmUI"
+DRAW_THINGS: Final = "Draw Things"
+DIFFUSERS: Final = "a diffusers application"
+STEALTH: Final = "a generator with stealth pnginfo"
 GROK: Final = "Grok"
 AIGC: Final = "AIGC label (GB 45438)"
 
@@ -36,7 +40,7 @@ _COMMENTS: Final = ("parameters", "usercomment", "comment", "imagedescription", 
 _COMFY_TAGS: Final = ("make", "model", "imagedescription", "documentname", "usercomment", "copyright")
 _GRAPH: Final = r'"class_type\\?"\s*:|"last_node_id\\?"\s*:'
 _STEPS: Final = r"\bSteps: \d+, "
-_SAMPLER: Final = r", Sampler: (?:Euler|DPM|DDIM|DDPM|LMS|PLMS|Heun|UniPC|LCM|Restart)|, CFG scale: \d"
+_SAMPLER: Final = r", Sampler: (?:Euler|DPM|DDIM|DDPM|LMS|PLMS|Heun|UniPC|LCM|Restart)|, CFG [Ss]cale: \d"
 _UUID: Final = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _GROK_SIGNATURE: Final = re.compile(r"Signature: [A-Za-z0-9+/]{64,}={0,2}")
 _AIGC_LABEL: Final = r'"Label\\?"\s*:\s*\\?"?[123]\b'
@@ -44,6 +48,10 @@ _AIGC_LABEL: Final = r'"Label\\?"\s*:\s*\\?"?[123]\b'
 
 The value 1 means generated, 2 possibly generated, and 3 suspected to be generated.
 """
+_AIGC_KEYS: Final = frozenset(
+    {"AIGC", "Label", "ContentProducer", "ProduceID", "ContentPropagator", "PropagateID"}
+    | {"ReservedCode1", "ReservedCode2"}
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +71,11 @@ _FIELDS: Final = (
     _Field(FOOOCUS, ("fooocus_scheme", "makernote"), (r"\A(?:fooocus|a1111)\Z",), has_prompt=False),
     _Field(FOOOCUS, ("software",), (r"\AFooocus",), has_prompt=False),
     _Field(FOOOCUS, _COMMENTS, (r'(?:"[Vv]ersion": ?"|, Version: )Fooocus',)),
+    _Field(RUINED_FOOOCUS, _COMMENTS, (r'"software": ?"RuinedFooocus',)),
+    _Field(SWARMUI, _COMMENTS, (r"\A\s*\{", r'"sui_image_params"\s*:')),
+    _Field(DRAW_THINGS, ("creatortool", "software"), (r"\ADraw Things\b",), has_prompt=False),
+    _Field(DRAW_THINGS, _COMMENTS, (r"\A\{", r'"c":', r'"uc":', r'"sampler":')),
+    _Field(COMFYUI, _COMMENTS, (_STEPS, r", Version: ComfyUI")),
     _Field(NOVELAI, ("software", "source"), (r"\ANovelAI\b",), has_prompt=False),
     _Field(NOVELAI, _COMMENTS, (r"\A\{", r'"Software": ?"NovelAI"')),
     _Field(NOVELAI, _COMMENTS, (r"\A\{", r'"uc\\?":', r'"sampler\\?":', r'"steps\\?":')),
@@ -74,6 +87,7 @@ _FIELDS: Final = (
     _Field(INVOKEAI, ("invokeai_metadata", "invokeai_graph", "invokeai_workflow", "invokeai"), (r"\A\s*\{",)),
     _Field(INVOKEAI, ("sd-metadata",), (r"\A\s*\{", r'"(?:app_id|model_weights)"')),
     _Field(INVOKEAI, ("dream",), (r" -s ?\d+ ", r" -S ?\d+")),
+    _Field(DIFFUSERS, _COMMENTS, (r"\A\s*\{", r'"prompt"\s*:', r'"num_inference_steps"\s*:')),
     _Field(AIGC, ("aigc",), (_AIGC_LABEL,), has_prompt=False),
     _Field(AIGC, _COMMENTS, (r'"(?:AIGC|ContentProducer)\\?"\s*:', _AIGC_LABEL), has_prompt=False),
 )
@@ -104,6 +118,13 @@ def read_labels(data: bytes) -> tuple[Label, ...]:
 def tool_of(key: str, text: str) -> str | None:
     """Return the generator that writes `text` under `key` (a PNG keyword, EXIF tag name or XMP property), or None."""
     return next((field.tool for field in _FIELDS if field.matches(key, text)), None)
+
+
+def is_bare_label(key: str, text: str) -> bool:
+    """Return whether a metadata field is one that labels an image as generated, and holds nothing but that label."""
+    if tool_of(key, text) == AIGC:
+        return all(name in _AIGC_KEYS for name in re.findall(r'"([^"\\]*)\\?"\s*:', text))
+    return bool(_GROK_SIGNATURE.fullmatch(text)) or text in {"fooocus", "a1111"}
 
 
 def holds_prompt(key: str, text: str, tools: Collection[str] = ()) -> bool:
@@ -150,5 +171,5 @@ def _fields(data: bytes) -> Iterator[tuple[str, str, str]]:
         if block.kind is MetadataKind.TEXT:
             yield text_place, block.key, block.content.decode(errors="replace")
         elif block.kind is MetadataKind.XMP:
-            for name in ("AIGC", "UserComment"):
+            for name in ("AIGC", "UserComment", "CreatorTool", "parameters"):
                 yield from (("XMP", name, text) for text in read_property(block.content, name))

@@ -1,7 +1,8 @@
 """Reads everything that an image file's metadata claims about its origin.
 
-No pixels are decoded, and no URL in the file is fetched. If the optional C2PA library is not installed, C2PA
-manifests are still parsed, but their signatures are not verified.
+Pixels are decoded only to look for a label that is hidden in them, and no URL in the file is fetched.
+If the optional C2PA library is not installed, C2PA manifests are still parsed, but their signatures are not
+verified.
 """
 
 from __future__ import annotations
@@ -16,8 +17,8 @@ from ...metadata.blocks import find_packets
 from ...metadata.xmp import read_property
 from ..manifest_parser import embedded_stores, split_store
 from ..source_type_reader import read_source, term_of
-from .fact_types import FileFacts, ManifestFacts, Presence
-from .generator_labels import read_labels
+from .fact_types import FileFacts, Label, ManifestFacts, Presence
+from .generator_labels import STEALTH, read_labels, tool_of
 from .origin_from_history import find_origin, follow_chain, shorten_name
 from .trust_lists import NO_TRUST, TrustLists
 from .unverified_manifest import read_unchecked
@@ -36,8 +37,18 @@ def read_facts(data: bytes, *, trust: TrustLists = NO_TRUST) -> FileFacts:
     return FileFacts(
         manifest=read_manifest_facts(data, trust=trust),
         source_field=None if source is None else shorten_name(term_of(source)),
-        labels=read_labels(data),
+        labels=read_labels(data) or _hidden_label(data),
     )
+
+
+def _hidden_label(data: bytes) -> tuple[Label, ...]:
+    """Return the generator that hid its settings in the lowest bits of the image's pixels, if one did."""
+    from .hidden_text import read_hidden_text
+
+    text = read_hidden_text(data)
+    if text is None:
+        return ()
+    return (Label(tool=tool_of("parameters", text) or STEALTH, field="pixel values"),)
 
 
 def read_manifest_facts(data: bytes, *, trust: TrustLists = NO_TRUST) -> ManifestFacts:

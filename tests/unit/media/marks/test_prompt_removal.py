@@ -1,4 +1,4 @@
-"""Prompts and workflows are removed on request, wherever they are, and nothing else is."""
+"""Prompts and workflows are removed on request, wherever they are, and only harmless metadata stays."""
 
 import gzip
 import io
@@ -7,15 +7,16 @@ import json
 import c2pa
 import numpy as np
 import pytest
-from PIL import Image
+from PIL import Image, IptcImagePlugin
 from PIL.PngImagePlugin import PngInfo
 
 from facechain.media.errors import MarkError
-from facechain.media.formats.chunks import jpeg_segment, png_chunk
+from facechain.media.formats.chunks import jpeg_segment, png_chunk, webp_chunk, webp_file
 from facechain.media.formats.png_text import png_texts
 from facechain.media.marks.c2pa_reader import open_context
 from facechain.media.marks.mark_summary import read_marks
 from facechain.media.marks.marker import MANIFESTS_REMOVED, MarkOptions
+from facechain.media.marks.prompt_removal import PromptRemoval
 from facechain.media.marks.source_type_writer import TRAINED
 from facechain.media.metadata.blocks import find_blocks, find_packets
 from facechain.media.metadata.exif import exif_texts
@@ -102,11 +103,64 @@ def test_xmp_properties_go_and_the_others_stay(place):
     assert LABEL.encode() in b"".join(find_packets(after))
 
 
-def test_a_caption_of_another_program_stays():
+def with_text(key, text=SECRET):
     info = PngInfo()
-    info.add_text("Description", SECRET)
-    with marker(marking=REMOVING) as mark:
-        assert has_secret(mark(saved("PNG", pnginfo=info)))
+    info.add_text(key, text)
+    return saved("PNG", pnginfo=info)
+
+
+def with_tag(tag, value, form="JPEG"):
+    exif = Image.Exif()
+    exif[0x8769 if tag > 0x9000 else tag] = {tag: value} if tag > 0x9000 else value
+    return saved(form, exif=exif.tobytes())
+
+
+def with_iptc(*fields):
+    record = b"".join(bytes([0x1C, 2, number, 0, len(text)]) + text.encode() for number, text in fields)
+    content = b"Photoshop 3.0\x008BIM\x04\x04\0\0" + len(record).to_bytes(4) + record
+    return with_segments(saved("JPEG"), jpeg_segment(b"\xed", content))
+
+
+UNKNOWN_PLACES = {
+    "caption": with_text("Description"),
+    "keyword of its own": with_text("smproj", json.dumps({"Positive": SECRET})),
+    "JSON in a kept field": with_text("Software", json.dumps({"text": SECRET})),
+    "beside a label": with_text("AIGC", json.dumps({"Label": "1", "text": SECRET})),
+    "user comment": with_tag(0x9286, b"UNICODE\0" + SECRET.encode("utf-16-be")),
+    "ComfyUI's extra in Make": with_tag(0x010F, f'note:"{SECRET}"', "WEBP"),
+    "maker note": with_tag(0x927C, SECRET.encode()),
+    "private tag": with_tag(0xC7FF, SECRET.encode()),
+    "JPEG comment": saved("JPEG", comment=SECRET),
+    "GIF comment": saved("GIF", comment=SECRET),
+    "XMP attribute": saved("JPEG", xmp=packet("", f'o:idea="{SECRET}"')),
+    "XMP structure": saved("JPEG", xmp=packet(f'<o:job o:idea="{SECRET}"/>')),
+    "XMP comment": saved("JPEG", xmp=packet(f"<!-- {SECRET} -->")),
+    "XMP that is no XML": saved("WEBP", xmp=SECRET.encode()),
+    "IPTC": with_iptc((120, SECRET)),
+    "private segment": with_segments(saved("JPEG"), jpeg_segment(b"\xe7", SECRET.encode())),
+    "private PNG chunk": with_chunks(saved("PNG"), late=png_chunk(b"prMt", SECRET.encode())),
+    "private WebP chunk": webp_file([saved("WEBP")[12:], webp_chunk(b"PRMT", SECRET.encode())]),
+    **{f"after a {form}": saved(form) + SECRET.encode() for form in ("PNG", "JPEG", "WEBP", "GIF")},
+}
+
+
+@pytest.mark.parametrize("before", UNKNOWN_PLACES.values(), ids=UNKNOWN_PLACES)
+def test_what_is_not_known_to_be_harmless_goes_with_a_note(before):
+    (note,) = cleaned(before).notes
+    assert note.startswith("Metadata that may hold a prompt was removed: ")
+
+
+def test_rights_numbers_and_labels_stay():
+    after = cleaned(with_iptc((5, SECRET), (116, "Example Lab"))).data
+    assert IptcImagePlugin.getiptcinfo(Image.open(io.BytesIO(after))) == {(2, 116): b"Example Lab"}
+    for before in (
+        saved(
+            "JPEG", xmp=packet(f"{RIGHTS}<o:Gamma>1.5</o:Gamma>", 'o:CreatorTool="Draw Things" o:HDR="True"')
+        ),
+        with_tag(0x010E, "Signature: " + "Ab1/" * 30),
+        with_tag(0x9286, b'ASCII\0\0\0{"AIGC":' + LABEL.encode() + b"}"),
+    ):
+        assert PromptRemoval(before).remove().data == before
 
 
 def test_the_further_images_of_a_jpeg_are_cleaned_where_they_are():
@@ -119,17 +173,10 @@ def test_the_further_images_of_a_jpeg_are_cleaned_where_they_are():
     assert after.getpixel((0, 0)) == pytest.approx((255, 0, 0), abs=2)
 
 
-def test_a_copy_in_an_unknown_place_is_refused():
-    before = with_segments(saved("JPEG", comment=PARAMETERS), jpeg_segment(b"\xe7", PARAMETERS.encode()))
+def test_a_copy_in_a_part_that_stays_is_refused():
+    before = saved("JPEG", comment=PARAMETERS, icc_profile=PARAMETERS.encode())
     with marker(marking=REMOVING) as mark, pytest.raises(MarkError, match="copy of its prompt"):
         mark(before)
-
-
-def test_a_gif_is_refused_only_with_a_prompt_in_its_comment():
-    with marker(marking=REMOVING) as mark:
-        assert b"a caption" in mark(saved("GIF", comment="a caption"))
-        with pytest.raises(MarkError, match="GIF comment"):
-            mark(saved("GIF", comment=PARAMETERS))
 
 
 @pytest.mark.slow

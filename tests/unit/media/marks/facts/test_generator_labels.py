@@ -1,8 +1,11 @@
 """Generators are recognised by the metadata that they write, and photographs' captions are not."""
 
+import gzip
 import html
+import io
 import json
 
+import numpy as np
 import pytest
 from PIL import Image
 from PIL.ExifTags import IFD, Base
@@ -13,10 +16,15 @@ from facechain.media.marks.facts.generator_labels import (
     AIGC,
     AUTOMATIC1111,
     COMFYUI,
+    DIFFUSERS,
+    DRAW_THINGS,
     FOOOCUS,
     GROK,
     INVOKEAI,
     NOVELAI,
+    RUINED_FOOOCUS,
+    STEALTH,
+    SWARMUI,
     holds_prompt,
 )
 from facechain.media.marks.facts.reader import read_facts
@@ -55,7 +63,40 @@ def unicode(text):
     return b"UNICODE\0" + text.encode("utf-16-be")
 
 
+def hidden(text, name=b"stealth_pngcomp", *, height=200, form="PNG"):
+    content = gzip.compress(text.encode()) if name.endswith(b"comp") else text.encode()
+    bits = np.unpackbits(np.frombuffer(name + (8 * len(content)).to_bytes(4) + content, np.uint8))
+    values = np.full(40 * height * (3 if b"rgb" in name else 1), 255, np.uint8)
+    values[: len(bits)] = 254 | bits
+    planes = values.reshape(40, height, -1).swapaxes(0, 1)
+    file = io.BytesIO()
+    Image.fromarray(planes if b"rgb" in name else planes.repeat(4, axis=2)).save(file, form, lossless=True)
+    return file.getvalue()
+
+
+NOVEL_HIDDEN = json.dumps({"Description": PROMPT, "Software": "NovelAI"})
 LABELLED = {
+    "SwarmUI": (
+        exif(comment=unicode(json.dumps({"sui_image_params": {"prompt": PROMPT}}, indent=2))),
+        SWARMUI,
+    ),
+    "ComfyUI's saving node": (
+        exif(
+            comment=unicode(f"{PROMPT}\nSteps: 20, Sampler: euler_simple, CFG Scale: 8.0, Version: ComfyUI")
+        ),
+        COMFYUI,
+    ),
+    "RuinedFooocus": (
+        png(parameters=json.dumps({"Prompt": PROMPT, "software": "RuinedFooocus"})),
+        RUINED_FOOOCUS,
+    ),
+    "diffusers": (png(parameters=json.dumps({"prompt": PROMPT, "num_inference_steps": 24})), DIFFUSERS),
+    "Draw Things": (xmp("><xmp:CreatorTool>Draw Things</xmp:CreatorTool></rdf:Description>"), DRAW_THINGS),
+    "NovelAI in alpha": (hidden(NOVEL_HIDDEN), NOVELAI),
+    "NovelAI in a low image": (hidden(NOVEL_HIDDEN, height=50), NOVELAI),
+    "NovelAI in a WebP": (hidden(NOVEL_HIDDEN, form="WEBP"), NOVELAI),
+    "settings in RGB": (hidden(SETTINGS, b"stealth_rgbinfo"), AUTOMATIC1111),
+    "another hidden text": (hidden(PROMPT, b"stealth_pnginfo"), STEALTH),
     "parameters": (png(parameters=SETTINGS), AUTOMATIC1111),
     "compressed": (png(parameters="港 " + SETTINGS, is_compressed=True), AUTOMATIC1111),
     "JPEG comment in EXIF": (exif(comment=unicode(SETTINGS)), AUTOMATIC1111),
@@ -94,6 +135,8 @@ ORDINARY = {
     "screenshot": png(prompt="user@host:~$", workflow='{"name": "release", "jobs": []}'),
     "article": png(Comment="What the AIGC Label means", Description="Made without Fooocus"),
     "label that denies": png(AIGC=LABEL.replace('"1"', '"0"', 1)),
+    "other lowest bits": hidden(SETTINGS, b"ordinary_pixels"),
+    "truncated pixels": hidden(SETTINGS)[:60],
     "no image": SETTINGS.encode(),
 }
 

@@ -1,0 +1,85 @@
+"""Finds the generator settings that NovelAI and "stealth pnginfo" extensions hide in the lowest bits of pixels.
+
+The text runs column by column through the alpha values, or through the RGB values. It starts with a name of 15
+bytes and its length in bits. Source: `nai_meta.py` of NovelAI's `novelai-image-metadata`.
+"""
+
+from __future__ import annotations
+
+import zlib
+from typing import Final
+
+import numpy as np
+
+from ...formats.chunks import PNG_START, png_chunk
+from ...formats.identification import PNG, WEBP, format_of
+from ...pixels.frames import decoding, open_checked, read_frames
+from ...pixels.full_depth_frame import RGBA, Frame
+from ...pixels.pixel_hashing import ImageRejected, is_lossy
+
+HIDDEN_NAMES: Final = (b"stealth_pnginfo", b"stealth_pngcomp", b"stealth_rgbinfo", b"stealth_rgbcomp")
+"""The byte strings that start a text hidden in an image's pixels. Those that end in "comp" announce gzip."""
+HIDDEN_HEAD_BITS: Final = 8 * (15 + 4)
+TEXT_BYTES_MAX: Final = 2**18
+"""The most bytes of a hidden text that are read, both before and after decompression."""
+
+_PNG_HEADER: Final = slice(PNG_START + 8, PNG_START + 21)
+"""The content of a PNG's first chunk: width, height, and five bytes of which the last says "interlaced"."""
+
+
+def locate_hidden_text(frame: Frame) -> tuple[slice, int] | None:
+    """Return the colour channels and the number of pixel columns that a hidden text occupies, or None."""
+    for channels, width in ((slice(3, RGBA), 1), (slice(0, 3), 3)):
+        head = _lowest_bits(frame, channels, width, HIDDEN_HEAD_BITS)
+        if head.startswith(HIDDEN_NAMES):
+            bits = HIDDEN_HEAD_BITS + int.from_bytes(head[-4:], "big")
+            return channels, -(-bits // (frame.height * width))
+    return None
+
+
+def read_hidden_text(data: bytes) -> str | None:
+    """Return the start of the text hidden in an image file's pixels; None if it has none or cannot be decoded."""
+    try:
+        if not _may_hide_text(data):
+            return None
+        frame = next(read_frames(data))
+    except ImageRejected:
+        return None
+    place = locate_hidden_text(frame)
+    if place is None:
+        return None
+    channels = place[0]
+    hidden = _lowest_bits(frame, channels, channels.stop - channels.start, 8 * TEXT_BYTES_MAX)
+    head, text = hidden[: HIDDEN_HEAD_BITS // 8], hidden[HIDDEN_HEAD_BITS // 8 :]
+    text = text[: int.from_bytes(head[-4:], "big") // 8]
+    if head[:-4].endswith(b"comp"):
+        try:
+            text = zlib.decompressobj(zlib.MAX_WBITS | 16).decompress(text, TEXT_BYTES_MAX)
+        except zlib.error:
+            text = b""
+    return text.decode(errors="replace")
+
+
+def _may_hide_text(data: bytes) -> bool:
+    """Rule out most files without decoding all their pixels. Of a PNG, only the rows with the name are decoded."""
+    if format_of(data) not in {PNG, WEBP}:
+        return False
+    with decoding():
+        image = open_checked(data)
+        if format_of(data) is WEBP:
+            return image.mode == "RGBA" or not is_lossy(data)
+        header = data[_PNG_HEADER]
+        if image.mode not in {"RGB", "RGBA"}:
+            return False
+        if header[-1] or image.height <= HIDDEN_HEAD_BITS or getattr(image, "is_animated", False):
+            return True
+        shorter = png_chunk(b"IHDR", header[:4] + HIDDEN_HEAD_BITS.to_bytes(4, "big") + header[8:])
+        top = open_checked(data[:PNG_START] + shorter + data[_PNG_HEADER.stop + 4 :])
+        column = np.asarray(top.crop((0, 0, 1, HIDDEN_HEAD_BITS)).convert("RGBA"))
+    return locate_hidden_text(Frame.of(column)) is not None
+
+
+def _lowest_bits(frame: Frame, channels: slice, width: int, bits: int) -> bytes:
+    """Return up to `bits` lowest bits of the `width` colour channels in `channels`, read column by column."""
+    columns = frame.crop((0, 0, min(frame.width, -(-bits // (frame.height * width))), frame.height))
+    return np.packbits(columns[..., channels].swapaxes(0, 1).reshape(-1)[:bits] & 1).tobytes()
