@@ -1,29 +1,32 @@
 """Anonymises image files, folders and zip archives, and writes the results into an output folder.
 
-No file is replaced, and an image that fails is not written. Running again on the same folder skips the
-finished photographs and adds the others. The module `recorded_folder` maintains the folder's list of results,
-and an HTML page for checking them (the contact sheet).
+An image that fails is not written. Running again on the same folder skips the finished photographs, and adds
+the others. Only a correction or a new mark replaces a file. The module `photograph_job` does the work on one
+photograph, and `recorded_folder` maintains the list of results and the contact sheet.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ...consensus.base.hashing import sha256
-from ..errors import ExplainedError
+from ..errors import ConfigError, ExplainedError
 from ..files.image_finder import FoundImage, LeftOut, open_images
-from ..marks.manifest_parser import find_store
 from ..pixels.limits import ImageRejected
+from .alignment import Box
+from .covers import Cover
 from .painter import shipped_painter
-from .photograph import AnonymizedImage, anonymize_image
-from .record import SHEET_FILE, AnonymizationMethod, ResultEntry
+from .photograph_job import Anonymizer, FinishedPhotograph, PhotographJob, finish_photograph
+from .record import SHEET_FILE
 from .recorded_folder import RecordedFolder
 from .recorded_folder import check_empty as check_empty  # noqa: PLC0414 - released under this path
 from .replacement import CoveredFace
-from .same_photograph import is_result_of
+from .review.areas import recorded_faces
+from .review.review_folder import ReviewFolder
 
 if TYPE_CHECKING:
     from ..marks.marker import Marker
@@ -46,6 +49,16 @@ class AnonymizedFile:
 
     `notes` is then empty, because messages to the user are not saved between runs.
     """
+    is_rewritten: bool = False
+    """True if this run corrected or marked the file that an earlier run had written."""
+    boxes: tuple[Box, ...] = ()
+    """The rectangles that were covered because the decisions asked for it."""
+    kept: tuple[Box, ...] = ()
+    """The boxes of the real faces that were kept because the decisions asked for it."""
+    is_checked: bool = False
+    """Whether a person has checked the file."""
+    warnings: tuple[str, ...] = ()
+    """Sentences that say why a real face may remain, such as a crop whose framing does not fit."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,7 +81,7 @@ class AnonymizationReport:
     @property
     def without_face(self) -> tuple[AnonymizedFile, ...]:
         """The images in which no face was found. Only their metadata was removed, so a person should check them."""
-        return tuple(file for file in self.files if not file.faces)
+        return tuple(file for file in self.files if not (file.faces or file.boxes or file.kept))
 
 
 def anonymize_files(
@@ -80,6 +93,11 @@ def anonymize_files(
     marker: Marker | None = None,
     painter: FacePainter | None = None,
     stand_ins: StandIns | None = None,
+    cover: Cover = Cover.FILL,
+    replace: bool = True,
+    keep_credit: bool = False,
+    decisions: Path | str | None = None,
+    review_folder: Path | str | None = None,
     on_progress: Callable[[str, int, int], object] = lambda *_: None,
     on_left_out: Callable[[LeftOut], object] | None = None,
 ) -> AnonymizationReport:
@@ -96,98 +114,134 @@ def anonymize_files(
         marker: signs each result with a face as partly generated; see `facechain.media.marks.open_marker`.
         painter: as in `anonymize_image`.
         stand_ins: as in `anonymize_image`.
+        cover: as in `anonymize_image`.
+        replace: as in `anonymize_image`.
+        keep_credit: as in `anonymize_image`.
+        decisions: a decisions file, which corrects single photographs. Earlier results are rewritten to match.
+        review_folder: a private folder that remembers decisions and how each result was made. By default
+            there is none, or with `decisions` one beside that file. With it, `marker` also signs earlier results.
         on_progress: called with the name of the step, the number of the image and the total.
         on_left_out: called for each folder or archive that also has non-image files. Those are never copied.
 
     Raises:
         TargetExistsError: `out` has other files or results of other options, or is in use by another process.
     """
-    painter = painter or shipped_painter()
-    method = AnonymizationMethod(
-        weights=bytes.fromhex(painter.digest), detector=detector.name, is_steered=steer
+    anonymizer = Anonymizer(
+        detector=detector,
+        painter=painter or shipped_painter(),
+        stand_ins=stand_ins,
+        marker=marker,
+        steer=steer,
+        cover=cover,
+        replace=replace,
+        keep_credit=keep_credit,
     )
-    folder = RecordedFolder(out, method)
-    if stand_ins is not None:
-        folder.stand_in_sets[stand_ins.digest] = stand_ins.file_hashes
-    files: list[AnonymizedFile] = []
-    failed: list[RefusedFile] = []
-    with (
-        folder.opened(),
-        open_images(paths, skip=folder.path, follow_links=True, on_left_out=on_left_out) as images,
-    ):
-        for number, image in enumerate(images, 1):
-            on_progress("anonymize", number, len(images))
+    review_folder = review_folder or (decisions and f"{decisions}.review")
+    review = None if review_folder is None else ReviewFolder(review_folder, decisions)
+    with open_run(paths, out, anonymizer, review, on_left_out) as run:
+        return run.finish_all(on_progress)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FolderRun:
+    """The photographs of one run, and the locked folder of their results. Get one from `open_run`."""
+
+    images: list[FoundImage]
+    folder: RecordedFolder
+    anonymizer: Anonymizer
+    review: ReviewFolder | None
+
+    def finish_all(self, on_progress: Callable[[str, int, int], object]) -> AnonymizationReport:
+        """Bring the result of every photograph up to date. One failure does not stop the rest."""
+        files: list[AnonymizedFile] = []
+        failed = list(self._unknown_names())
+        for number, image in enumerate(self.images, 1):
+            on_progress("anonymize", number, len(self.images))
             try:
-                data = image.read()
-                if folder.has(image.output_name):
-                    files.append(_finished_earlier(folder, image, data, needs_mark=marker is not None))
-                else:
-                    done = anonymize_image(data, detector, steer=steer, painter=painter, stand_ins=stand_ins)
-                    files.append(_write(folder, image, done, marker if done.faces else None, stand_ins))
+                job = self.job(image)
+                files.append(self.store(image, job, finish_photograph(job, self.anonymizer)))
             except (ExplainedError, ImageRejected) as error:
                 failed.append(RefusedFile(source=image.name, error=error.with_traceback(None)))
-    sheet = folder.path / SHEET_FILE
-    return AnonymizationReport(
-        files=tuple(files), failed=tuple(failed), contact_sheet=sheet if sheet.exists() else None
-    )
+        has_sheet = any(map(self.folder.has, self.folder.entries)) or self.folder.unrecorded()
+        sheet = self.folder.path / SHEET_FILE if has_sheet else None
+        return AnonymizationReport(files=tuple(files), failed=tuple(failed), contact_sheet=sheet)
+
+    def job(self, image: FoundImage) -> PhotographJob:
+        """Read a photograph, and what is known about its result. Raise TargetExistsError if its name is taken."""
+        name, photograph, earlier = image.output_name, image.read(), None
+        if self.folder.has(name):
+            if name not in self.folder.entries or self.folder.is_taken_by_another(image):
+                raise self.folder.taken_error(image)
+            earlier = self.folder.read_result(image), self.folder.entries[name]
+        return PhotographJob(
+            photograph=photograph,
+            earlier=earlier,
+            states=self.review.states(name) if self.review and earlier else (),
+            decisions=self.review.decisions(name) if self.review else None,
+            may_rewrite=self.review is not None,
+        )
+
+    def store(self, image: FoundImage, job: PhotographJob, done: FinishedPhotograph | None) -> AnonymizedFile:
+        """Save what `finish_photograph` returned for a job. Raise TargetExistsError if that is None.
+
+        The states of the new and the present version are saved first. Whichever file a crash leaves, the next
+        run therefore knows how it was made, and corrects its entry in `anonymization.json`.
+        """
+        name = image.output_name
+        if done is None:
+            raise self.folder.taken_error(image)
+        if self.review and done.state and job.states[:1] != (done.state,):
+            present = job.earlier and sha256(job.earlier[0])
+            earlier = [state for state in job.states if state.entry.file_hash == present] or job.states
+            self.review.save_states(name, (done.state, *earlier[:1]))
+        if job.earlier is None and done.data is not None:
+            self.folder.add(image, done.data, done.entry)
+        else:
+            self.folder.update(image, done.data, done.entry)
+        if self.review and done.state and job.decisions:
+            self.review.saved[name] = done.state.decisions
+        return AnonymizedFile(
+            source=image.name,
+            result=self.folder.path / name,
+            faces=recorded_faces(done.entry),
+            is_marked=done.is_marked,
+            notes=done.notes,
+            is_from_earlier_run=done.data is None,
+            is_rewritten=job.earlier is not None and done.data is not None,
+            boxes=done.entry.boxes,
+            kept=done.entry.kept,
+            is_checked=done.entry.is_checked,
+            warnings=done.entry.warnings,
+        )
+
+    def _unknown_names(self) -> Iterator[RefusedFile]:
+        """Report each entry of the given decisions file that names none of the photographs, and so has no effect."""
+        if self.review is not None:
+            for name in sorted(self.review.given.keys() - {image.output_name for image in self.images}):
+                error = ConfigError(
+                    f"{self.review.given_file} has decisions about it, but it is not among the photographs",
+                    hint="use the name that its result has within the output folder",
+                )
+                yield RefusedFile(source=name, error=error)
 
 
-def _finished_earlier(
-    folder: RecordedFolder, image: FoundImage, photograph: bytes, *, needs_mark: bool
-) -> AnonymizedFile:
-    """Describe the anonymised file that an earlier run wrote for this photograph.
-
-    Raise TargetExistsError if the existing file of that name is not such a result.
-    """
-    name = image.output_name
-
-    def is_result(data: bytes) -> bool:
-        entry = folder.entries.get(name)
-        if entry is None or folder.is_taken_by_another(image):
-            return False
-        lacks_mark = needs_mark and entry.has_faces and find_store(data) is None
-        return not lacks_mark and is_result_of(data, entry, photograph)
-
-    result, entry = folder.read_existing(image, is_result), folder.entries[name]
-    faces = [
-        CoveredFace(box=box, is_replaced=True, has_stand_in=box in entry.from_stand_ins)
-        for box in entry.replaced
-    ]
-    faces += [CoveredFace(box=box, is_replaced=False, fill_reason=reason) for box, reason in entry.fills]
-    return AnonymizedFile(
-        source=image.name,
-        result=folder.path / name,
-        faces=tuple(sorted(faces, key=lambda face: face.box)),
-        is_marked=find_store(result) is not None,
-        notes=(),
-        is_from_earlier_run=True,
-    )
-
-
-def _write(
-    folder: RecordedFolder,
-    image: FoundImage,
-    done: AnonymizedImage,
-    marker: Marker | None,
-    stand_ins: StandIns | None,
-) -> AnonymizedFile:
-    from_stand_ins = tuple(face.box for face in done.faces if face.has_stand_in)
-    method = replace(folder.method, stand_ins=stand_ins.digest if stand_ins and from_stand_ins else None)
-    if marker is not None:
-        marked = marker.for_replaced_faces(method.model, method.stand_ins).mark(done.data)
-        done = replace(done, data=marked.data, notes=(*done.notes, *marked.notes))
-    entry = ResultEntry(
-        file_hash=sha256(done.data),
-        width=done.width,
-        height=done.height,
-        method=method,
-        from_stand_ins=from_stand_ins,
-        replaced=tuple(face.box for face in done.faces if face.is_replaced),
-        filled=tuple(face.box for face in done.faces if not face.is_replaced),
-        fill_reasons=tuple(face.fill_reason or "" for face in done.faces if not face.is_replaced),
-    )
-    folder.add(image, done.data, entry)
-    target = folder.path / image.output_name
-    return AnonymizedFile(
-        source=image.name, result=target, faces=done.faces, is_marked=marker is not None, notes=done.notes
-    )
+@contextmanager
+def open_run(
+    paths: Iterable[Path | str] | Path | str,
+    out: Path | str,
+    anonymizer: Anonymizer,
+    review: ReviewFolder | None = None,
+    on_left_out: Callable[[LeftOut], object] | None = None,
+) -> Iterator[FolderRun]:
+    """Find the photographs in `paths`, and lock the folder of results `out`, for the time of a `with` block."""
+    folder = RecordedFolder(out, anonymizer.method)
+    if anonymizer.stand_ins is not None:
+        folder.stand_in_sets[anonymizer.stand_ins.digest] = anonymizer.stand_ins.file_hashes
+    if review is not None:
+        review.check_outside(folder.path)
+    with (
+        folder.opened(),
+        nullcontext() if review is None else review.opened(),
+        open_images(paths, skip=folder.path, follow_links=True, on_left_out=on_left_out) as images,
+    ):
+        yield FolderRun(images=images, folder=folder, anonymizer=anonymizer, review=review)

@@ -110,6 +110,7 @@ def _has_no_face(entry: ResultEntry) -> bool:
 
 def _remarks(entry: ResultEntry) -> Iterator[str]:
     yield from explain_fills(reason for _, reason in entry.fills)
+    yield from (f"<b>Warning: {escape(warning)}</b>" for warning in entry.warnings)
     if entry.kept:
         yield f"<b>{len(entry.kept):,} real face{'' if len(entry.kept) == 1 else 's'} kept</b>"
     if entry.is_checked:

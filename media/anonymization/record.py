@@ -88,6 +88,8 @@ class ResultEntry:
     """The boxes of the real faces that were kept on purpose."""
     is_checked: bool = False
     """Whether a person has checked this version of the image."""
+    warnings: tuple[str, ...] = ()
+    """Sentences that say why a real face may remain, such as a crop whose framing does not fit."""
 
     @property
     def has_faces(self) -> bool:
@@ -116,7 +118,16 @@ class ResultEntry:
 
         The line starts with a comma unless it is the file's first entry.
         """
-        content = {
+        return f"{'' if is_first else ','}{json.dumps(name)}: {json.dumps(self.to_json())}\n".encode()
+
+    @classmethod
+    def from_json(cls, item: Any) -> ResultEntry:
+        """Read what `to_json` returned."""
+        return _entry(item, _method(item["method"]))
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the entry as it appears in `anonymization.json`."""
+        return {
             "sha256": self.file_hash.hex(),
             "width": self.width,
             "height": self.height,
@@ -129,8 +140,8 @@ class ResultEntry:
             **({"kept": self.kept} if self.kept else {}),
             "faces_kept": len(self.kept),
             "checked": self.is_checked,
+            **({"warnings": self.warnings} if self.warnings else {}),
         }
-        return f"{'' if is_first else ','}{json.dumps(name)}: {json.dumps(content)}\n".encode()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -249,6 +260,7 @@ def _entry(item: Any, default: AnonymizationMethod) -> ResultEntry:
         boxes=covered,
         kept=kept,
         is_checked=item.get("checked") is True,
+        warnings=tuple(map(str, item.get("warnings", ()))),
     )
 
 

@@ -66,7 +66,7 @@ class RecordedFolder(ResultFolder):
                 yield
             finally:
                 self._forget_missing()
-                if self.entries or self._unrecorded():
+                if self.entries or self.unrecorded():
                     self._rewrite()
                 else:
                     for name in (SHEET_FILE, RECORD_FILE):
@@ -98,6 +98,18 @@ class RecordedFolder(ResultFolder):
                 f"another program has just created {self.path / name}", hint="choose another --out"
             )
 
+    def update(self, image: FoundImage, data: bytes | None, entry: ResultEntry) -> None:
+        """Replace an anonymised image with `data`, unless that is None. Its entry is saved by `save_listings`."""
+        if data is not None:
+            write_file(self.path / image.output_name, data)
+        self.entries[image.output_name] = entry
+        self.assign(image)
+
+    def save_listings(self) -> None:
+        """Rewrite anonymization.json and the HTML overview page now, instead of when the folder is closed."""
+        self._rewrite()
+        self._is_appending = False
+
     def _load(self) -> None:
         file = self.path / RECORD_FILE
         if not file.exists():
@@ -118,7 +130,7 @@ class RecordedFolder(ResultFolder):
     def _forget_missing(self) -> None:
         self.entries = {name: entry for name, entry in self.entries.items() if self.has(name)}
 
-    def _unrecorded(self) -> list[str]:
+    def unrecorded(self) -> list[str]:
         """Return the images in the folder that anonymization.json does not list.
 
         An earlier release (commit 4f1e3ac) could leave such images behind when it was killed.
@@ -131,4 +143,4 @@ class RecordedFolder(ResultFolder):
             method=self.method, images=self.entries, stand_in_sets=self.stand_in_sets
         )
         write_file(self.path / RECORD_FILE, record.encode())
-        write_file(self.path / SHEET_FILE, contact_sheet(self.entries, self._unrecorded()) + sheet_end)
+        write_file(self.path / SHEET_FILE, contact_sheet(self.entries, self.unrecorded()) + sheet_end)

@@ -82,16 +82,31 @@ class ResultFolder:
 
         Raise TargetExistsError unless `is_result(content)` confirms that the file was made from this image.
         """
+        if not is_result(data := self.read_result(image)):
+            raise self.taken_error(image)
+        self.assign(image)
+        return data
+
+    def read_result(self, image: FoundImage) -> bytes:
+        """Return the content of the file with an image's output name. Raise TargetExistsError if it is no file."""
+        target = self.path / image.output_name
+        if not target.is_file():
+            raise self.taken_error(image)
+        return read_path(str(target), RESULT_GROWTH_MAX * MAX_FILE_BYTES)
+
+    def assign(self, image: FoundImage) -> None:
+        """Note that an existing output file was made from `image`, so that no other image of this run gets its name."""
+        self._sources.setdefault(image.output_name, image.name)
+
+    def taken_error(self, image: FoundImage) -> TargetExistsError:
+        """Return the error for an image whose output name belongs to something that is not its result."""
         name, target = image.output_name, self.path / image.output_name
-        if target.is_file() and is_result(data := read_path(str(target), RESULT_GROWTH_MAX * MAX_FILE_BYTES)):
-            self._sources.setdefault(name, image.name)
-            return data
-        if name in self._sources:
-            raise TargetExistsError(
+        if self.is_taken_by_another(image):
+            return TargetExistsError(
                 f"{target} is already the copy of {self._sources[name]}",
                 hint="rename one of the two images, or choose another --out",
             )
-        raise TargetExistsError(
+        return TargetExistsError(
             f"{target} already exists, and is not the result of this image with these options",
             hint="delete it, rename the image, or choose another --out",
         )

@@ -1,0 +1,268 @@
+"""Brings the anonymised image of one photograph up to date: makes it, corrects it, marks it or leaves it alone.
+
+`finish_photograph` reads and writes no file. Its job and its answer are plain values, so it can run in
+another process.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Final
+
+import numpy as np
+
+from ...consensus.base.hashing import sha256
+from ..marks.manifest_parser import find_store
+from .alignment import Array
+from .covers import Cover
+from .detection import Detector, FaceSearch
+from .painter import FacePainter, shipped_painter
+from .photograph import anonymize_image, face_in_box, find_faces
+from .record import AnonymizationMethod, ResultEntry
+from .replacement import Action, CoveredFace, Treatment, apply_treatments
+from .review.areas import Area, AreaKind, areas_of, decided_areas, entry_with, recovered_areas
+from .review.decisions import PhotographDecisions
+from .review.redraw import redraw
+from .review.result_state import ResultState
+from .same_photograph import is_result_of
+from .strip_metadata import BareImage, read_bare
+
+if TYPE_CHECKING:
+    from ..marks.marker import Marker
+    from .stand_ins.portraits import StandIns
+
+OTHER_ORIGINAL: Final = (
+    "The decisions were made for another file of this name. Their covers were applied, but no face was kept."
+)
+MARK_LOST: Final = "The correction removed its C2PA manifest. Run the command again with --mark."
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Anonymizer:
+    """The models and options that are the same for all photographs. See `anonymize_files` for their meaning."""
+
+    detector: Detector
+    painter: FacePainter = field(default_factory=shipped_painter)
+    stand_ins: StandIns | None = None
+    marker: Marker | None = None
+    steer: bool = True
+    cover: Cover = Cover.FILL
+    replace: bool = True
+    keep_credit: bool = False
+
+    @property
+    def method(self) -> AnonymizationMethod:
+        """The model and options as `anonymization.json` records them, without the stand-ins."""
+        weights = bytes.fromhex(self.painter.digest)
+        return AnonymizationMethod(weights=weights, detector=self.detector.name, is_steered=self.steer)
+
+    def draw(self, rgb: Array, treatments: Sequence[Treatment]) -> tuple[Sequence[CoveredFace | None], Array]:
+        """Treat faces and rectangles of an RGB image in place, and return what `apply_treatments` does."""
+        search = self.detector
+        return apply_treatments(
+            rgb,
+            treatments,
+            self.painter,
+            steer=self.steer,
+            rng=np.random.default_rng(),
+            network=search.network if isinstance(search, FaceSearch) and search.checks_results else None,
+            stand_ins=self.stand_ins,
+            cover=Cover(self.cover),
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PhotographJob:
+    """A photograph, with what earlier runs made of it and what was decided about it."""
+
+    photograph: bytes
+    earlier: tuple[bytes, ResultEntry] | None = None
+    """The file that has the result's name, and its entry in `anonymization.json`; None if there is none yet."""
+    states: tuple[ResultState, ...] = ()
+    """How the latest versions of the result were made, newest first, as far as that is known."""
+    decisions: PhotographDecisions | None = None
+    may_rewrite: bool = False
+    """Whether an earlier result may be rewritten to add a C2PA manifest."""
+    needs_state: bool = False
+    """Whether to search the photograph again if it is not known how its earlier result was made."""
+    accepts_edits: bool = False
+    """Whether to record a result that another program has edited, after drawing all its faces again."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FinishedPhotograph:
+    """The up-to-date result of a `PhotographJob`."""
+
+    entry: ResultEntry
+    state: ResultState | None
+    data: bytes | None
+    """The file to write; None if the earlier one stays."""
+    is_marked: bool
+    notes: tuple[str, ...] = ()
+
+
+def finish_photograph(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPhotograph | None:
+    """Return the result that a photograph should have; None if the earlier file is not a result that can be used.
+
+    Raises:
+        ImageRejected: the photograph cannot be read.
+        ExplainedError: the decisions do not fit the photograph, or the result cannot be marked.
+    """
+    decisions, earlier, notes = job.decisions, job.earlier and job.earlier[0], tuple[str, ...]()
+    if job.earlier is None:
+        data, state, notes = _first_result(job.photograph, anonymizer)
+    elif isinstance(known := _earlier_state(job, *job.earlier, anonymizer), ResultState):
+        data, state = job.earlier[0], known
+    else:
+        return known
+    if decisions is not None:
+        # The file's hash also changes with its metadata, so any hash counts that this result was made from.
+        originals = {None, state.photograph_hash, *(item.photograph_hash for item in job.states)}
+        if decisions.photograph_hash not in originals:
+            decisions, notes = decisions.only_hiding(), (*notes, OTHER_ORIGINAL)
+        data, state = _corrected(job, data, state, decisions, anonymizer)
+    is_recorded = sha256(data) == state.entry.file_hash
+    is_checked = state.entry.is_checked
+    if decisions is not None:
+        seen = {None, state.unmarked_hash, state.entry.file_hash.hex()}
+        is_checked = decisions.is_checked and decisions.result_hash in seen
+    entry = replace(state.entry, is_checked=is_checked and is_recorded)
+    if anonymizer.marker is not None and entry.has_faces and find_store(data) is None:
+        if not is_recorded:
+            return None
+        marked = anonymizer.marker.for_replaced_faces(entry.method.model, entry.method.stand_ins).mark(data)
+        data, notes = marked.data, (*notes, *marked.notes)
+        entry = replace(entry, file_hash=sha256(data))
+    is_marked = find_store(data) is not None
+    if earlier and entry.has_faces and not is_marked and find_store(earlier) is not None:
+        notes += (MARK_LOST,)
+    return FinishedPhotograph(
+        entry=entry,
+        state=replace(state, entry=entry),
+        data=None if data == earlier else data,
+        is_marked=is_marked,
+        notes=notes,
+    )
+
+
+def _first_result(photograph: bytes, anonymizer: Anonymizer) -> tuple[bytes, ResultState, tuple[str, ...]]:
+    done = anonymize_image(
+        photograph,
+        anonymizer.detector,
+        steer=anonymizer.steer,
+        painter=anonymizer.painter,
+        stand_ins=anonymizer.stand_ins,
+        cover=anonymizer.cover,
+        replace=anonymizer.replace,
+        keep_credit=anonymizer.keep_credit,
+    )
+    areas = areas_of(done)
+    entry = ResultEntry(
+        file_hash=sha256(done.data),
+        width=done.width,
+        height=done.height,
+        method=_method(anonymizer, areas),
+        replaced=(),
+        filled=(),
+        warnings=done.warnings,
+    )
+    return done.data, _state(photograph, entry_with(entry, areas), areas, anonymizer), done.notes
+
+
+def _state(
+    photograph: bytes, entry: ResultEntry, areas: Sequence[Area], anonymizer: Anonymizer
+) -> ResultState:
+    return ResultState(
+        entry=entry,
+        areas=tuple(areas),
+        photograph_hash=sha256(photograph).hex(),
+        unmarked_hash=entry.file_hash.hex(),
+        keeps_credit=anonymizer.keep_credit,
+    )
+
+
+def _earlier_state(
+    job: PhotographJob, result: bytes, entry: ResultEntry, anonymizer: Anonymizer
+) -> ResultState | FinishedPhotograph | None:
+    """Return how an earlier result was made, or the job's whole answer if that need not be known.
+
+    The state that was saved for the file wins over the entry, which is older if a rewrite was interrupted.
+    """
+    file_hash, photograph_hash = sha256(result), sha256(job.photograph).hex()
+    by_hash = {state.entry.file_hash: state for state in reversed(job.states)}
+    state = by_hash.get(file_hash) or by_hash.get(entry.file_hash)
+    is_known = state and (state.entry.file_hash, state.photograph_hash) == (file_hash, photograph_hash)
+    if not is_known and not is_result_of(result, state.entry if state else entry, job.photograph):
+        return None
+    is_marked = find_store(result) is not None
+    lacks_mark = anonymizer.marker is not None and entry.has_faces and not is_marked
+    if lacks_mark and not job.may_rewrite:
+        return None
+    if state is not None:
+        return replace(state, photograph_hash=photograph_hash)
+    if job.decisions is None and not job.needs_state and not lacks_mark:
+        entry = replace(entry, is_checked=entry.is_checked and entry.file_hash == file_hash)
+        return FinishedPhotograph(entry=entry, state=None, data=None, is_marked=is_marked)
+    found = find_faces(read_bare(job.photograph), anonymizer.detector)
+    default = Action.REPLACE if anonymizer.replace else Action(anonymizer.cover)
+    return _state(job.photograph, entry, recovered_areas(entry, found, default), anonymizer)
+
+
+def _corrected(
+    job: PhotographJob,
+    result: bytes,
+    state: ResultState,
+    decisions: PhotographDecisions,
+    anonymizer: Anonymizer,
+) -> tuple[bytes, ResultState]:
+    """Apply decisions to a result, and return its new file and state. The file is the same if no pixel changes."""
+    entry = state.entry
+    areas = decided_areas(state.areas, decisions, (entry.width, entry.height))
+    before = dict(enumerate(map(_drawing, state.areas)))
+    changed = {at for at, area in enumerate(areas) if _drawing(area) != before.get(at)}
+    is_edited = sha256(result) != entry.file_hash
+    if changed or (is_edited and job.accepts_edits):
+        # Another program may have put real faces back, and an entry names only one model.
+        is_other_model = _method(anonymizer, areas, entry.method.stand_ins) != entry.method
+        changed |= {
+            at
+            for at, area in enumerate(areas)
+            if area.outcome and (is_edited or (is_other_model and area.outcome.is_replaced))
+        }
+        original = read_bare(job.photograph)
+        areas = [
+            _aligned(area, original, anonymizer) if at in changed else area for at, area in enumerate(areas)
+        ]
+        image, areas = redraw(original, read_bare(result), areas, changed, anonymizer.draw)
+        result = image.encode(keep_credit=state.keeps_credit or anonymizer.keep_credit)
+        entry = replace(
+            entry, file_hash=sha256(result), method=_method(anonymizer, areas, entry.method.stand_ins)
+        )
+        state = replace(state, unmarked_hash=entry.file_hash.hex())
+    areas = [area for area in areas if area.kind is not AreaKind.BOX or area.action]
+    return result, replace(state, entry=entry_with(entry, areas), areas=tuple(areas))
+
+
+def _drawing(area: Area) -> Treatment | None:
+    """Return what is drawn for an area; None if it shows the original pixels."""
+    return None if area.action is Action.KEEP else area.treatment
+
+
+def _aligned(area: Area, original: BareImage, anonymizer: Anonymizer) -> Area:
+    """Try to align the face in a drawn box or a suggestion, if it is to be replaced."""
+    if area.kind is AreaKind.FACE or area.action is not Action.REPLACE or area.face.placement:
+        return area
+    face = face_in_box(original, area.face.box, anonymizer.detector)
+    return replace(
+        area, face=replace(face, confidence=area.face.confidence, is_distorted=area.face.is_distorted)
+    )
+
+
+def _method(
+    anonymizer: Anonymizer, areas: Sequence[Area], earlier_stand_ins: str | None = None
+) -> AnonymizationMethod:
+    """Return the method to record. Without stand-ins of its own, it names those that earlier faces came from."""
+    is_used = any(area.outcome and area.outcome.has_stand_in for area in areas)
+    stand_ins = earlier_stand_ins if anonymizer.stand_ins is None else anonymizer.stand_ins.digest
+    return replace(anonymizer.method, stand_ins=stand_ins if is_used else None)

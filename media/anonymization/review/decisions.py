@@ -1,0 +1,176 @@
+"""Reads and writes the decisions file, which says what to do with single faces and rectangles of photographs.
+
+The review page saves its decisions in this format, and a program can supply its own. `docs/review.md`
+describes it. The file tells where real faces are, so it must not be published.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from ...errors import FileRejected
+from ..alignment import Box
+from ..replacement import Action
+
+FORMAT: Final = "facechain-decisions-1"
+DROP: Final = "drop"
+"""The action for a detection that is no face. Its pixels stay, and it does not count as a kept face."""
+ACTIONS: Final = (*(action.value for action in Action), DROP)
+DECISIONS_MAX: Final = 5_000
+"""Most decisions about faces, and most boxes, in one photograph."""
+NUMBER_MAX: Final = 1_000_000
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Decision:
+    """What to do with one face or rectangle. `box` is in pixels of the upright photograph."""
+
+    box: Box
+    action: str
+    """One of `ACTIONS`."""
+    draw: int = 0
+    """With the action `replace`, each number gives another synthetic face."""
+
+    @property
+    def hides(self) -> bool:
+        """Whether the action removes the original pixels."""
+        return self.action not in {Action.KEEP, DROP}
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the decision as it appears in the decisions file."""
+        return {"box": self.box, "action": self.action} | ({"draw": self.draw} if self.draw else {})
+
+    @classmethod
+    def from_json(cls, item: Any) -> Decision:
+        """Parse a decision. Raise ValueError, with a sentence for the user, if it is invalid."""
+        _check_keys(item, "box", "action", "draw")
+        box, action, draw = item.get("box"), item.get("action"), item.get("draw", 0)
+        is_box = isinstance(box, list) and len(box) == len("ltrb") and all(map(_is_number, box))
+        if not is_box or box[0] >= box[2] or box[1] >= box[3]:
+            raise ValueError(f"a box must be [left, top, right, bottom] in pixels, not {_shown(box)}")
+        if action not in ACTIONS:
+            raise ValueError(f"the action must be one of {', '.join(ACTIONS)}, not {_shown(action)}")
+        if not _is_number(draw) or draw < 0:
+            raise ValueError(f"draw must be a number from 0 to {NUMBER_MAX:,}, not {_shown(draw)}")
+        left, top, right, bottom = box
+        outward = int(left // 1), int(top // 1), -int(-right // 1), -int(-bottom // 1)
+        return cls(box=outward, action=action, draw=int(draw))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PhotographDecisions:
+    """All decisions about one photograph."""
+
+    faces: tuple[Decision, ...] = ()
+    """Decisions about detections. Each applies to the face or suggestion that its box overlaps most."""
+    boxes: tuple[Decision, ...] = ()
+    """Decisions about rectangles, whether or not anything was detected in them."""
+    is_checked: bool = False
+    photograph_hash: str | None = None
+    """The SHA-256, in hex, of the original file that the decisions were made for; None if any file will do."""
+    result_hash: str | None = None
+    """The SHA-256, in hex, of the result that the person checked; None if `is_checked` is valid for any."""
+
+    def only_hiding(self) -> PhotographDecisions:
+        """Return the decisions that are harmless even if they were made for another photograph."""
+        faces, boxes = (tuple(item for item in items if item.hides) for items in (self.faces, self.boxes))
+        return replace(self, faces=faces, boxes=boxes, is_checked=False)
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the photograph's entry in the decisions file."""
+        hashes = {"sha256": self.photograph_hash, "result_sha256": self.result_hash}
+        return {
+            "faces": [item.to_json() for item in self.faces],
+            "boxes": [item.to_json() for item in self.boxes],
+            "checked": self.is_checked,
+            **{key: digest for key, digest in hashes.items() if digest},
+        }
+
+    @classmethod
+    def from_json(cls, item: Any) -> PhotographDecisions:
+        """Parse a photograph's entry. Raise ValueError, with a sentence for the user, if it is invalid."""
+        _check_keys(item, "faces", "boxes", "checked", "sha256", "result_sha256")
+        if not isinstance(is_checked := item.get("checked", False), bool):
+            raise ValueError(f"checked must be true or false, not {_shown(is_checked)}")  # noqa: TRY004
+        return cls(
+            faces=_decisions(item, "faces"),
+            boxes=_decisions(item, "boxes"),
+            is_checked=is_checked,
+            photograph_hash=_hash(item, "sha256"),
+            result_hash=_hash(item, "result_sha256"),
+        )
+
+
+def encode_decisions(photographs: Mapping[str, PhotographDecisions]) -> bytes:
+    """Return the content of a decisions file, with one line for each photograph."""
+    lines = (
+        f"{json.dumps(name)}: {json.dumps(item.to_json())}" for name, item in sorted(photographs.items())
+    )
+    return (f'{{"format": "{FORMAT}", "photographs": {{\n' + ",\n".join(lines) + "\n}}\n").encode()
+
+
+def decode_decisions(data: bytes, what: str) -> dict[str, PhotographDecisions]:
+    """Parse a decisions file, and key it by the names of the results. `what` names the file in errors.
+
+    Raises:
+        FileRejected: the file is invalid. An unknown key is an error too, since a misspelt one could leave
+            something uncovered.
+    """
+    photographs, place = {}, ""
+    try:
+        content = json.loads(data, object_pairs_hook=_without_repeats)
+        if not isinstance(content, dict) or content.get("format") != FORMAT:
+            raise ValueError(f'it lacks "format": "{FORMAT}"')
+        _check_keys(content, "format", "photographs")
+        if not isinstance(content.get("photographs"), dict):
+            raise ValueError('"photographs" must be an object with an entry for each name')  # noqa: TRY004
+        for name, item in content["photographs"].items():
+            place = f"for {name}, "
+            photographs[name] = PhotographDecisions.from_json(item)
+    except (RecursionError, ValueError) as problem:
+        raise FileRejected(
+            f"{what} is not a valid decisions file: {place}{problem}",
+            advice='the manual describes the format under "Review and correct the results"',
+        ) from problem
+    return photographs
+
+
+def _without_repeats(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    content: dict[str, Any] = {}
+    for key, value in pairs:
+        if key in content:
+            raise ValueError(f"{_shown(key)} appears twice")
+        content[key] = value
+    return content
+
+
+def _check_keys(item: Any, *known: str) -> None:
+    if not isinstance(item, dict) or item.keys() - set(known):
+        found = min(item.keys() - set(known)) if isinstance(item, dict) else item
+        raise ValueError(f"an object with the keys {', '.join(known)} is needed, but it has {_shown(found)}")
+
+
+def _decisions(item: Any, key: str) -> tuple[Decision, ...]:
+    items = item.get(key, [])
+    if not isinstance(items, list) or len(items) > DECISIONS_MAX:
+        raise ValueError(f"{key} must be a list of at most {DECISIONS_MAX:,} decisions")
+    return tuple(map(Decision.from_json, items))
+
+
+def _hash(item: Any, key: str) -> str | None:
+    text = item.get(key)
+    if text is not None and not (isinstance(text, str) and re.fullmatch("[0-9a-fA-F]{64}", text)):
+        raise ValueError(f"{key} must have 64 hexadecimal digits, not {_shown(text)}")
+    return text and text.lower()
+
+
+def _is_number(value: Any) -> bool:
+    return type(value) in {int, float} and abs(value) <= NUMBER_MAX
+
+
+def _shown(value: Any) -> str:
+    return json.dumps(value)[:80]

@@ -1,0 +1,93 @@
+"""Changes some areas of an anonymised image, and leaves the rest of its pixels as they are.
+
+The changed areas and their neighbours are drawn again on the original photograph. Only the regions of the
+changed areas are then copied into the earlier result. A neighbour that reaches into such a region gets the
+same face again from its seed, so no real pixel of it comes back and no seam appears.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
+from typing import Final
+
+import numpy as np
+
+from ...pixels.full_depth_frame import OPAQUE
+from ..alignment import Array, Box, clipped, within
+from ..replacement import CoveredFace, Treatment
+from ..same_photograph import FACE_MARGIN
+from ..strip_metadata import BareImage
+from .areas import Area
+
+CONTEXT: Final = 0.5
+"""How far around a face the pixels influence what is drawn for it, as a fraction of its longer side."""
+
+Draw = Callable[[Array, Sequence[Treatment]], tuple[Sequence[CoveredFace | None], Array]]
+"""Treats an RGB image in place. Returns each treatment's outcome, and a mask that is 0 where pixels were erased."""
+
+
+def redraw(
+    original: BareImage, result: BareImage, areas: Sequence[Area], changed: Collection[int], draw: Draw
+) -> tuple[BareImage, list[Area]]:
+    """Return the new result, and the areas with their new outcomes.
+
+    `areas` have their new decisions, but still the outcomes that `result` shows. `changed` has the positions
+    of those that must be drawn again.
+    """
+    changed = set(changed)
+    while True:
+        nearby = _with_neighbours(areas, changed)
+        treatments = {
+            at: item for at in sorted(_with_neighbours(areas, nearby)) if (item := areas[at].treatment)
+        }
+        rgb = original.rgb.copy()
+        drawn, kept = draw(rgb, list(treatments.values()))
+        outcomes = dict(zip(treatments, drawn, strict=True))
+        faces = [face for at in changed for face in (areas[at].outcome, outcomes.get(at)) if face]
+        regions = [_widened(face.box, FACE_MARGIN) for face in faces]
+        touched = _touching([_widened(area.frame, FACE_MARGIN) for area in areas], regions)
+        disturbed = {
+            at
+            for at in touched - changed
+            if areas[at].outcome and not (areas[at].is_repeatable and outcomes.get(at) == areas[at].outcome)
+        }
+        if not disturbed:
+            break
+        changed |= disturbed
+    new_areas = [
+        replace(area, outcome=outcomes.get(at), is_repeatable=True) if at in changed else area
+        for at, area in enumerate(areas)
+    ]
+    return _pasted(replace(original, rgb=rgb), kept, result, regions), new_areas
+
+
+def _pasted(drawn: BareImage, kept: Array, result: BareImage, regions: Sequence[Box]) -> BareImage:
+    """Return `result` with `regions` taken from `drawn`. Pixels at which `kept` is 0 become opaque."""
+    rgb, alpha = result.rgb.copy(), None
+    if drawn.alpha is not None:
+        alpha = np.full_like(drawn.alpha, OPAQUE) if result.alpha is None else result.alpha.copy()
+    for box in (clipped(region, rgb) for region in regions):
+        within(rgb, box)[:] = within(drawn.rgb, box)
+        if alpha is not None and drawn.alpha is not None:
+            within(alpha, box)[:] = np.where(within(kept, box) == 0, OPAQUE, within(drawn.alpha, box))
+    return replace(drawn, rgb=rgb, alpha=alpha)
+
+
+def _with_neighbours(areas: Sequence[Area], chosen: set[int]) -> set[int]:
+    surroundings = [_widened(areas[at].frame, CONTEXT) for at in chosen]
+    frames = [_widened(area.frame, FACE_MARGIN) for area in areas]
+    return chosen | {at for at in _touching(frames, surroundings) if areas[at].action}
+
+
+def _touching(boxes: Sequence[Box], others: Sequence[Box]) -> set[int]:
+    """Return the positions of those `boxes` that overlap any of `others`."""
+    one, two = np.array(boxes).reshape(-1, 1, 4), np.array(others).reshape(1, -1, 4)
+    overlap = ((one[..., :2] < two[..., 2:]) & (two[..., :2] < one[..., 2:])).all(axis=2)
+    return set(np.flatnonzero(overlap.any(axis=1)).tolist())
+
+
+def _widened(box: Box, fraction: float) -> Box:
+    left, top, right, bottom = box
+    margin = round(fraction * max(right - left, bottom - top)) + 1
+    return left - margin, top - margin, right + margin, bottom + margin

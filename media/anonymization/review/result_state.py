@@ -1,0 +1,90 @@
+"""Defines what is remembered in private about each anonymised image, so that it can be corrected later.
+
+It has the hash of the original, the doubtful detections and the seeds of the new faces. None of that may be
+published.
+"""
+
+from __future__ import annotations
+
+from dataclasses import asdict, dataclass
+from typing import Any
+
+from ..alignment import Placement
+from ..covers import Cover
+from ..detection import Face
+from ..fill_reasons import FillReason
+from ..record import ResultEntry
+from ..replacement import Action, CoveredFace
+from .areas import Area, AreaKind
+from .decisions import Decision, PhotographDecisions
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ResultState:
+    """How one version of an anonymised image was made from its photograph."""
+
+    entry: ResultEntry
+    """What `anonymization.json` says about this version."""
+    areas: tuple[Area, ...]
+    photograph_hash: str
+    """The SHA-256, in hex, of the original file."""
+    unmarked_hash: str
+    """The SHA-256, in hex, of the result before it got a C2PA manifest. A check stays valid when one is added."""
+    keeps_credit: bool
+
+    @property
+    def decisions(self) -> PhotographDecisions:
+        """The decisions that this version follows."""
+        decided = [(area.decision, area.kind is AreaKind.BOX) for area in self.areas if area.decision]
+        return PhotographDecisions(
+            faces=tuple(item for item, is_box in decided if not is_box),
+            boxes=tuple(item for item, is_box in decided if is_box),
+            is_checked=self.entry.is_checked,
+            photograph_hash=self.photograph_hash,
+            result_hash=self.entry.file_hash.hex() if self.entry.is_checked else None,
+        )
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the state as JSON values."""
+        return {
+            "entry": self.entry.to_json(),
+            "areas": list(map(_area_json, self.areas)),
+            "photograph_hash": self.photograph_hash,
+            "unmarked_hash": self.unmarked_hash,
+            "keeps_credit": self.keeps_credit,
+        }
+
+    @classmethod
+    def from_json(cls, item: Any) -> ResultState:
+        """Read what `to_json` returned. Raise KeyError, TypeError or ValueError if it is damaged."""
+        areas = tuple(map(_area, item["areas"]))
+        return cls(**item | {"entry": ResultEntry.from_json(item["entry"]), "areas": areas})
+
+
+_PLACEMENTS = ("placement", "profile_placement")
+
+
+def _area_json(area: Area) -> dict[str, Any]:
+    content = asdict(area)
+    for key in _PLACEMENTS:
+        if placement := content["face"][key]:
+            content["face"][key] = [str(complex(placement[name])) for name in ("origin", "step")]
+    return content
+
+
+def _area(item: Any) -> Area:
+    face, outcome = item["face"], item["outcome"]
+    face |= {"box": tuple(face["box"]), "fill_reason": FillReason(face["fill_reason"])}
+    for key in _PLACEMENTS:
+        face[key] = face[key] and Placement(origin=complex(face[key][0]), step=complex(face[key][1]))
+    if outcome:
+        outcome |= {"box": tuple(outcome["box"]), "cover": outcome["cover"] and Cover(outcome["cover"])}
+    return Area(
+        kind=AreaKind(item["kind"]),
+        face=Face(**face),
+        default=item["default"] and Action(item["default"]),
+        seed=int(item["seed"]),
+        is_repeatable=item["is_repeatable"],
+        decision=item["decision"] and Decision.from_json(item["decision"]),
+        outcome=outcome and CoveredFace(**outcome),
+    )

@@ -1,0 +1,108 @@
+"""Keeps the private files of a review, apart from the folder of results that gets published.
+
+The review folder has `decisions.json`, and one file for each result that says how it was made. The latter
+are a cache: if one is lost, the photograph is searched again when it is next corrected.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from ....consensus.base.hashing import sha256
+from ...errors import ConfigError, ExplainedError
+from ...files.atomic_write import Durability, write_file
+from ...files.file_sources import read_path
+from ..record import RECORD_BYTES_MAX
+from .decisions import PhotographDecisions, decode_decisions, encode_decisions
+from .result_state import ResultState
+
+DECISIONS_FILE: Final = "decisions.json"
+STATE_FORMAT: Final = "facechain-review-state-1"
+
+
+def review_folder_for(out: Path, parent: Path) -> Path:
+    """Return the path below `parent` of the review folder that belongs to the folder of results `out`."""
+    out = out.resolve()
+    return parent / f"{out.name[:40]}-{sha256(os.fsencode(out)).hex()[:16]}"
+
+
+class ReviewFolder:
+    """The decisions about the photographs of one folder of results, and how each result was made."""
+
+    def __init__(self, path: Path | str, decisions_file: Path | str | None = None) -> None:
+        """Use the folder `path`. The entries of `decisions_file` replace the saved ones of the same photographs."""
+        self.path = Path(path)
+        self.given_file = None if decisions_file is None else Path(decisions_file)
+        self.saved: dict[str, PhotographDecisions] = {}
+        """The decisions that the results follow, by the results' names."""
+        self.given: dict[str, PhotographDecisions] = {}
+        """The entries of `given_file`."""
+
+    def check_outside(self, out: Path) -> None:
+        """Raise ConfigError if the review folder or the decisions file is inside the folder of results `out`."""
+        for path in filter(None, (self.path, self.given_file)):
+            if path.resolve().is_relative_to(out.resolve()):
+                raise ConfigError(
+                    f"{path} is private, and would be published with the results in {out}",
+                    hint="keep it outside that folder",
+                )
+
+    @contextmanager
+    def opened(self) -> Iterator[None]:
+        """Read the decisions, and save them when the `with` block ends. Raise FileRejected if they are invalid."""
+        self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self.given = {} if self.given_file is None else _read(self.given_file)
+        saved = self.path / DECISIONS_FILE
+        self.saved = _read(saved) if saved.exists() else {}
+        try:
+            yield
+        finally:
+            self.save()
+
+    def decisions(self, name: str) -> PhotographDecisions | None:
+        """Return the decisions about one photograph; None if there are none."""
+        return self.given.get(name) or self.saved.get(name)
+
+    def decide(self, name: str, decisions: PhotographDecisions) -> None:
+        """Save a person's decisions about one photograph, also in the decisions file that was given, if any."""
+        if self.given_file is not None:
+            _write(self.given_file.resolve(), self.given | {name: decisions})
+            self.given[name] = decisions
+        self.saved[name] = decisions
+        self.save()
+
+    def save(self) -> None:
+        """Write `decisions.json`, unless there is no decision."""
+        if self.saved:
+            _write(self.path / DECISIONS_FILE, self.saved)
+
+    def states(self, name: str) -> tuple[ResultState, ...]:
+        """Return how the latest versions of a result were made, newest first; nothing if that is not known."""
+        try:
+            content = json.loads(self._state_file(name).read_bytes())
+            versions = content["versions"] if content["format"] == STATE_FORMAT else ()
+            return tuple(map(ResultState.from_json, versions))
+        except (ExplainedError, FileNotFoundError, KeyError, TypeError, ValueError):
+            return ()
+
+    def save_states(self, name: str, states: Sequence[ResultState]) -> None:
+        """Remember how the latest versions of a result were made, newest first."""
+        content = {"format": STATE_FORMAT, "versions": [state.to_json() for state in states]}
+        durability = Durability.CONTENT if len(states) > 1 else Durability.NONE
+        write_file(self._state_file(name), json.dumps(content).encode(), mode=0o600, durability=durability)
+
+    def _state_file(self, name: str) -> Path:
+        return self.path / f"{sha256(os.fsencode(name)).hex()[:32]}.json"
+
+
+def _read(file: Path) -> dict[str, PhotographDecisions]:
+    return decode_decisions(read_path(str(file), RECORD_BYTES_MAX), str(file))
+
+
+def _write(file: Path, decisions: dict[str, PhotographDecisions]) -> None:
+    write_file(file, encode_decisions(decisions), mode=0o600)

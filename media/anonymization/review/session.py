@@ -1,0 +1,225 @@
+"""Answers the requests of the review page: lists the photographs, shows one, and applies decisions to it.
+
+It knows nothing of HTTP. Its methods block, and may be called from several threads.
+"""
+
+from __future__ import annotations
+
+import io
+import json
+import threading
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final
+
+from PIL import Image
+
+from ....consensus.base.hashing import sha256
+from ...errors import ExplainedError, FileRejected
+from ...formats.identification import JPEG, PNG, format_of
+from ..fill_reasons import FillReason, explain_fill
+from ..photograph_job import finish_photograph
+from ..replacement import Action
+from ..strip_metadata import read_bare
+from .areas import Area, AreaKind
+from .decisions import PhotographDecisions
+
+if TYPE_CHECKING:
+    from ...files.image_finder import FoundImage
+    from ..anonymize_folder import FolderRun
+    from ..record import ResultEntry
+    from .result_state import ResultState
+
+EDITED: Final = (
+    "Another program has changed this result, so its frames may be wrong and it cannot be registered. "
+    "Your next decision draws all its faces again, and keeps the other changes."
+)
+SHOWN_QUALITY: Final = 92
+
+
+class OutdatedViewError(ExplainedError):
+    """The page shows an older version of a photograph's result or decisions than the present one."""
+
+
+class ReviewSession:
+    """A person's review of the results in one folder. Photographs are numbered in the order of their review."""
+
+    def __init__(self, run: FolderRun) -> None:
+        """Begin the review of a run that has a review folder, and whose results are finished."""
+        if run.review is None:
+            raise ValueError("a review needs a review folder")
+        self._run, self._review, self._lock = run, run.review, threading.Lock()
+        self._images: dict[str, FoundImage] = {}
+        for image in run.images:
+            if not run.folder.is_taken_by_another(image):
+                self._images.setdefault(image.output_name, image)
+        self._doubts = {name: self._doubts_about(name, entry) for name, entry in run.folder.entries.items()}
+        self.names = sorted(self._doubts, key=self._urgency)
+        """The names of the results: unchecked ones first, and among them those with no face, then doubtful ones."""
+        self.rewritten: dict[str, tuple[str, ...]] = {}
+        """The names of the results that this review has changed, each with the messages about it."""
+
+    @property
+    def unchecked(self) -> list[str]:
+        """The names of the results that no person has checked."""
+        return [name for name in self.names if not self._run.folder.entries[name].is_checked]
+
+    def overview(self) -> list[dict[str, Any]]:
+        """Return the name of each photograph, whether it is checked, and why it needs attention, as JSON values."""
+        return [self._summary(name) for name in self.names]
+
+    def view(self, number: int) -> dict[str, Any]:
+        """Return what the page shows of a photograph, as JSON values.
+
+        Raises:
+            ExplainedError: the original or the result is missing, or one of them was replaced.
+            ImageRejected: the original cannot be read.
+        """
+        return self._finish(self.names[number])
+
+    def decide(self, number: int, version: str, decisions: PhotographDecisions) -> dict[str, Any]:
+        """Replace all decisions about a photograph, rewrite its result, and return its new `view`.
+
+        Raise OutdatedViewError unless `version` is that of the present view, and otherwise what `view` raises.
+        """
+        return self._finish(self.names[number], version, decisions)
+
+    def original(self, number: int) -> tuple[bytes, str]:
+        """Return a photograph as a file that browsers show upright and in the result's colours, and its media type."""
+        return _for_browser(self._image(self.names[number]).read())
+
+    def result(self, number: int, file_hash: str) -> tuple[bytes, str]:
+        """Return a result as a file that browsers show, and its media type. `file_hash` is the one in its `view`."""
+        name = self.names[number]
+        data = self._run.folder.read_result(self._image(name))
+        if sha256(data).hex() != file_hash:
+            raise _outdated(name)
+        found = format_of(data)
+        if found in {JPEG, PNG} and found and self._run.folder.entries[name].file_hash.hex() == file_hash:
+            return data, found.media_type
+        return _for_browser(data)
+
+    def _finish(
+        self, name: str, version: str = "", decisions: PhotographDecisions | None = None
+    ) -> dict[str, Any]:
+        run, image = self._run, self._image(name)
+        with self._lock:
+            job = replace(run.job(image), needs_state=True)
+            if job.earlier is None:
+                raise FileRejected(
+                    f"{run.folder.path / name} was deleted", advice="run the command again to make it anew"
+                )
+            file_hash = sha256(job.earlier[0]).hex()
+            if decisions is not None:
+                if version != _version(file_hash, job.decisions, job.photograph):
+                    raise _outdated(name)
+                decisions = replace(decisions, photograph_hash=None, result_hash=file_hash)
+                job = replace(job, decisions=decisions, accepts_edits=True)
+            done = finish_photograph(job, run.anonymizer)
+            if done is None or done.state is None:
+                raise run.folder.taken_error(image)
+            if decisions is not None:
+                self._review.decide(name, done.state.decisions)
+            run.store(image, job, done)
+            if done.entry != job.earlier[1]:
+                run.folder.save_listings()
+            if done.data is not None:
+                file_hash = sha256(done.data).hex()
+                self.rewritten[name] = tuple(dict.fromkeys((*self.rewritten.get(name, ()), *done.notes)))
+            self._doubts[name] = _doubts(done.state)
+            version = _version(file_hash, self._review.decisions(name), job.photograph)
+            return self._view(name, done.state, file_hash) | {"version": version}
+
+    def _view(self, name: str, state: ResultState, file_hash: str) -> dict[str, Any]:
+        entry = state.entry
+        edited = () if entry.file_hash.hex() == file_hash else (EDITED,)
+        return self._summary(name) | {
+            "width": entry.width,
+            "height": entry.height,
+            "result": file_hash,
+            "cover": self._run.anonymizer.cover,
+            "areas": list(map(_area_json, state.areas)),
+            "notes": [*edited, *entry.warnings, *self.rewritten.get(name, ())],
+        }
+
+    def _image(self, name: str) -> FoundImage:
+        if name not in self._images:
+            raise FileRejected(
+                f"the original of {name} is not among the photographs",
+                advice="run the command again with the folder or file that has it",
+            )
+        return self._images[name]
+
+    def _summary(self, name: str) -> dict[str, Any]:
+        entry = self._run.folder.entries[name]
+        return {
+            "name": name,
+            "checked": entry.is_checked,
+            "has_no_face": not (entry.has_faces or entry.kept),
+            "doubts": self._doubts[name],
+            "kept": len(entry.kept),
+        }
+
+    def _doubts_about(self, name: str, entry: ResultEntry) -> int:
+        states = self._review.states(name)
+        return (
+            _doubts(states[0])
+            if states
+            else entry.fill_reasons.count(FillReason.UNCERTAIN) + len(entry.warnings)
+        )
+
+    def _urgency(self, name: str) -> tuple[bool, bool, bool, str]:
+        summary = self._summary(name)
+        return summary["checked"], not summary["has_no_face"], not summary["doubts"], name
+
+
+def _doubts(state: ResultState) -> int:
+    """Count the warnings, and the suggestions and unconfirmed faces about which nothing was decided."""
+    return len(state.entry.warnings) + sum(map(_is_doubtful, state.areas))
+
+
+def _is_doubtful(area: Area) -> bool:
+    is_unconfirmed = area.outcome is not None and area.outcome.fill_reason == FillReason.UNCERTAIN
+    return area.decision is None and (area.kind is AreaKind.SUGGESTION or is_unconfirmed)
+
+
+def _area_json(area: Area) -> dict[str, Any]:
+    outcome, reason = area.outcome, ""
+    if outcome is not None:
+        status = "replaced" if outcome.is_replaced else "covered"
+        if not outcome.is_replaced and area.action is Action.REPLACE:
+            is_box = outcome.fill_reason == FillReason.REQUESTED
+            reason = "no face could be aligned in the box" if is_box else explain_fill(outcome.fill_reason)
+    else:
+        status = "kept" if area.action is Action.KEEP else "dropped" if area.decision else "suggested"
+    return {
+        "kind": area.kind,
+        "box": area.face.box,
+        "frame": area.frame,
+        "status": status,
+        "cover": outcome and outcome.cover,
+        "reason": reason,
+        "is_doubtful": _is_doubtful(area),
+        "confidence": round(area.face.confidence, 2),
+        "decision": area.decision and area.decision.to_json(),
+    }
+
+
+def _version(file_hash: str, decisions: PhotographDecisions | None, photograph: bytes) -> str:
+    """Return a value that changes whenever the result, the decisions or the original do."""
+    content = [file_hash, decisions and decisions.to_json(), sha256(photograph).hex()]
+    return sha256(json.dumps(content).encode()).hex()
+
+
+def _outdated(name: str) -> OutdatedViewError:
+    return OutdatedViewError(f"{name} has changed since it was shown", hint="look at it again")
+
+
+def _for_browser(data: bytes) -> tuple[bytes, str]:
+    bare, file = read_bare(data), io.BytesIO()
+    image = Image.fromarray(bare.rgb)
+    if bare.alpha is None:
+        image.save(file, "JPEG", quality=SHOWN_QUALITY)
+        return file.getvalue(), JPEG.media_type
+    image.putalpha(Image.fromarray(bare.alpha))
+    image.save(file, "PNG", compress_level=1)
+    return file.getvalue(), PNG.media_type

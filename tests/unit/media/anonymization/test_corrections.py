@@ -1,0 +1,281 @@
+"""Decisions correct single faces and boxes of a result, on the first day and on later ones."""
+
+import hashlib
+import json
+import pickle
+import shutil
+
+import numpy as np
+import pytest
+from PIL import Image
+
+from facechain.media.anonymization import anonymize_files, recorded_folder
+from facechain.media.anonymization.anonymize_folder import open_run
+from facechain.media.anonymization.detection import FaceSearch
+from facechain.media.anonymization.photograph_job import OTHER_ORIGINAL, Anonymizer, finish_photograph
+from facechain.media.anonymization.review.decisions import FORMAT, decode_decisions
+from facechain.media.anonymization.review.review_folder import ReviewFolder
+from facechain.media.errors import ConfigError, FileRejected
+from support import marking
+from support.photographs import DETECTOR, SKIN, file_of, opened, scene
+
+
+def freckled(image):
+    """Give the drawn faces a pattern that no new face or cover repeats."""
+    skin = (image == SKIN).all(axis=2)
+    image[skin] ^= np.random.default_rng(0).integers(0, 32, (skin.sum(), 3), np.uint8)
+    return image
+
+
+SCENE = freckled(scene(320, 180, (30, 40, 48), (130, 40, 48), (230, 40, 48)))
+PAIR = freckled(scene(200, 130, (30, 40, 48), (72, 40, 48)))
+FIRST, SECOND, THIRD = ([left, 40, left + 36, 88] for left in (30, 130, 230))
+PLATE = [100, 140, 180, 170]
+SCENE[145:165:2, 105:175] = 255
+KEEP_AND_COVER = {"faces": [{"box": THIRD, "action": "keep"}], "boxes": [{"box": PLATE, "action": "fill"}]}
+
+
+class Folders:
+    """A photograph, the folder of its result, and the private files of its review."""
+
+    def __init__(self, root, name="party.png", data=None):
+        self.source, self.out, self.private = root / "photos" / name, root / "out", root / "private"
+        self.result, self.file = self.out / name, root / "decisions.json"
+        self.source.parent.mkdir(exist_ok=True)
+        self.source.write_bytes(data or file_of(SCENE))
+
+    def report(self, decisions=None, detector=DETECTOR, **options):
+        if isinstance(decisions, dict):
+            self.file.write_text(json.dumps({"format": FORMAT, "photographs": {self.source.name: decisions}}))
+            decisions = self.file
+        options["decisions"] = decisions
+        return anonymize_files(self.source.parent, self.out, detector, review_folder=self.private, **options)
+
+    def run(self, *arguments, **options):
+        report = self.report(*arguments, **options)
+        assert report.failed == ()
+        return report.files[0]
+
+    def pixels(self):
+        return np.array(opened(self.result.read_bytes()))
+
+    def entry(self):
+        return json.loads((self.out / "anonymization.json").read_text())["images"][self.source.name]
+
+    def is_recorded(self):
+        return self.entry()["sha256"] == hashlib.sha256(self.result.read_bytes()).hexdigest()
+
+
+@pytest.fixture
+def folders(tmp_path):
+    return Folders(tmp_path)
+
+
+def part(image, box):
+    return image[box[1] : box[3], box[0] : box[2]]
+
+
+def is_real(image, box):
+    return np.array_equal(part(image, box), part(SCENE, box))
+
+
+def has_real_pixel(image, box, original=SCENE):
+    is_same = part(image == original, box)[14:-8, 8:-8].all(axis=2)
+    return (is_same[1:] & is_same[:-1]).any()  # a single pixel can match by chance
+
+
+@pytest.mark.parametrize("day", ["first", "second", "second, with the private files lost"])
+def test_one_face_is_kept_and_a_rectangle_covered_and_the_rest_stays(folders, day):
+    if day != "first":
+        folders.run()
+        before = folders.pixels()
+    if "lost" in day:
+        shutil.rmtree(folders.private)
+    file = folders.run(KEEP_AND_COVER | {"checked": True})
+    after = folders.pixels()
+    assert is_real(after, THIRD)
+    assert not any(has_real_pixel(after, box) for box in (FIRST, SECOND))
+    assert part(after, PLATE).max() < 255
+    assert day == "first" or np.array_equal(after[:130, :200], before[:130, :200])
+    assert (len(file.faces), len(file.kept), file.boxes, file.is_checked) == (2, 1, (tuple(PLATE),), True)
+    assert (folders.entry()["faces_kept"], folders.entry()["checked"], folders.is_recorded()) == (
+        1,
+        True,
+        True,
+    )
+    assert {path.name for path in folders.out.iterdir()} == {
+        "party.png",
+        "anonymization.json",
+        "contact-sheet.html",
+    }
+    assert hashlib.sha256(file_of(SCENE)).hexdigest() not in (folders.out / "anonymization.json").read_text()
+    for decisions in (KEEP_AND_COVER | {"checked": True}, None):
+        again = folders.run(decisions)
+        assert (again.is_from_earlier_run, again.is_checked, again.kept) == (True, True, file.kept)
+
+
+@pytest.mark.parametrize("action", ["keep", "drop", "blur", "mosaic", "fill", "replace"])
+def test_a_change_spares_a_close_neighbour_and_taking_it_back_restores_the_result(tmp_path, action):
+    folders = Folders(tmp_path, data=file_of(PAIR))
+    box = folders.run().faces[0].box
+    before = folders.pixels()
+    file = folders.run({"faces": [{"box": box, "action": action, "draw": 1}]})
+    after = folders.pixels()
+    assert not np.array_equal(part(after, FIRST), part(before, FIRST))
+    assert has_real_pixel(after, FIRST, PAIR) == (action in {"keep", "drop"})
+    assert len(file.kept) == (action == "keep")
+    assert not has_real_pixel(after, [72, 40, 108, 88], PAIR)
+    assert np.array_equal(after[:, 90:], before[:, 90:])
+    folders.run({})
+    assert np.array_equal(folders.pixels(), before)
+
+
+def test_a_box_gets_a_new_face_if_one_can_be_aligned_in_it_and_else_a_cover(folders):
+    class Blind(FaceSearch):
+        def search(self, image):
+            return super().search(np.zeros_like(image[:64, :64]))
+
+    boxes = [{"box": box, "action": "replace"} for box in (FIRST, PLATE)]
+    file = folders.run({"boxes": boxes}, Blind(DETECTOR.network, name="blind"))
+    assert ([face.is_replaced for face in file.faces], file.boxes) == ([True], (tuple(PLATE),))
+    assert not has_real_pixel(folders.pixels(), FIRST)
+
+
+def test_boxes_are_in_pixels_of_the_upright_photograph(tmp_path):
+    exif = Image.Exif()
+    exif[0x0112] = 6
+    folders = Folders(tmp_path, data=file_of(np.rot90(SCENE).copy(), exif=exif))
+    folders.run()
+    folders.run(KEEP_AND_COVER)
+    assert is_real(folders.pixels(), THIRD)
+    assert part(folders.pixels(), PLATE).max() < 255
+
+
+def test_a_photograph_whose_faces_are_all_kept_is_not_marked(folders):
+    with marking.marker() as marker:
+        folders.run(marker=marker)
+        file = folders.run(
+            {"faces": [{"box": box, "action": "keep"} for box in (FIRST, SECOND, THIRD)]}, marker=marker
+        )
+    assert (file.is_marked, file.notes, np.array_equal(folders.pixels(), SCENE)) == (False, (), True)
+    assert "3 real faces kept" in (folders.out / "contact-sheet.html").read_text()
+
+
+def test_a_check_survives_marking_and_a_correction_says_that_the_mark_is_gone(folders):
+    folders.run(KEEP_AND_COVER | {"checked": True})
+    before = folders.pixels()
+    with marking.marker() as marker:
+        file = folders.run(marker=marker)
+        assert (file.is_marked, file.is_checked, np.array_equal(folders.pixels(), before)) == (
+            True,
+            True,
+            True,
+        )
+        assert folders.run(marker=marker).is_checked
+        assert folders.run({}, marker=marker).is_marked
+    file = folders.run(KEEP_AND_COVER)
+    assert (file.is_marked, "--mark" in file.notes[0], folders.is_recorded()) == (False, True, True)
+
+
+def test_a_deleted_result_is_made_again_with_its_decisions_but_is_not_checked(folders):
+    folders.run(KEEP_AND_COVER | {"checked": True})
+    folders.result.unlink()
+    file = folders.run()
+    assert (len(file.kept), len(file.boxes), file.is_checked) == (1, 1, False)
+
+
+def test_no_face_is_kept_in_another_photograph_of_the_same_name(folders):
+    decisions = KEEP_AND_COVER | {"sha256": hashlib.sha256(file_of(SCENE)).hexdigest(), "checked": True}
+    folders.run(decisions)
+    other = SCENE.copy()
+    other[:20] = 0
+    folders.source.write_bytes(file_of(other))
+    assert "is not the result of this image" in str(folders.report().failed[0].error)
+    folders.result.unlink()
+    for given in (None, decisions, decisions):
+        file = folders.run(given)
+        assert (file.kept, len(file.boxes), file.is_checked, file.notes) == ((), 1, False, (OTHER_ORIGINAL,))
+
+
+def test_decisions_stay_when_the_folders_move_or_only_the_metadata_changes(folders, tmp_path):
+    folders.run(KEEP_AND_COVER | {"checked": True})
+    folders.source.write_bytes(file_of(SCENE, dpi=(300, 300)))
+    assert folders.run().is_checked
+    moved = [path.rename(tmp_path / f"moved-{path.name}") for path in (folders.source.parent, folders.out)]
+    (file,) = anonymize_files(*moved, DETECTOR, review_folder=tmp_path / "new").files
+    assert (file.is_from_earlier_run, len(file.kept), file.is_checked) == (True, 1, True)
+
+
+def test_an_edited_result_is_not_checked_and_a_correction_hides_its_faces_again(folders):
+    folders.run({"checked": True})
+    edited = SCENE.copy()
+    edited[150:, :60] = 0
+    folders.result.write_bytes(file_of(edited))
+    assert (folders.run().is_checked, folders.is_recorded()) == (False, False)
+    folders.run(KEEP_AND_COVER)
+    assert not any(has_real_pixel(folders.pixels(), box) for box in (FIRST, SECOND))
+    assert (folders.pixels()[150:, :60].max(), folders.is_recorded()) == (0, True)
+
+
+@pytest.mark.parametrize("is_written", [False, True])
+def test_the_next_run_knows_whichever_file_an_interrupted_rewrite_left(folders, monkeypatch, is_written):
+    def die(path, content, write=recorded_folder.write_file):
+        if is_written and path == folders.result:
+            write(path, content)
+        raise SystemExit
+
+    folders.run()
+    before = folders.pixels()
+    with monkeypatch.context() as patch:
+        patch.setattr(recorded_folder, "write_file", die)
+        with pytest.raises(SystemExit):
+            folders.run(KEEP_AND_COVER)
+    assert folders.is_recorded() != is_written
+    assert (len(folders.run().kept), folders.is_recorded()) == (is_written, True)
+    folders.run(KEEP_AND_COVER)
+    assert np.array_equal(folders.pixels()[:130, :200], before[:130, :200])
+
+
+@pytest.mark.parametrize(
+    "decisions, message",
+    [
+        ({"faces": [{"box": PLATE, "action": "keep"}]}, "none was detected there"),
+        ({"boxes": [{"box": [320, 0, 400, 9], "action": "blur"}]}, "outside the photograph of 320 x 180"),
+    ],
+)
+def test_decisions_that_do_not_fit_write_nothing_and_are_not_remembered(folders, decisions, message):
+    assert message in str(folders.report(decisions).failed[0].error)
+    assert not folders.result.exists()
+    assert len(folders.run().faces) == 3
+
+
+def test_decisions_about_an_unknown_name_or_in_the_published_folder_are_errors(folders):
+    folders.file.write_text(json.dumps({"format": FORMAT, "photographs": {"Party.png": {}}}), "utf-16")
+    assert [item.source for item in folders.report(decisions=folders.file).failed] == ["Party.png"]
+    with pytest.raises(ConfigError, match="would be published"):
+        folders.report(decisions=folders.file.rename(folders.out / "decisions.json"))
+
+
+@pytest.mark.parametrize(
+    "entry, message",
+    [
+        ('{"box": []}', 'for a.jpg, .* but it has "box"'),
+        ('{"boxes": [{"box": [9, 9, 5, 5], "action": "blur"}]}', r"\[left, top, right, bottom\]"),
+        ('{"boxes": [{"box": [0, 0, NaN, 5], "action": "blur"}]}', "a box must be"),
+        ('{"faces": [{"box": [0, 0, 5, 5], "action": "hide"}]}', 'not "hide"'),
+        ('{"checked": "no"}', "true or false"),
+        ('{}, "a.jpg": {}', "appears twice"),
+    ],
+)
+def test_an_invalid_decisions_file_is_refused_with_the_cause(entry, message):
+    with pytest.raises(FileRejected, match=message):
+        decode_decisions(f'{{"format": "{FORMAT}", "photographs": {{"a.jpg": {entry}}}}}'.encode(), "file")
+
+
+def test_the_work_on_one_photograph_can_go_to_another_process(folders):
+    folders.run(KEEP_AND_COVER)
+    anonymizer = Anonymizer(detector=DETECTOR)
+    with open_run(folders.source, folders.out, anonymizer, ReviewFolder(folders.private)) as run:
+        job = run.job(run.images[0])
+    done = finish_photograph(pickle.loads(pickle.dumps(job)), anonymizer)
+    assert pickle.loads(pickle.dumps(done)).state == job.states[0]
