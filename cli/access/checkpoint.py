@@ -23,7 +23,7 @@ from ..common.options import (
     signing_options,
 )
 from ..common.output import columns, emit, facts, say
-from ..common.submit_statement import receipt_json, receipt_lines
+from ..common.submit_statement import report_receipt
 from ..errors import NotFoundError, UsageError
 
 if TYPE_CHECKING:
@@ -66,6 +66,7 @@ def create(
     in the data directory, and never signs for two different chains.
     """
     from ...node.client.base.api_tokens import ask_node
+    from ...node.client.base.approvals import votes_for_checkpoint
     from ...node.client.witnessing.checkpoint_signer import create_checkpoint
 
     author = _author(data_dir, key, passphrase_file)
@@ -76,8 +77,14 @@ def create(
             client, author, data_dir, height=height, wait=wait, timeout_seconds=timeout
         ),
     )
-    lines = receipt_lines(f"checkpoint of block {signed_height}", status)
-    emit(receipt_json(status), as_json=as_json, lines=lines)
+    report_receipt(
+        f"checkpoint of block {signed_height}",
+        status,
+        lambda client: votes_for_checkpoint(client, author.key.public, signed_height),
+        api=api,
+        data_dir=data_dir,
+        as_json=as_json,
+    )
 
 
 def _author(data_dir: DataDir, key: str, passphrase_file: Path | None) -> Author:

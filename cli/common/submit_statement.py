@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from ...node.client.submitting.statement_signing import Author, known_network
+from ..errors import CommandError
 from .hexadecimal import hash_unless_file
 from .keyring import open_key
-from .output import emit, facts
+from .output import emit, facts, say
 from .progress import bars
 
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
     from ...consensus.enums_and_permissions import Kind
     from ...consensus.payloads import AnyPayload
+    from ...node.client.base.approvals import Approvals
+    from ...node.client.base.low_level_client import NodeApi
     from ...node.client.base.responses import StatementStatus
     from ...node.client.submitting.withdrawal_targets import WithdrawalTarget
     from ...node.settings.data_dir import DataDir
@@ -38,7 +42,7 @@ def receipt_json(status: StatementStatus) -> dict[str, Any]:
     }
 
 
-def receipt_lines(what: str, status: StatementStatus) -> list[str]:
+def receipt_lines(what: str, status: StatementStatus, approvals: Approvals | None = None) -> list[str]:
     """Format the status of a submitted statement as text lines: its id, and the block that has it, if any.
 
     `what` is the label that is printed before the id.
@@ -46,7 +50,30 @@ def receipt_lines(what: str, status: StatementStatus) -> list[str]:
     rows: list[tuple[str, object]] = [(what, status.id.hex()), ("receipt", status.receipt.value)]
     if status.height is not None:
         rows += [("block", status.height), ("confirmations", status.confirmations)]
-    return facts(rows)
+    return facts(rows if approvals is None else [*rows, ("decision", approvals)])
+
+
+def report_receipt(
+    what: str,
+    status: StatementStatus,
+    ask_approvals: Callable[[NodeApi], Awaitable[Approvals | None]],
+    *,
+    api: str,
+    data_dir: DataDir,
+    as_json: bool,
+) -> None:
+    """Print a statement's receipt and, if it is part of a decision of the administrators, how far that has got."""
+    from ...node.client.base.api_tokens import ask_node
+
+    try:
+        approvals = ask_node(api, data_dir, ask_approvals)
+    except CommandError as error:  # the statement was accepted, so the command has succeeded
+        approvals = None
+        say(f"warning: cannot tell whether the decision is in force: {error.diagnostics()}")
+    content = receipt_json(status)
+    if approvals is not None:
+        content |= {"approvals": approvals.count, "quorum": approvals.quorum, "in_force": approvals.in_force}
+    emit(content, as_json=as_json, lines=receipt_lines(what, status, approvals))
 
 
 def submit_statement_and_report(
@@ -69,6 +96,7 @@ def submit_statement_and_report(
     already decrypted, pass it as `author`.
     """
     from ...node.client.base.api_tokens import ask_node
+    from ...node.client.base.approvals import approvals_of
 
     opened = author or open_key(data_dir, key, passphrases)
     signer = Author(key=opened, network_id=known_network(data_dir))
@@ -78,4 +106,11 @@ def submit_statement_and_report(
         status = ask_node(
             api, data_dir, lambda client: signer.say(client, kind, payload, wait=wait, timeout=timeout)
         )
-    emit(receipt_json(status), as_json=as_json, lines=receipt_lines(what, status))
+    report_receipt(
+        what,
+        status,
+        lambda client: approvals_of(client, opened.public, payload, status),
+        api=api,
+        data_dir=data_dir,
+        as_json=as_json,
+    )

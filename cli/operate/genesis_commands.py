@@ -138,7 +138,8 @@ def init(
     """Create and sign the genesis file of a new network.
 
     By default, more than half of the administrators must agree on roles and checkpoints, so that two groups
-    of them cannot decide differently. Use --param quorum=N to require more.
+    of them cannot decide differently. Use --param quorum=N to require more. With fewer than three
+    administrators, one lost key ends all such decisions for good.
 
     The key of --reserve-producer can restart the chain when no other producer is left. Keep it and its
     passphrase offline.
@@ -163,6 +164,7 @@ def init(
         )
     except DecodeError as error:
         raise UsageError(error.what, expected=error.expected, got=error.got) from error
+    _warn_of_quorum(document.genesis)
     if dry_run or out is None:
         click.echo(document.encode(), nl=False)
         return
@@ -227,6 +229,17 @@ def show(file: Path, *, as_json: bool) -> None:
             f"{file} is signed by only {len(document.signatures)} of {len(document.genesis.administrators)} "
             "administrators",
             advice="each of the others must run: facechain network sign",
+        )
+
+
+def _warn_of_quorum(genesis: Genesis) -> None:
+    """Warn if every administrator is needed for a decision, so that the network cannot outlive one lost key."""
+    count = len(genesis.administrators)
+    if genesis.params.quorum >= count:
+        say(
+            f"warning: the quorum is {count} of {count}, so one lost administrator's key ends all grants and "
+            "checkpoints for good; for a lasting network, name at least three administrators with a quorum below "
+            "their number, and back up their keys"
         )
 
 

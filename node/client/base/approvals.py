@@ -1,0 +1,83 @@
+"""Finds out how many administrators have approved a decision, and whether it is in force.
+
+The receipt of a proposal, an approval or a vote only says that the statement is in a block. The decision
+itself needs a quorum.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from ....consensus.payloads import ProtocolUpgrade, RoleApproval, RoleProposal
+
+if TYPE_CHECKING:
+    from ....consensus.payloads import AnyPayload
+    from .low_level_client import NodeApi
+    from .responses import StatementStatus
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Approvals:
+    """The progress of one decision of the administrators."""
+
+    count: int
+    """The number of approvals, including the caller's even if it is not in a block yet."""
+    quorum: int
+    in_force: bool
+
+    def __str__(self) -> str:
+        if self.in_force:
+            return "approved, in force"
+        state = "not yet in force" if self.count < self.quorum else "in force once this is in a block"
+        return f"{self.count} of {self.quorum} approvals, {state}"
+
+
+async def approvals_of(
+    client: NodeApi, author: bytes, payload: AnyPayload, status: StatementStatus
+) -> Approvals | None:
+    """Return the progress of the role change or upgrade for which the key `author` has just submitted `payload`.
+
+    Return None for other kinds of statement, and if the node does not list the decision.
+    """
+    if isinstance(payload, ProtocolUpgrade):
+        return await _of_upgrade(client, author, payload, status)
+    if not isinstance(payload, RoleProposal | RoleApproval):
+        return None
+    wanted = payload.proposal if isinstance(payload, RoleApproval) else status.id
+    proposals = await client.proposals()
+    proposal = next((item for item in proposals.entries if item.id == wanted), None)
+    if proposal is None:
+        is_new = status.height is None and isinstance(payload, RoleProposal)
+        return _counted({author}, proposals.quorum) if is_new else None
+    if proposal.effective_height is not None:
+        return _counted(proposal.approvals, proposals.quorum, in_force=True)
+    administrators = {
+        item.key for item in (await client.roles()).entries if item.held and item.role == "admin"
+    }
+    return _counted({author, *proposal.approvals} & administrators, proposals.quorum)
+
+
+async def votes_for_checkpoint(client: NodeApi, author: bytes, height: int) -> Approvals:
+    """Return the progress of the checkpoint at `height`, for which the key `author` has just voted."""
+    checkpoints = await client.checkpoints()
+    is_final = checkpoints.in_force is not None and height <= checkpoints.final_height
+    return _counted({author, *checkpoints.approvals(height)}, checkpoints.quorum, in_force=is_final)
+
+
+async def _of_upgrade(
+    client: NodeApi, author: bytes, payload: ProtocolUpgrade, status: StatementStatus
+) -> Approvals | None:
+    upgrades, wanted = await client.upgrades(), (payload.version, payload.activation_height)
+    request = next((item for item in upgrades.requests if (item.version, item.height) == wanted), None)
+    if request is not None or status.height is None:
+        return _counted({author.hex(), *(request.approvals if request else ())}, upgrades.quorum)
+    is_cancelled_or_begun = upgrades.scheduled is None and upgrades.block_version == payload.version
+    if upgrades.scheduled == wanted or is_cancelled_or_begun:
+        return Approvals(count=upgrades.quorum, quorum=upgrades.quorum, in_force=True)
+    return None
+
+
+def _counted(keys: Collection[object], quorum: int, *, in_force: bool = False) -> Approvals:
+    return Approvals(count=len(keys), quorum=quorum, in_force=in_force)
