@@ -35,6 +35,7 @@ from .image_store.unservable_files import WithheldFiles
 from .proofs.absence import AbsenceProver
 from .proofs.cached_proof_files import ProofFiles
 from .proofs.checkpoint_chain import LinkProver
+from .wire.address_groups import host_and_port
 from .wire.limits import (
     MAX_HTTP_BODY_BYTES,
     MAX_HTTP_FIELD_BYTES,
@@ -210,7 +211,7 @@ class ApiServer:
             return await open_socket(host, port, backlog=BACKLOG)
         except OSError as error:
             raise ApiListenError(
-                f"the API cannot listen on {host}:{port}: {error.strerror}; choose another --api"
+                f"the API cannot listen on {host_and_port(host, port)}: {error.strerror}; choose another --api"
             ) from error
 
     async def __aexit__(

@@ -50,7 +50,7 @@ class AddressGossip:
         self._clocks = clocks
         self._links = links
         self._clock_ms = clock_ms
-        self._own_address = own_address
+        self._own_addresses: Sequence[Endpoint] = () if own_address is None else (own_address,)
         self._warned_ms: int | None = None
 
     def on_connected(self, link: PeerLink) -> Sequence[Action]:
@@ -70,12 +70,20 @@ class AddressGossip:
             return [*actions, Send(link.id, GetAddresses())]
         return [*actions, *self._note_listener(link)]
 
+    def on_own_addresses(self, addresses: Sequence[Endpoint]) -> Sequence[Action]:
+        """Replace the addresses at which peers can reach this node, and announce one of them to each peer."""
+        self._own_addresses = addresses
+        return [
+            action for link in self._links.values() if self._shares(link) for action in self._advertise(link)
+        ]
+
     def _advertise(self, link: PeerLink) -> Sequence[Action]:
-        if self._own_address is None:
+        """Send a peer one own address that is routable from there, if possible of the connection's IP version."""
+        remote = link.connection.remote[0]
+        routable = [own for own in self._own_addresses if may_advertise(remote, own[0])]
+        if not routable:
             return []
-        host, port = self._own_address
-        if not may_advertise(link.connection.remote[0], host):
-            return []  # this address is not routable from the peer
+        host, port = min(routable, key=lambda own: (":" in own[0]) != (":" in remote))
         address = Address(host=host, port=port, last_seen_ms=self._clock_ms())
         return [Send(link.id, ShareAddresses(addresses=(address,)))]
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from ..settings.value_types import PeerPattern
-from ..wire.address_groups import canonical_host, network_group
+from ..wire.address_groups import canonical_host, host_and_port, network_group
 from ..wire.connection import PeerConnection
 from ..wire.errors import DisconnectReason, HandshakeError
 from ..wire.limits import PROTOCOL_BAN_SECONDS
@@ -167,7 +167,7 @@ class PeerAdmission:
         A peer that the operator added gets no points and is never banned automatically.
         """
         host = link.connection.remote[0]
-        _log.warning("peer %s:%d misbehaved: %s: %s", *link.connection.remote, reason, detail)
+        _log.warning("peer %s misbehaved: %s: %s", host_and_port(*link.connection.remote), reason, detail)
         self.counts.offences[reason] += 1
         if self.is_named(link.dialed, link.node_key):
             return

@@ -14,6 +14,7 @@ from dataclasses import replace
 
 from ...consensus.base.exit_codes import ReportedError
 from ..settings.value_types import Endpoint
+from ..wire.address_groups import host_and_port
 from ..wire.connection import PeerConnection
 from ..wire.errors import AlreadyConnected, DisconnectReason, HandshakeError, WireError
 from ..wire.handshake import LocalNode
@@ -175,7 +176,7 @@ class Dialer:
             self._on_failure(dial, error)
             return
         except Exception:  # noqa: BLE001 - an odd address must not stop the dialer
-            _log.exception("internal error while dialing %s:%d", host, port)
+            _log.exception("internal error while dialing %s", host_and_port(host, port))
             self._book.on_failure(host, port)
             return
         finally:
@@ -185,7 +186,7 @@ class Dialer:
         self._door.note_key(dial.endpoint, connection.peer.node_key)
         before = self._book.failures(host, port)
         self._book.on_success(host, port, self._clock_ms())
-        _log.debug("dialed %s:%d in %.0f ms", host, port, 1000 * (time.monotonic() - started))
+        _log.debug("dialed %s in %.0f ms", host_and_port(host, port), 1000 * (time.monotonic() - started))
         if dial.kind is DialKind.FEELER:
             self._door.counts.feelers_worked += 1
             await connection.close(DisconnectReason.DONE, "this connection only tested the address")
@@ -219,7 +220,7 @@ class Dialer:
             async with connection:
                 await self._hub.serve(connection, dial.endpoint, dial.kind)
         except Exception:  # noqa: BLE001 - one connection must not stop the dialer
-            _log.exception("internal error while serving peer %s:%d", *dial.endpoint)
+            _log.exception("internal error while serving peer %s", host_and_port(*dial.endpoint))
         if time.monotonic() - served < STEADY_SECONDS:
             self._book.on_failure(*dial.endpoint, before=failures_before, is_online=bool(self._hub.links))
 
@@ -227,12 +228,14 @@ class Dialer:
         endpoint = dial.endpoint
         self._door.counts.feelers_failed += dial.kind is DialKind.FEELER
         if error.reason == DisconnectReason.SELF_CONNECTION:
+            if endpoint in self._manual:
+                _log.info("not connecting to %s: %s", host_and_port(*endpoint), error)
             self._own.add(endpoint)
             self._book.forget(*endpoint)
             return
         is_new = endpoint in self._manual and self._first_outcomes.setdefault(endpoint, error) is error
         level = logging.WARNING if is_new else logging.DEBUG
-        _log.log(level, "cannot connect to %s:%d: %s", *endpoint, error)
+        _log.log(level, "cannot connect to %s: %s", host_and_port(*endpoint), error)
         self._book.on_failure(*endpoint, is_online=bool(self._hub.links))
         outcomes = [self._first_outcomes.get(item) for item in self._manual]
         wrong_network = [

@@ -26,6 +26,7 @@ from ..sync.actions import Action, BlockReady, DropPeer, PeerId, Punish, Send, S
 from ..sync.low_work_header_check import SALT_BYTES, HeaderRules
 from ..sync.statement_relay import Relay
 from ..sync.synchronizer import DEFAULT_LIMITS, Synchronizer
+from ..wire.address_groups import host_and_port
 from ..wire.connection import PeerConnection
 from ..wire.errors import DisconnectReason, WireError
 from ..wire.limits import SEND_TOTAL_BYTES
@@ -156,6 +157,10 @@ class PeerHub:
         """Announce statements that are new in the mempool to peers."""
         self.work.announce_statements(statements)
 
+    def advertise(self, addresses: Sequence[Endpoint]) -> None:
+        """Announce from now on that this node accepts connections at one of `addresses`."""
+        self.perform(self._gossip.on_own_addresses(addresses))
+
     # Connections.
 
     async def serve(
@@ -181,11 +186,11 @@ class PeerHub:
             self._forget(older)
             self.end(older, DisconnectReason.DUPLICATE_CONNECTION, "a newer connection replaces this one")
         self.links[link.id] = link
-        _log.info("connected to %s:%d (%s)", *connection.remote, key.hex()[:16])
+        _log.info("connected to %s (%s)", host_and_port(*connection.remote), key.hex()[:16])
         try:
             await self._exchange(link)
         except Exception:  # noqa: BLE001 - whatever a peer sends, the node stays up
-            _log.exception("internal error while serving peer %s:%d", *connection.remote)
+            _log.exception("internal error while serving peer %s", host_and_port(*connection.remote))
             await connection.close()
         finally:
             self._forget(link)
@@ -239,7 +244,11 @@ class PeerHub:
         victim = self._door.choose_victim(inbound)
         if victim is None:
             return self._door.is_protected(newcomer.remote[0], newcomer.peer.node_key)
-        _log.info("peer %s:%d is disconnected to admit %s:%d", *victim.connection.remote, *newcomer.remote)
+        _log.info(
+            "peer %s is disconnected to admit %s",
+            host_and_port(*victim.connection.remote),
+            host_and_port(*newcomer.remote),
+        )
         self._door.counts.evictions += 1
         self.end(
             victim, DisconnectReason.TOO_MANY_CONNECTIONS, "this connection was evicted to admit another peer"
@@ -268,7 +277,7 @@ class PeerHub:
         except WireError as error:
             if error.misbehaviour and link.connection.ended_by(error):
                 self._door.on_offence(link, error.reason, error.message)
-            _log.info("peer %s:%d ended: %s", *link.connection.remote, error)
+            _log.info("peer %s ended: %s", host_and_port(*link.connection.remote), error)
             replaced = error.reason == DisconnectReason.DUPLICATE_CONNECTION
             if replaced and (warning := self._clones.on_replaced(link.node_key, time.monotonic())):
                 _log.warning("%s", warning)
@@ -279,7 +288,9 @@ class PeerHub:
     def _on_writer_done(self, link: PeerLink, writer: asyncio.Task[None]) -> None:
         """Close the connection if its writer task crashed, so that the peer does not wait forever."""
         if not writer.cancelled() and (error := writer.exception()) is not None:
-            _log.error("internal error while sending to %s:%d", *link.connection.remote, exc_info=error)
+            _log.error(
+                "internal error while sending to %s", host_and_port(*link.connection.remote), exc_info=error
+            )
             self.end(link, DisconnectReason.DONE, "this node failed to send a message")
 
     def _forget(self, link: PeerLink) -> None:
@@ -332,8 +343,8 @@ class PeerHub:
             link = max(waiting, key=lambda item: waiting[item])
             total -= waiting.pop(link)
             _log.info(
-                "peer %s:%d has the most unread data, and the total for all peers is over the limit",
-                *link.connection.remote,
+                "peer %s has the most unread data, and the total for all peers is over the limit",
+                host_and_port(*link.connection.remote),
             )
             link.give_up()
 

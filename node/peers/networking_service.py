@@ -30,6 +30,7 @@ from ..wire.tls import open_identity
 from ..wire.transport import Listener
 from .admin import PeerAdmin
 from .admission import PeerAdmission
+from .advertised_name import follow_name
 from .dialer import Dialer
 from .message_loop import PeerHub
 from .persistence import SECRET_BYTES, load_stored_peers, save_peer_snapshot, take_peer_snapshot
@@ -139,6 +140,8 @@ class Peering:
             tasks.create_task(self.hub.run(), name="peer hub")
             tasks.create_task(dialer.run(), name="dialer")
             tasks.create_task(self._keep_saving(), name="address book")
+            if (named := self._config.advertise) and named.port and canonical_host(named.host) is None:
+                tasks.create_task(follow_name(named, self.hub.advertise), name="advertised name")
             try:
                 await asyncio.Event().wait()
             finally:  # before the tasks above, and with them the connections, are cancelled

@@ -11,6 +11,7 @@ from collections import deque
 from dataclasses import dataclass, field
 
 from ..sync.actions import PeerId
+from ..wire.address_groups import host_and_port
 from ..wire.connection import PeerConnection
 from ..wire.errors import WireError
 from ..wire.messages import (
@@ -211,7 +212,7 @@ class PeerLink:
                 await self._has_work.wait()
                 self._is_idle = False
         except WireError as error:
-            _log.debug("stopped sending to %s:%d: %s", *self.connection.remote, error)
+            _log.debug("stopped sending to %s: %s", host_and_port(*self.connection.remote), error)
         finally:
             self.end()
 

@@ -29,6 +29,11 @@ class Reach(IntEnum):
     PUBLIC = 2
 
 
+def host_and_port(host: str, port: int) -> str:
+    """Return `HOST:PORT` as `--peers` takes it, with an IPv6 address in brackets."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
 @lru_cache(maxsize=_CACHED)
 def canonical_host(host: str) -> str | None:
     """Return the normalised form of a unicast IP address, or None for a host name or an undialable address."""

@@ -24,6 +24,7 @@ from aiohttp import WSMsgType, web
 from yarl import URL
 
 from ...consensus.base.hashing import sha256
+from .address_groups import host_and_port
 from .codec import disconnect_frame
 from .connection import MAX_WEBSOCKET_BYTES, PeerConnection, WebSocket
 from .errors import (
@@ -339,7 +340,7 @@ class Listener:
             return web.Response(status=400)
         except HandshakeError as error:
             level = logging.DEBUG if error.reason == DisconnectReason.SELF_CONNECTION else logging.INFO
-            _log.log(level, "refused inbound %s:%d: %s", remote[0], remote[1], error)
+            _log.log(level, "refused inbound %s: %s", host_and_port(remote[0], remote[1]), error)
             if self._on_refused is not None:
                 self._on_refused((remote[0], remote[1]), error)
             return websocket
@@ -374,7 +375,7 @@ class Listener:
             async with connection:
                 await self._on_connection(connection)
         except WireError as error:
-            _log.info("inbound %s:%d ended: %s", *connection.remote, error)
+            _log.info("inbound %s ended: %s", host_and_port(*connection.remote), error)
         finally:
             self._connections.discard(connection)
 
@@ -386,7 +387,7 @@ async def _listen(host: str, port: int) -> socket.socket:
     except OSError as error:
         raise ListenFailed(
             DisconnectReason.CANNOT_LISTEN,
-            f"cannot listen for peers on {host}:{port}: {error.strerror}; choose another --listen",
+            f"cannot listen for peers on {host_and_port(host, port)}: {error.strerror}; choose another --listen",
         ) from error
 
 
@@ -406,11 +407,12 @@ async def _upgrade(
     except TimeoutError:
         raise ConnectFailed(
             DisconnectReason.UNREACHABLE,
-            f"{host}:{port} did not answer within {timeouts.connect_seconds:g} s",
+            f"{host_and_port(host, port)} did not answer within {timeouts.connect_seconds:g} s",
         ) from None
     except (aiohttp.ClientError, OSError, ValueError) as error:
         raise ConnectFailed(
-            DisconnectReason.UNREACHABLE, f"cannot reach a facechain peer at {host}:{port}: {error}"
+            DisconnectReason.UNREACHABLE,
+            f"cannot reach a facechain peer at {host_and_port(host, port)}: {error}",
         ) from error
 
 

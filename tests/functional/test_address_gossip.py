@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -186,3 +187,27 @@ async def test_a_node_that_is_held_at_the_previous_version_speaks_it(
         (link,) = old.node.hub.links.values()
         assert link.connection.peer.version == 1
         await new.until(lambda: new.node.hub.sync.best_known_height() == 0 and new.node.hub.links)
+
+
+async def test_a_host_name_is_advertised_once_it_resolves_and_when_it_moves(
+    tmp_path: Path, genesis: Genesis, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    real, names = socket.getaddrinfo, {}
+
+    def look_up(host, *rest, **options):
+        if host == "node.test" and host not in names:
+            raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+        return real(names.get(host, host), *rest, **options)
+
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+    monkeypatch.setattr("facechain.node.peers.advertised_name.LOOKUP_SECONDS", 0.01)
+    async with (
+        live_node(tmp_path / "a", genesis, advertise=Endpoint(host="node.test", port=7_460)) as node,
+        visit(node, genesis, "asker") as asker,
+    ):
+        await node.until(lambda: "cannot advertise node.test:7460" in caplog.text)
+        for host in ("10.1.2.3", "10.1.2.4"):
+            names["node.test"] = host
+            (address,) = (await collect(asker, ShareAddresses))[-1].addresses
+            assert (address.host, address.port) == (host, 7_460)
+    assert caplog.text.count("cannot advertise") == 1

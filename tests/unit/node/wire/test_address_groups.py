@@ -4,7 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from facechain.node.wire.address_groups import Reach, canonical_host, may_advertise, network_group, reach_of
+from facechain.node.settings.value_types import Endpoint
+from facechain.node.wire.address_groups import (
+    Reach,
+    canonical_host,
+    host_and_port,
+    may_advertise,
+    network_group,
+    reach_of,
+)
 
 
 @pytest.mark.parametrize(
@@ -57,3 +65,8 @@ def test_reach_is_ordered() -> None:
     assert reach_of("127.1.2.3") is Reach.LOOPBACK
     assert reach_of("192.168.0.1") is Reach.PRIVATE
     assert reach_of("8.8.8.8") is Reach.PUBLIC
+
+
+@pytest.mark.parametrize("host", ["::1", "2001:db8::7", "192.0.2.1", "node.example.org"])
+def test_an_address_is_logged_as_the_settings_take_it(host: str) -> None:
+    assert Endpoint.parse(host_and_port(host, 7_440)) == Endpoint(host=host, port=7_440)

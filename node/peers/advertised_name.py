@@ -1,0 +1,67 @@
+"""Keeps track of the IP addresses of the host name in the setting `advertise`.
+
+Peers accept only numeric addresses from each other. The node therefore looks up its own name, and repeats
+that, because a container's name may appear late and its address may change.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import socket
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from ..settings.value_types import Endpoint
+from ..wire.address_groups import Reach, canonical_host, reach_of
+
+LOOKUP_SECONDS: Final = 30.0
+"""Interval between two look-ups of the name."""
+
+_log = logging.getLogger(__name__)
+
+
+async def follow_name(named: Endpoint, on_change: Callable[[Sequence[tuple[str, int]]], object]) -> None:
+    """Look up `named` until cancelled, and pass its (address, port) pairs to `on_change` whenever they differ.
+
+    While a look-up fails, the earlier addresses stay in use.
+    """
+    known: list[str] = []
+    is_warned = False
+    while True:
+        try:
+            hosts = await _addresses_of(named.host)
+        except (OSError, UnicodeError) as error:
+            if not is_warned:
+                _log.warning(
+                    "cannot advertise %s: %s; the node keeps trying, so check the name in DNS and in the "
+                    "setting advertise",
+                    *(named, error),
+                )
+            is_warned = True
+        else:
+            is_warned = False
+            if hosts != known:
+                known = hosts
+                _log_addresses(named, hosts)
+                on_change([(host, named.port) for host in hosts])
+        await asyncio.sleep(LOOKUP_SECONDS)
+
+
+async def _addresses_of(name: str) -> list[str]:
+    found = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
+    hosts = sorted({host for *_, address in found if (host := canonical_host(str(address[0])))})
+    if not hosts:
+        raise OSError("it has no address that a peer could connect to")
+    return hosts
+
+
+def _log_addresses(named: Endpoint, hosts: Sequence[str]) -> None:
+    if all(reach_of(host) is Reach.LOOPBACK for host in hosts):
+        _log.warning(
+            "%s is %s on this machine, so it is not advertised to other machines; set advertise to the "
+            "address at which they reach this node",
+            *(named.host, ", ".join(hosts)),
+        )
+    else:
+        _log.info("advertising %s as %s", named, ", ".join(hosts))
