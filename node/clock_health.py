@@ -6,6 +6,7 @@ refuse. All clock readings are passed in by the caller.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
@@ -14,6 +15,9 @@ SETTLE_MS: Final = 60_000
 """After the system clock jumps, the node distrusts it and pauses mining for this many milliseconds."""
 
 CLOCK_ADVICE: Final = "correct this machine's clock, for example with: timedatectl set-ntp true"
+
+BlockTimes = tuple[int, Callable[[int], int]]
+"""The height of a chain's tip, and a function that returns the timestamp of the block at a height."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -27,6 +31,16 @@ class ClockTrouble:
 
     def __str__(self) -> str:
         return f"{self.reason}; {self.cure}"
+
+
+def future_tip_advice(chain: BlockTimes | None, latest_ms: int) -> str:
+    """Say what to do about a tip whose timestamp is after `latest_ms`, the latest that is possible now."""
+    advice, target = f"{CLOCK_ADVICE}; if the clock is right, other nodes refuse the newest blocks", "HEIGHT"
+    if chain is not None:
+        tip_height, time_ms_at = chain
+        target = str(bisect_right(range(1, tip_height + 1), latest_ms, key=time_ms_at))
+        advice += f", and block {target} is the last with a possible time"
+    return f"{advice}: stop the node and run: facechain db rollback --to {target} --refuse"
 
 
 class ClockHealth:
@@ -45,7 +59,12 @@ class ClockHealth:
         self._jumped_at_ms: int | None = None
 
     def trouble(
-        self, *, tip_ms: int, blocks_ahead_ms: int, peers_ahead_ms: int | None
+        self,
+        *,
+        tip_ms: int,
+        blocks_ahead_ms: int,
+        peers_ahead_ms: int | None,
+        chain: BlockTimes | None = None,
     ) -> ClockTrouble | None:
         """Return the current clock problem, or None if there is none.
 
@@ -54,6 +73,7 @@ class ClockHealth:
             blocks_ahead_ms: how far the blocks that are held back for a future timestamp are ahead of the
                 clock.
             peers_ahead_ms: the median offset of the peers' clocks; None if no peer has reported its time.
+            chain: the times of all blocks, so that the advice can name the height to go back to.
         """
         if blocks_ahead_ms:
             alone = peers_ahead_ms is not None and peers_ahead_ms <= self._limit_ms // 2
@@ -65,19 +85,19 @@ class ClockHealth:
                 else CLOCK_ADVICE,
                 pauses_mining=peers_ahead_ms is not None and not alone,
             )
-        if jump := self._jump_ms():
+        jump, ahead = self._jump_ms(), tip_ms - self._wall_ms()
+        if ahead > self._limit_ms:
+            set_back = f", which was set back by {_seconds(-jump)}" if jump < 0 else ""
+            return ClockTrouble(
+                reason=f"the tip of the chain is {_seconds(ahead)} ahead of this machine's clock{set_back}",
+                cure=future_tip_advice(chain, self._wall_ms() + self._limit_ms),
+                pauses_mining=True,
+            )
+        if jump:
             way = "forward" if jump > 0 else "back"
             return ClockTrouble(
                 reason=f"this machine's clock was set {way} by {_seconds(abs(jump))}",
                 cure=f"if that was wrong, {CLOCK_ADVICE}; otherwise the node accepts the new time after a minute",
-                pauses_mining=True,
-            )
-        ahead = tip_ms - self._wall_ms()
-        if ahead > self._limit_ms:
-            return ClockTrouble(
-                reason=f"the tip of the chain is {_seconds(ahead)} ahead of this machine's clock",
-                cure=f"{CLOCK_ADVICE}; if the clock is right, the block has a future time and other nodes refuse it: "
-                "stop the node and remove the block with: facechain db rollback",
                 pauses_mining=True,
             )
         return None

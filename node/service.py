@@ -55,6 +55,7 @@ from .store.interface import Store
 from .store.lmdb_store import LmdbStore
 from .sync.equivocation import Equivocations
 from .sync.sync_progress import BlockRate
+from .wire.address_groups import host_and_port
 from .wire.handshake import PROTOCOL_VERSIONS, LocalNode
 
 RATE_WINDOW_SECONDS = 10.0
@@ -457,6 +458,7 @@ class Node:
             tip_ms=self.chain.tree.tip.time_ms,
             blocks_ahead_ms=self.chain.clock_watch.ahead_ms(clock_ms()),
             peers_ahead_ms=self.hub.clocks.median_ms(at_least=1),
+            chain=(self.chain.tree.tip.height, lambda height: self.chain.tree.active[height].time_ms),
         )
         cure = None if found is None else found.cure
         if found is not None and cure != self._logged_clock_advice:
@@ -470,9 +472,7 @@ class Node:
         return [
             PeerInfo(
                 node_key=link.node_key,
-                address=str(
-                    Endpoint(host=str(link.connection.remote[0]), port=int(link.connection.remote[1]))
-                ),
+                address=host_and_port(*link.connection.remote),
                 inbound=link.dialed is None,
                 kind=link.kind_name,
                 height=max(link.claimed_height, self.hub.sync.best_height(link.id)),

@@ -8,7 +8,7 @@ import os
 from collections.abc import Callable
 from functools import wraps
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeVar, cast
 
 import click
 
@@ -77,7 +77,26 @@ def _to_data_dir(_context: click.Context, _parameter: click.Parameter, value: Pa
 
 
 def data_dir_option(command: Command) -> Command:
-    """Add `--data-dir`, passed to the command as `data_dir: DataDir`."""
+    """Add `--data-dir`, passed to the command as `data_dir: DataDir`.
+
+    If root runs the command on another user's directory, the new files in it go to that user.
+    """
+    return _data_dir_option(command, switch=False)
+
+
+def maintained_data_dir_option(command: Command) -> Command:
+    """Add `--data-dir` as `data_dir_option` does, but let root run the whole command as the directory's owner."""
+    return _data_dir_option(command, switch=True)
+
+
+def _data_dir_option(command: Command, *, switch: bool) -> Command:
+    @wraps(command)
+    def run(*arguments: object, data_dir: DataDir, **given: object) -> object:
+        from ...node.settings.service_user import acting_for_owner
+
+        with acting_for_owner(data_dir.root, switch=switch, everywhere=switch):
+            return command(*arguments, data_dir=data_dir, **given)
+
     return folder_option(
         "--data-dir",
         envvar="FACECHAIN_DATA_DIR",
@@ -85,7 +104,7 @@ def data_dir_option(command: Command) -> Command:
         show_envvar=True,
         help="Data directory, which holds your keys and the node's files.  [default: the platform's folder for "
         "user data]",
-    )(command)
+    )(cast("Command", run))
 
 
 def node_settings_options(command: Command) -> Command:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.options import data_dir_option, examples, file_option, folder_option, json_option
+from ..common.options import examples, file_option, folder_option, json_option, maintained_data_dir_option
 from ..common.output import columns, emit, facts, say
 from ..common.progress import bars
 from ..errors import UsageError
@@ -35,7 +35,7 @@ def db() -> None:
     help="How much to check. 0 only opens the store, 1 adds pages and headers, 2 bodies and signatures, 3 "
     "indexes, undo data and state, and 4 replays all blocks.",
 )
-@data_dir_option
+@maintained_data_dir_option
 @json_option
 def verify(*, level: int, data_dir: DataDir, as_json: bool) -> None:
     """Check the store for damage. The node must be stopped.
@@ -99,7 +99,7 @@ def _verified_lines(report: VerifyReport) -> list[str]:
 
 
 @db.command(epilog=examples("facechain db stats", "facechain db stats --json"))
-@data_dir_option
+@maintained_data_dir_option
 @json_option
 def stats(*, data_dir: DataDir, as_json: bool) -> None:
     """Count rows and bytes by table, also while a node runs."""
@@ -136,7 +136,7 @@ def stats(*, data_dir: DataDir, as_json: bool) -> None:
 
 @db.command(epilog=examples("facechain db backup --out /backup/facechain-2026-11-23"))
 @folder_option("--out", required=True, help="New folder for the backup.")
-@data_dir_option
+@maintained_data_dir_option
 @json_option
 def backup(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
     """Back up a data directory, also while its node runs.
@@ -180,7 +180,7 @@ def _emit_copy(content: dict[str, object], done: Backup, *, others: str, as_json
 )
 @click.argument("backup", type=click.Path(path_type=Path, exists=True, file_okay=False))
 @click.option("--replace", is_flag=True, help="Replace an existing store. Its contents are lost.")
-@data_dir_option
+@maintained_data_dir_option
 @json_option
 def restore(*, backup: Path, replace: bool, data_dir: DataDir, as_json: bool) -> None:
     """Restore BACKUP, a folder from `db backup`, into the data directory. The node must be stopped.
@@ -210,7 +210,7 @@ def restore(*, backup: Path, replace: bool, data_dir: DataDir, as_json: bool) ->
     help="Drop this statement instead of keeping it in the mempool. Repeatable.",
 )
 @click.option("--force", is_flag=True, help="Allow going back below an accepted checkpoint.")
-@data_dir_option
+@maintained_data_dir_option
 @json_option
 def rollback(
     *, to: int, refuse: bool, drop: tuple[str, ...], force: bool, data_dir: DataDir, as_json: bool
@@ -239,7 +239,7 @@ def rollback(
 
 
 @db.command(epilog=examples("facechain db reindex"))
-@data_dir_option
+@maintained_data_dir_option
 @json_option
 def reindex(*, data_dir: DataDir, as_json: bool) -> None:
     """Rebuild the state and indexes from the stored blocks.
@@ -272,7 +272,7 @@ def reindex(*, data_dir: DataDir, as_json: bool) -> None:
 @click.option(
     "--compact", is_flag=True, help="Also rewrite the store, so that the freed space returns to the disk."
 )
-@data_dir_option
+@maintained_data_dir_option
 @json_option
 def prune(*, keep: int, compact: bool, data_dir: DataDir, as_json: bool) -> None:
     """Delete the per-image records of old batches to save disk space.
@@ -304,7 +304,7 @@ def snapshot() -> None:
 
 @snapshot.command(name="export", epilog=examples("facechain db snapshot export --out chain.snapshot"))
 @file_option("--out", required=True, help="New file to write.")
-@data_dir_option
+@maintained_data_dir_option
 @json_option
 def export_command(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
     """Write the chain to a snapshot file, also while a node runs.
@@ -341,7 +341,7 @@ def export_command(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
     metavar="HASH",
     help="Hash of the snapshot's block, from a node or a person that you trust.",
 )
-@data_dir_option
+@maintained_data_dir_option
 @json_option
 def import_command(*, file: Path, expect: str, data_dir: DataDir, as_json: bool) -> None:
     """Create the store of a new node from a snapshot.

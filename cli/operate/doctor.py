@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -11,7 +12,7 @@ import click
 
 from ..common.options import examples, json_option, node_settings_options
 from ..common.output import columns, emit
-from ..errors import CommandError, ExitCode
+from ..errors import CommandError, ExitCode, NotFoundError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -35,9 +36,11 @@ def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
     """
     from ...node.maintenance.doctor_checks import CheckSeverity
     from ...node.settings.config import load_config
+    from ...node.settings.service_user import acting_for_owner
 
     settings = load_config(overrides={"data_dir": data_dir}, environment=os.environ, config_file=config)
-    findings = _examine(settings)
+    with acting_for_owner(settings.data_dir):
+        findings = _examine(settings)
     rows = [(item.name, item.state, item.found) for item in findings]
     lines = columns(("CHECK", "RESULT", "FOUND"), rows)
     lines += [f"{item.name}: {item.cure}" for item in findings if item.cure]
@@ -48,11 +51,16 @@ def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
 def _examine(settings: NodeConfig) -> list[DoctorFinding]:
     import time
 
-    from ...node.maintenance.doctor_checks import examine_files, examine_start
+    from ...node.maintenance.doctor_checks import examine_files, examine_owner, examine_start
     from ...node.maintenance.find_and_stop_node import user_of
 
-    findings = list(examine_files(settings))
-    user = user_of(settings.layout.store)
+    try:
+        findings = list(examine_files(settings))
+        user = user_of(settings.layout.store)
+    except PermissionError:
+        if findings := list(examine_owner(settings)):
+            return findings
+        raise
     if user is None:
         return [*findings, *examine_start(settings, now_ms=time.time_ns() // 1_000_000)]
     return [*findings, *_examine_running_node(settings, user)]
@@ -65,16 +73,20 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     """
     from ...node.client.base.api_tokens import ask_node
     from ...node.maintenance.doctor_checks import examine_checkpoint, examine_uploads, good, problem, warning
+    from ...node.maintenance.doctor_decisions import examine_decisions
     from ...node.maintenance.find_and_stop_node import api_address
     from .node_control import status_problems
 
-    async def both(client: NodeApi) -> tuple[dict[str, Any], dict[str, Any]]:
-        return dict((await client.status()).content), await client.get("/v1/peers")
+    async def ask(client: NodeApi) -> list[dict[str, Any]]:
+        others = [await client.get(f"/v1/{name}") for name in ("peers", "proposals")]
+        with suppress(NotFoundError):  # release 0.1.0 lacks this route
+            others.append(await client.get("/v1/checkpoints"))
+        return [dict((await client.status()).content), *others]
 
     host, _, port = (api_address(settings.layout) or str(settings.api)).rpartition(":")
     api = f"http://{_LOOPBACK_FOR_WILDCARD.get(host, host)}:{port}"
     try:
-        status, peers = ask_node(api, settings.layout, both)
+        status, peers, proposals, *checkpoints = ask_node(api, settings.layout, ask)
     except CommandError as error:
         yield problem("node", f"{user} uses the store, but {error.diagnostics()}", "see node.log")
         return
@@ -84,6 +96,8 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     if status.get("uploads"):
         yield from examine_uploads(status["uploads"])
     yield examine_checkpoint(status["height"], (status.get("checkpoint") or {}).get("height"))
+    if checkpoints:
+        yield from examine_decisions(proposals, checkpoints[0])
     for peer in peers["named"]:
         if not peer["connected"]:
             description = f"{peer['peer']}: {peer['failures']} connection attempts failed"

@@ -78,17 +78,20 @@ def start(*, config: Path | None, passphrase_file: Path | None, print_config: bo
     Options override FACECHAIN_NODE_* variables, which override config.toml in the data directory.
     """
     from ...node.settings.config import load_config, render_config
+    from ...node.settings.service_user import acting_for_owner
 
     settings = load_config(overrides=options, environment=os.environ, config_file=config)
     if print_config:
         click.echo(render_config(settings), nl=False)
         return
-    _run(settings, Passphrases(file=passphrase_file))
+    with acting_for_owner(settings.data_dir, everywhere=True):
+        _run(settings, Passphrases(file=passphrase_file))
 
 
 def _run(config: NodeConfig, passphrases: Passphrases) -> None:
     from ...node.node_logs import start_logging
     from ...node.run import run_node
+    from ...node.settings.network_shares import warn_of_share
     from ...node.upload_registration import MarkingClients, register
 
     config.layout.create()
@@ -98,6 +101,7 @@ def _run(config: NodeConfig, passphrases: Passphrases) -> None:
     if config.mark_certificate or config.mark_certificate_key:
         marking.check_certificate()
     start_logging(config.layout.log_file, level=config.log_level, as_json=config.log_json)
+    warn_of_share(config.layout.store)
     marking.warn_of_backlog()
     run_node(config, genesis, keys, register=register, marking=marking)
 

@@ -71,12 +71,15 @@ def status_problems(content: dict[str, Any]) -> list[tuple[str, str]]:
 def _status_rows(content: dict[str, Any]) -> list[tuple[str, object]]:
     sync, pool = content["sync"], content["mempool"]
     behind = f"{sync['behind_by']} blocks behind" if sync["syncing"] else "up to date"
-    age = max(content["now_ms"] - content["tip_time_ms"], 0) // 1_000
+    age = (content["now_ms"] - content["tip_time_ms"]) // 1_000
+    dated = f"{timedelta(seconds=max(age, 0))} old"
+    if age < 0 and (content.get("clock") or {}).get("state", "ok") != "ok":
+        behind, dated = "stalled", f"dated {timedelta(seconds=-age)} in the future"
     checkpoint = content.get("checkpoint")
     return [
         ("network", f"{content['name']} {content['network_id']}"),
         ("height", f"{content['height']}, {behind}"),
-        ("newest block", f"{content['tip']}, {timedelta(seconds=age)} old"),
+        ("newest block", f"{content['tip']}, {dated}"),
         ("checkpoint", "none" if checkpoint is None else f"block {checkpoint['height']}"),
         ("peers", content["peers"]),
         (

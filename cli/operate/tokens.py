@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 import click
@@ -12,6 +13,7 @@ from ..common.output import columns, emit, say
 from ..errors import NotFoundError, RefusedError, UsageError
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
     from pathlib import Path
 
     from ...node.api.auth.named_tokens import Tokens
@@ -56,7 +58,8 @@ def new(*, name: str, scope: str, key: str | None, passphrase_file: Path | None,
         raise UsageError(f"--key works only with --scope submit, not with --scope {scope}")
     signer = None if key is None else open_key(data_dir, key, Passphrases(file=passphrase_file))
     try:
-        click.echo(_tokens(data_dir).add(name, Scope(scope), signer))
+        with _tokens(data_dir) as tokens:
+            click.echo(tokens.add(name, Scope(scope), signer))
     except FileExistsError:
         raise RefusedError(
             f"a token named {name} already exists", advice="choose another name, or drop that token first"
@@ -68,10 +71,11 @@ def new(*, name: str, scope: str, key: str | None, passphrase_file: Path | None,
 @json_option
 def list_command(*, data_dir: DataDir, as_json: bool) -> None:
     """List the tokens by name, with their scopes and the keys that they sign with."""
-    rows = [
-        (item.name, item.scope.value, None if item.signer is None else item.signer.public.hex())
-        for item in _tokens(data_dir).all()
-    ]
+    with _tokens(data_dir) as tokens:
+        rows = [
+            (item.name, item.scope.value, None if item.signer is None else item.signer.public.hex())
+            for item in tokens.all()
+        ]
     lines = columns(("NAME", "SCOPE", "KEY"), [(name, scope, key or "-") for name, scope, key in rows])
     content = [{"name": name, "scope": scope, "key": key} for name, scope, key in rows]
     emit(content, as_json=as_json, lines=lines if rows else ["no named tokens"])
@@ -83,7 +87,8 @@ def list_command(*, data_dir: DataDir, as_json: bool) -> None:
 def drop(*, name: str, data_dir: DataDir) -> None:
     """Revoke a token. A running node refuses it from the next request on."""
     try:
-        _tokens(data_dir).drop(name)
+        with _tokens(data_dir) as tokens:
+            tokens.drop(name)
     except FileNotFoundError:
         raise NotFoundError(
             f"there is no token named {name}", advice="'facechain node token list' shows the tokens"
@@ -91,7 +96,11 @@ def drop(*, name: str, data_dir: DataDir) -> None:
     say(f"dropped {name}")
 
 
-def _tokens(data_dir: DataDir) -> Tokens:
+@contextmanager
+def _tokens(data_dir: DataDir) -> Iterator[Tokens]:
+    """Yield the named tokens of a data directory. In the block, root has the rights of the directory's owner."""
     from ...node.api.auth.named_tokens import Tokens
+    from ...node.settings.service_user import acting_for_owner
 
-    return Tokens(data_dir.tokens)
+    with acting_for_owner(data_dir.root, switch=True):
+        yield Tokens(data_dir.tokens)

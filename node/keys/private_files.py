@@ -1,7 +1,7 @@
 """Creates and reads files that only their owner may access, such as key files.
 
 A file is created atomically with mode 0600 and never overwrites another. Reading fails if other users have
-access.
+access; `media.files.permissions` has the exceptions for containers.
 """
 
 import os
@@ -11,6 +11,7 @@ from typing import Final
 
 from ...consensus.base.exit_codes import ReportedError
 from ...media.files.atomic_write import Durability, write_file
+from ...media.files.permissions import describe_open, make_private
 
 FILE_MODE: Final = 0o600
 DIRECTORY_MODE: Final = 0o700
@@ -28,17 +29,14 @@ class UnsafePermissions(ReportedError):
         self.wanted = wanted
 
     def __str__(self) -> str:
-        return (
-            f"{self.path} is accessible to other users (mode {self.mode:04o}); run: chmod {self.wanted:o} "
-            f"{self.path}"
-        )
+        return describe_open(self.path, self.mode)
 
 
 def make_private_directory(path: Path) -> None:
     """Create a folder with mode 0700, and any parents. Raises UnsafePermissions if it exists and others have access."""
     path.parent.mkdir(parents=True, exist_ok=True)
     path.mkdir(mode=DIRECTORY_MODE, exist_ok=True)
-    _check_mode(path, path.stat().st_mode, DIRECTORY_MODE)
+    _check_mode(path, path.stat(), DIRECTORY_MODE)
 
 
 def create_private_file(path: Path, content: bytes) -> None:
@@ -52,10 +50,10 @@ def read_private_file(path: Path, *, max_bytes: int) -> bytes:
     One byte more than `max_bytes` is read, so that the caller can tell if the file is too long.
     """
     with path.open("rb") as file:
-        _check_mode(path, os.fstat(file.fileno()).st_mode, FILE_MODE)
+        _check_mode(path, os.fstat(file.fileno()), FILE_MODE)
         return file.read(max_bytes + 1)
 
 
-def _check_mode(path: Path, mode: int, wanted: int) -> None:
-    if stat.S_IMODE(mode) & OPEN_TO_OTHERS:
-        raise UnsafePermissions(path, stat.S_IMODE(mode), wanted)
+def _check_mode(path: Path, found: os.stat_result, wanted: int) -> None:
+    if found.st_mode & OPEN_TO_OTHERS and not make_private(path, found):
+        raise UnsafePermissions(path, stat.S_IMODE(found.st_mode), wanted)

@@ -5,27 +5,36 @@ Each check reports what it found and, if something is wrong, how to fix it.
 
 from __future__ import annotations
 
+import errno
+import os
+import shlex
 import shutil
 import socket
-import stat
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
 from enum import StrEnum
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 from ...consensus.base.errors import ConsensusError
-from ..clock_health import CLOCK_ADVICE
+from ...media.files.image_finder import join_names
+from ...media.files.permissions import how_to_close
+from ..clock_health import future_tip_advice
 from ..index.chain_index import ChainReader
 from ..keys.keystore import SUFFIX, Keystore
 from ..open_file_limit import RESERVED_DESCRIPTORS, raise_limit
 from ..settings.config import NodeConfig
 from ..settings.genesis_file import read_genesis
+from ..settings.network_shares import SHARE_ADVICE, share_type
+from ..settings.service_user import owner_of, unusable_by
 from ..settings.value_types import Endpoint
 from ..store.errors import StoreError
+from ..store.instance_lock import LOCK_NAME
 from ..store.lmdb_file_check import DATA_NAME
 from .errors import MaintenanceRefused
+from .find_and_stop_node import user_of
 from .open_store import ReadOnlyStore
 
 FREE_DISK_BYTES_MIN: Final = 2**30
@@ -36,6 +45,13 @@ It adds the store's current size to this, because an upgrade needs room for a se
 CHECKPOINT_LAG_BLOCKS: Final = 256
 """Blocks since the last checkpoint after which a warning is given: four times the usual interval."""
 CONNECT_SECONDS: Final = 3.0
+SERVICE_DATA_DIR: Final = Path("/var/lib/facechain")
+"""The data directory of the systemd unit in `docker/facechain.service`."""
+_NEEDED: Final = frozenset(
+    {"store", "objects", "tokens", "node.log", "genesis.json", "config.toml"}
+    | {"node-key.pem", "p2p-tls.pem", "api-token", "admin-token"}
+)
+"""The files and folders of the data directory that every node uses."""
 
 
 class CheckSeverity(StrEnum):
@@ -75,12 +91,30 @@ def warning(name: str, found: str, cure: str) -> DoctorFinding:
 
 def examine_files(config: NodeConfig) -> Iterator[DoctorFinding]:
     """Check the data directory, genesis file, disk, file limit and mining key. The node may be running."""
+    yield from examine_owner(config)
     yield _folder(config)
+    if kind := share_type(config.layout.store):
+        yield warning("file system", f"the store is on a network share ({kind})", SHARE_ADVICE)
     yield _genesis(config)
     yield _disk(config)
     yield _descriptors(config)
     if config.mine:
         yield _mining_key(config)
+
+
+def examine_owner(config: NodeConfig) -> Iterator[DoctorFinding]:
+    """Check that the user who owns the data directory can use the files in it."""
+    root, owner = config.data_dir, owner_of(config.data_dir)
+    if owner is None:
+        return
+    if names := sorted(str(path.relative_to(root)) for path in unusable_by(owner, root)):
+        is_needed = any(name.partition("/")[0] in _NEEDED for name in names)
+        runs_as_root = f"store/{LOCK_NAME}" in names and os.geteuid() == 0 and user_of(config.layout.store)
+        yield (problem if is_needed and not runs_as_root else warning)(
+            "owner",
+            f"user {owner.uid} owns the data directory, but cannot use {join_names(names)}",
+            f"run as root: chown -R {owner.uid}:{owner.gid} {shlex.quote(str(root))}",
+        )
 
 
 def examine_start(config: NodeConfig, *, now_ms: int) -> Iterator[DoctorFinding]:
@@ -126,13 +160,16 @@ def examine_uploads(uploads: Mapping[str, Any]) -> Iterator[DoctorFinding]:
 
 def _folder(config: NodeConfig) -> DoctorFinding:
     root = config.data_dir
+    if not config.genesis_file.exists() and root != SERVICE_DATA_DIR and SERVICE_DATA_DIR.is_dir():
+        cure = f"to check the systemd service, add --data-dir {SERVICE_DATA_DIR}"
+        return problem("data directory", f"no node has run in {root}", cure)
     if not root.is_dir():
-        return problem(
-            "data directory", f"{root} does not exist", "name another --data-dir, or start the node once"
-        )
-    for folder in (config.layout.keys, config.layout.store):
-        if folder.is_dir() and stat.S_IMODE(folder.stat().st_mode) & (stat.S_IRWXG | stat.S_IRWXO):
-            return problem("data directory", f"other users can read {folder}", f"run: chmod 700 {folder}")
+        cure = "if the node runs as a service, name its --data-dir; otherwise start the node once"
+        return problem("data directory", f"{root} does not exist", cure)
+    if paths := config.layout.open_secrets():
+        names = [str(path.relative_to(root)) for path in paths]
+        report = problem if {"keys", *_NEEDED}.intersection(names) else warning
+        return report("data directory", f"other users can access {join_names(names)}", how_to_close(paths))
     return good("data directory", str(root))
 
 
@@ -189,12 +226,18 @@ def _clock(config: NodeConfig, now_ms: int) -> DoctorFinding:
         with ReadOnlyStore.open(config.layout.store) as store, store.read() as reader:
             chain = ChainReader(reader)
             tip = chain.sealed_header(chain.tip_hash())
+            if tip is not None and tip.header.time_ms > now_ms:
+                behind = timedelta(seconds=(tip.header.time_ms - now_ms) // 1_000)
+                cure = future_tip_advice((tip.header.height, partial(_time_ms_at, chain)), now_ms)
+                return problem("clock", f"the newest block is {behind} ahead of this machine's clock", cure)
     except (MaintenanceRefused, StoreError):
         return good("clock", "no block yet to compare it with")
-    if tip is not None and tip.header.time_ms > now_ms:
-        behind = timedelta(seconds=(tip.header.time_ms - now_ms) // 1_000)
-        return problem("clock", f"the newest block is {behind} ahead of this machine's clock", CLOCK_ADVICE)
     return good("clock", "not behind the newest block")
+
+
+def _time_ms_at(chain: ChainReader, height: int) -> int:
+    sealed = chain.sealed_header(chain.block_hash(height) or b"")
+    return 0 if sealed is None else sealed.header.time_ms
 
 
 def _port(name: str, endpoint: Endpoint) -> DoctorFinding:
@@ -202,9 +245,10 @@ def _port(name: str, endpoint: Endpoint) -> DoctorFinding:
     try:
         socket.create_server((endpoint.host, endpoint.port), family=family).close()
     except OSError as error:
-        return problem(
-            name, f"{endpoint}: {error.strerror}", "stop the other program, or choose another port"
-        )
+        cure = "if that is your node, name its --data-dir; otherwise stop the other program, or choose another port"
+        if error.errno != errno.EADDRINUSE:
+            cure = "wait until this machine has that address, or choose another address or port"
+        return problem(name, f"{endpoint}: {error.strerror}", cure)
     return good(name, f"{endpoint} is free")
 
 

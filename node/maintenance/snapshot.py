@@ -32,6 +32,7 @@ from ...consensus.validation import check_body, check_header, check_seal
 from ...media.files.atomic_write import staged
 from ..index.block_store import write_header_and_body
 from ..index.chain_index import BODY_DECODE_BYTES_MAX, TIP_KEY, block_rows, write_index, write_rows
+from ..settings.service_user import access_to
 from ..store.instance_lock import InstanceLock
 from ..store.interface import Writer
 from ..store.lmdb_file_check import DATA_NAME
@@ -72,10 +73,15 @@ def export_snapshot(folder: Path, out: Path, progress: Progress = silent) -> Sna
 
     A node may be running. Raises MaintenanceRefused (no store, `out` exists) or StoreError.
     """
+    with ReadOnlyStore.open(folder) as store, access_to(out)():
+        return _export(store, out, progress)
+
+
+def _export(store: ReadOnlyStore, out: Path, progress: Progress) -> SnapshotSummary:
     if out.exists():
         raise MaintenanceRefused(f"{out} already exists; choose another name")
     with staged(out) as partial:
-        with ReadOnlyStore.open(folder) as store, store.read() as reader, partial.open("wb") as file:
+        with store.read() as reader, partial.open("wb") as file:
             height = reader.count(Table.ACTIVE) - 1
             hashes = [value for _, value in reader.scan(Table.ACTIVE)]
             rows = [reader.get(Table.HEADERS, block_hash) or b"" for block_hash in hashes]
@@ -137,7 +143,9 @@ def import_snapshot(
     with InstanceLock.acquire(folder):
         if (folder / DATA_NAME).exists() and (folder / DATA_NAME).stat().st_size:
             raise MaintenanceRefused(f"{folder} already contains a store; choose another --data-dir")
-        with file.open("rb") as source, new_file(folder) as work:
+        with access_to(file)():
+            size_bytes, source = file.stat().st_size, file.open("rb")
+        with source, new_file(folder) as work:
             frames = read_frames(source)
             with _as_snapshot_damage(file):
                 imported = _begin(frames, expected, network)
@@ -148,7 +156,7 @@ def import_snapshot(
         height=imported.height,
         block_hash=imported.target,
         state_root=imported.root,
-        size_bytes=file.stat().st_size,
+        size_bytes=size_bytes,
         chainwork=imported.tree.nodes[imported.target].chainwork,
     )
 

@@ -20,7 +20,11 @@ KEY_FILE: Final = "key.pem"
 ROOT_FILE: Final = "root.pem"
 """The file name of the root certificate, in the folder of the certificates that sign C2PA manifests."""
 
-_OTHERS: Final = stat.S_IRWXG | stat.S_IRWXO
+_SECRETS: Final = (
+    *("store", "keys", "keys/*.pem", "tokens", "tokens/*.json", f"certificate/{KEY_FILE}"),
+    *("node-key.pem", "p2p-tls.pem", "api-token", "admin-token"),
+)
+"""Patterns of the files and folders in a data directory that other users must not access."""
 
 
 class DataDirError(CodedError):
@@ -126,13 +130,22 @@ class DataDir:
         """
         return self.root / "references"
 
+    def open_secrets(self) -> list[Path]:
+        """Return the keys, tokens and folders that other users can access, and that are therefore refused."""
+        from ...media.files.permissions import is_private  # noqa: PLC0415 - most commands need not load it
+
+        paths = (path for pattern in _SECRETS for path in sorted(self.root.glob(pattern)) if path.exists())
+        return [path for path in paths if not is_private(path, path.stat())]
+
     def create(self) -> DataDir:
         """Create any missing folders with owner-only permissions, and return self.
 
         Raises:
             DataDirError: a folder cannot be created or written, or other users can access the keys or the
-                store.
+                store. The error then names all secrets that are open.
         """
+        from ...media.files.permissions import describe_open, make_private  # noqa: PLC0415 - as above
+
         for folder in (self.root, self.store, self.keys):
             try:
                 folder.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
@@ -141,11 +154,9 @@ class DataDir:
                     f"cannot create the folder {folder}: {error.strerror}; choose another --data-dir"
                 ) from error
         for folder in (self.store, self.keys):
-            mode = stat.S_IMODE(folder.stat().st_mode)
-            if mode & _OTHERS:
-                raise DataDirError(
-                    f"{folder} is accessible to other users (mode {mode:04o}); run: chmod 700 {folder}"
-                )
+            if not make_private(folder, found := folder.stat()):
+                others = [path for path in self.open_secrets() if path != folder]
+                raise DataDirError(describe_open(folder, stat.S_IMODE(found.st_mode), others))
         if not os.access(self.root, os.W_OK | os.X_OK):
             raise DataDirError(f"this user cannot write to {self.root}; choose another --data-dir")
         return self

@@ -20,6 +20,13 @@ LMDB reports a write that ran out of space as a general I/O error (EIO).
 """
 
 _FULL: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
+_ADVICE: Final = {
+    errno.EACCES: "the store's files may belong to another user, which `facechain doctor` checks",
+    **dict.fromkeys(
+        (errno.ENODEV, errno.ENOLCK, errno.ENOTSUP, errno.ENOSYS),
+        "this file system cannot map or lock files, like many network shares; put the data directory on a local disk",
+    ),
+}
 _DAMAGE: Final = (
     lmdb.CorruptedError,
     lmdb.InvalidError,
@@ -48,7 +55,8 @@ def store_error(error: lmdb.Error, folder: Path) -> StoreError:
         return StoreFull(
             f"cannot write to {folder}: {_text(error)}; free disk space (or raise the quota) and try again"
         )
-    return StoreError(f"{folder}: {_text(error)}; check the disk and the folder's permissions")
+    advice = _ADVICE.get(error.code, "check the disk and the folder's permissions")
+    return StoreError(f"{folder}: {_text(error)}; {advice}")
 
 
 def _text(error: lmdb.Error) -> str:

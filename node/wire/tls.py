@@ -19,6 +19,7 @@ from cryptography.x509.oid import NameOID
 
 from ...consensus.base.hashing import sha256
 from ...media.files.atomic_write import write_file
+from ...media.files.permissions import describe_open, make_private
 
 CERTIFICATE_FILE: Final = "p2p-tls.pem"
 """File in the data directory with both the TLS private key and the certificate, so that they always match."""
@@ -50,9 +51,8 @@ def open_identity(directory: Path) -> TlsIdentity:
     path = directory / CERTIFICATE_FILE
     if not path.exists() or not path.stat().st_size:  # a full disk or a power cut can leave an empty file
         _write_private(path, _make_pem())
-    mode = path.stat().st_mode & 0o777
-    if mode & 0o077:
-        raise TlsError(f"{path} is accessible to other users (mode {mode:04o}); run: chmod 600 {path}")
+    if not make_private(path, found := path.stat()):
+        raise TlsError(describe_open(path, found.st_mode & 0o777))
     try:
         certificate = x509.load_pem_x509_certificate(path.read_bytes())
     except ValueError as error:

@@ -14,6 +14,7 @@ from pathlib import Path
 from ....media.files.atomic_write import sync_folder
 from ...index.chain_index import TIP_KEY
 from ...settings.data_dir import DataDir
+from ...settings.service_user import Access, access_to, current_access
 from ...store.errors import INTACT
 from ...store.lmdb_file_check import DATA_NAME, find_damage
 from ...store.schema import Table, height_key
@@ -49,29 +50,42 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent) -> Backup:
 
     Raises MaintenanceRefused (no store, `out` is not empty, no room), StoreError or StoreDamage.
     """
-    source = require_store(layout.store)
+    size = require_store(layout.store).stat().st_size
+    needed, reading = size + size_of_files(layout.root), current_access()
+    with access_to(out)():
+        return _write_backup(layout, out, progress, size=size, needed=needed, reading=reading)
+
+
+def _write_backup(
+    layout: DataDir, out: Path, progress: Progress, *, size: int, needed: int, reading: Access
+) -> Backup:
+    """Write a backup that takes `needed` bytes, `size` of them for the store. `reading` is for the data directory."""
     if out.exists() and any(out.iterdir()):
         raise MaintenanceRefused(f"{out} is not empty; choose a new or empty folder")
     copy = DataDir(root=out)
     out.mkdir(mode=0o700, parents=True, exist_ok=True)
-    size = source.stat().st_size
-    require_disk_space(out, size + size_of_files(layout.root))
+    require_disk_space(out, needed)
     copy.store.mkdir(mode=0o700)
     try:
         progress("copy", 0, size)
-        with ReadOnlyStore.open(layout.store) as store:
+        with reading():
+            genesis = layout.genesis_file.read_bytes() if layout.genesis_file.exists() else None
+            image_store = image_store_of(layout)
+            store = ReadOnlyStore.open(layout.store)
+        with store:
             store.copy_to(copy.store)
-        if layout.genesis_file.exists():
-            shutil.copyfile(layout.genesis_file, copy.genesis_file)
+        if genesis is not None:
+            copy.genesis_file.write_bytes(genesis)
         sync_file(copy.store / DATA_NAME)
         sync_folder(copy.store)
         sync_folder(out)
-        files = save_files(layout.root, out)  # after the store, so that its batches find their images
+        # After the store, so that its batches find their images.
+        files = save_files(layout.root, out, reading=reading)
         return replace(
             check_copy(copy),
             files=files,
             left_out=files_left_out(layout.root, out),
-            image_store=image_store_of(layout),
+            image_store=image_store,
         )
     except BaseException:
         for path in out.iterdir():  # `out` was empty before

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import sqlite3
 from collections.abc import Iterator
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, nullcontext, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -17,6 +17,7 @@ from typing import Final
 from ....media.files.atomic_write import Durability, write_file
 from ....media.files.temporary import is_temporary, temporary_folder
 from ...settings.data_dir import PRIVATE_MODE, DataDir
+from ...settings.service_user import Access
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,11 +81,15 @@ def size_of_files(root: Path) -> int:
     return total
 
 
-def save_files(root: Path, backup: Path) -> tuple[Copied, ...]:
-    """Copy the files other than the store from a data directory into a backup. The node may be running."""
+def save_files(root: Path, backup: Path, *, reading: Access = nullcontext) -> tuple[Copied, ...]:
+    """Copy the files other than the store from a data directory into a backup. The node may be running.
+
+    `reading` gives the rights with which the data directory is read.
+    """
     present = (item for item in ITEMS if (root / item.name).exists())
     copied = tuple(
-        _copy(item, root / item.name, backup / (item.saved_as or item.name), in_use=True) for item in present
+        _copy(item, root / item.name, backup / (item.saved_as or item.name), reading, in_use=True)
+        for item in present
     )
     os.sync()  # one call for what may be a million files
     return copied
@@ -116,23 +121,27 @@ def image_store_of(layout: DataDir) -> str | None:
     return str(row[0]) if row else "the bucket of the setting image_store"
 
 
-def restore_files(backup: Path, root: Path) -> tuple[tuple[Copied, ...], tuple[str, ...]]:
+def restore_files(
+    backup: Path, root: Path, *, reading: Access = nullcontext
+) -> tuple[tuple[Copied, ...], tuple[str, ...]]:
     """Copy a backup's files into the data directory `root`, without overwriting any.
 
     Return what was copied, and the names of the files and folders that were skipped because they exist.
+    `reading` gives the rights with which the backup is read.
     """
     copied, kept = [], []
     for item in ITEMS:
         source, target = backup / (item.saved_as or item.name), root / item.name
-        if not source.exists():
-            continue
+        with reading():
+            if not source.exists():
+                continue
         if item.is_merged:
-            copied.append(_copy(item, source, target))
+            copied.append(_copy(item, source, target, reading))
         elif target.exists():
             kept.append(item.name)
         else:  # restore atomically, or a second attempt would keep a partial copy
             with temporary_folder(root) as scratch:
-                copied.append(_copy(item, source, scratch / item.name))
+                copied.append(_copy(item, source, scratch / item.name, reading))
                 (scratch / item.name).rename(target)
     os.sync()
     return tuple(copied), tuple(kept)
@@ -145,26 +154,29 @@ def _files(path: Path) -> Iterator[Path]:
         yield from (Path(folder, name) for name in names)
 
 
-def _copy(item: BackupItem, source: Path, target: Path, *, in_use: bool = False) -> Copied:
+def _copy(item: BackupItem, source: Path, target: Path, reading: Access, *, in_use: bool = False) -> Copied:
     """Copy the files in `source` that `target` lacks, with their permissions and modification times.
 
     `in_use` means that a node may be writing to them, so SQLite databases are copied with the backup API.
     """
     files = size_bytes = 0
-    for folder, _, _ in os.walk(source):
+    with reading():
+        folders, paths = [folder for folder, _, _ in os.walk(source)], list(map(str, _files(source)))
+    for folder in folders:
         (target / Path(folder).relative_to(source)).mkdir(mode=PRIVATE_MODE, exist_ok=True)
-    for file in _files(source):
+    for file in map(Path, paths):
         copy = target / file.relative_to(source)
         if copy.exists() or is_temporary(str(file.relative_to(source))):
             continue
         if in_use and file.suffix in _DATABASE_PARTS:
             continue
         if in_use and file.suffix == _DATABASE:
-            size_bytes += _copy_database(file, copy)
+            size_bytes += _copy_database(file, copy, reading)
             files += 1
             continue
         try:
-            state, content = file.stat(), file.read_bytes()
+            with reading():
+                state, content = file.stat(), file.read_bytes()
         except FileNotFoundError:  # a running node removed it meanwhile
             continue
         copy.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
@@ -175,16 +187,17 @@ def _copy(item: BackupItem, source: Path, target: Path, *, in_use: bool = False)
     return Copied(name=item.name, files=files, size_bytes=size_bytes)
 
 
-def _copy_database(file: Path, copy: Path) -> int:
+def _copy_database(file: Path, copy: Path, reading: Access) -> int:
     """Copy an SQLite database consistently with its backup API, and return the copy's size in bytes."""
     copy.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
     copy.touch(mode=0o600)
     try:
-        with (
-            closing(sqlite3.connect(f"{file.absolute().as_uri()}?mode=ro", uri=True)) as source,
-            closing(sqlite3.connect(copy)) as target,
-        ):
-            source.backup(target)
+        with ExitStack() as stack:
+            with reading():
+                uri = f"{file.absolute().as_uri()}?mode=ro"
+                source = stack.enter_context(closing(sqlite3.connect(uri, uri=True)))
+                source.execute("PRAGMA schema_version")  # opens the write-ahead log too
+            source.backup(stack.enter_context(closing(sqlite3.connect(copy))))
     except sqlite3.Error as error:
         raise OSError(f"{file} could not be copied: {error}") from error
     return copy.stat().st_size

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from ...settings.data_dir import DataDir
 from ...settings.genesis_file import read_genesis
+from ...settings.service_user import access_to
 from ...store.instance_lock import InstanceLock
 from ...store.lmdb_file_check import DATA_NAME
 from ..errors import MaintenanceRefused
@@ -27,21 +28,29 @@ def restore(backup: Path, layout: DataDir, *, replace: bool) -> Backup:
     StoreDamage.
     """
     source = DataDir(root=backup)
-    require_store(source.store)
+    reading = access_to(backup)
+    with reading():
+        require_store(source.store)
+        genesis = source.genesis_file.read_bytes() if source.genesis_file.exists() else None
     layout.create()
-    if source.genesis_file.exists() and layout.genesis_file.exists():
-        theirs, ours = (read_genesis(item.genesis_file).network_id.hex() for item in (source, layout))
+    if genesis is not None and layout.genesis_file.exists():
+        with reading():
+            theirs = read_genesis(source.genesis_file).network_id.hex()
+        ours = read_genesis(layout.genesis_file).network_id.hex()
         if theirs != ours:
             raise MaintenanceRefused(
                 f"{backup} is a backup of network {theirs}, but this data directory belongs to {ours}"
             )
     if (layout.store / DATA_NAME).exists() and not replace:
         raise MaintenanceRefused(f"{layout.store} already contains a store; add --replace to overwrite it")
-    check_copy(source)
-    with InstanceLock.acquire(layout.store), new_file(layout.store) as work:
+    with reading():
+        check_copy(source)
+        data = (source.store / DATA_NAME).open("rb")
+    with data, InstanceLock.acquire(layout.store), new_file(layout.store) as work:
         # First, so that no node starts on the store without its list of hidden images.
-        files, kept = restore_files(backup, layout.root)
-        shutil.copyfile(source.store / DATA_NAME, work / DATA_NAME)
-    if source.genesis_file.exists() and not layout.genesis_file.exists():
-        shutil.copyfile(source.genesis_file, layout.genesis_file)
+        files, kept = restore_files(backup, layout.root, reading=reading)
+        with (work / DATA_NAME).open("wb") as copy:
+            shutil.copyfileobj(data, copy)
+    if genesis is not None and not layout.genesis_file.exists():
+        layout.genesis_file.write_bytes(genesis)
     return dataclasses.replace(check_copy(layout), files=files, left_out=kept)

@@ -71,3 +71,14 @@ def test_peers_decide_whose_clock_is_wrong_when_blocks_come_from_the_future(peer
     found = Clocks().trouble(blocks_ahead_ms=HOUR_MS, peers_ahead_ms=peers)
     assert cure in found.cure
     assert found.pauses_mining == pauses
+
+
+def test_after_a_correction_the_advice_names_the_last_block_with_a_possible_time() -> None:
+    clocks = Clocks()
+    times = [START_MS - 3 * HOUR_MS, START_MS - 2 * HOUR_MS, START_MS - HOUR_MS, START_MS - 1, START_MS]
+    clocks.set_by = -HOUR_MS
+    found = clocks.health.trouble(
+        tip_ms=times[-1], blocks_ahead_ms=0, peers_ahead_ms=None, chain=(4, times.__getitem__)
+    )
+    assert found.reason.endswith("which was set back by 3,600 s")
+    assert found.cure.endswith("facechain db rollback --to 2 --refuse")

@@ -1,0 +1,82 @@
+"""Decides whether the permissions of a secret file or folder are strict enough.
+
+Only the owner should have access. Container platforms give a group access too, and two such cases pass: a
+mounted secret that cannot be changed, and a volume that Kubernetes' `fsGroup` has made group-writable.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+import stat
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from .temporary import temporary_file
+
+
+def is_private(path: Path, found: os.stat_result) -> bool:
+    """Return whether a secret at `path`, with the status `found`, is closed to other users or can be made so."""
+    mode = found.st_mode
+    if mode & stat.S_IRWXO or not mode & stat.S_IRWXG:
+        return not mode & stat.S_IRWXO
+    is_read_only = not mode & stat.S_IWGRP and not (mode & stat.S_IWUSR and os.access(path, os.W_OK))
+    is_lent_by_root = found.st_uid == 0 != os.geteuid()
+    return is_read_only or is_lent_by_root or _is_on_group_volume(path, found)
+
+
+def make_private(path: Path, found: os.stat_result) -> bool:
+    """Return `is_private`, after removing the group's access if it came with a group-writable volume."""
+    if not is_private(path, found):
+        return False
+    if found.st_mode & stat.S_IRWXG and _is_on_group_volume(path, found):
+        _close_to_group(path)
+        if stat.S_ISDIR(found.st_mode):  # the files in it can no longer be recognised by their folder
+            for name in os.listdir(path):  # noqa: PTH208
+                _close_to_group(path / name)
+    return True
+
+
+def describe_open(path: Path, mode: int, others: Sequence[Path] = ()) -> str:
+    """Say that other users can access `path`, whose permission bits are `mode`, and how to close it and `others`."""
+    return f"{path} is accessible to other users (mode {mode:04o}); {how_to_close([path, *others])}"
+
+
+def how_to_close(paths: Sequence[Path]) -> str:
+    """Return advice on how to close one or more files and folders to other users."""
+    if _ignores_modes(paths[0].parent):
+        return (
+            "this file system ignores permissions, like many network shares, so keep keys and the data "
+            "directory on a local disk"
+        )
+    by_mode: dict[int, list[str]] = {}
+    for path in paths:
+        by_mode.setdefault(700 if path.is_dir() else 600, []).append(str(path))
+    advice = "run: " + " && ".join(f"chmod {mode} {shlex.join(names)}" for mode, names in by_mode.items())
+    is_mounted = paths[0].is_file() and not os.access(paths[0], os.W_OK)
+    return f"if it is a mounted secret, mount it with mode 0440; otherwise {advice}" if is_mounted else advice
+
+
+def _is_on_group_volume(path: Path, found: os.stat_result) -> bool:
+    """Return whether `path` lies in a folder that its group may write in, and this process may change its mode."""
+    folder = path.parent.stat()
+    is_shared = folder.st_mode & (stat.S_IWGRP | stat.S_ISVTX) == stat.S_IWGRP  # unlike /tmp, which is sticky
+    return is_shared and os.geteuid() in {0, found.st_uid}
+
+
+def _close_to_group(path: Path) -> None:
+    """Remove the group's permissions, unless `path` is a link or cannot be changed."""
+    with suppress(OSError):
+        descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+        try:
+            os.fchmod(descriptor, os.fstat(descriptor).st_mode & (stat.S_IRWXU | stat.S_IRWXO))
+        finally:
+            os.close(descriptor)
+
+
+def _ignores_modes(folder: Path) -> bool:
+    """Return whether a private file that is created in `folder` turns out to be open to others."""
+    with suppress(OSError), temporary_file(str(folder)) as (path, _):
+        return bool(Path(path).stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO))
+    return False

@@ -1,0 +1,57 @@
+"""Checks for `facechain doctor` that the administrators can still decide, and that no decision is left waiting."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from .doctor_checks import CHECKPOINT_LAG_BLOCKS, DoctorFinding, good, warning
+
+WAITING_BLOCKS: Final = CHECKPOINT_LAG_BLOCKS
+"""A proposal or a checkpoint vote that has had no quorum for more blocks than this gets a warning."""
+
+_IF_LOST: Final = "if a key is lost, see 'If a key is lost' in the manual"
+
+
+def examine_decisions(
+    proposals: Mapping[str, Any], checkpoints: Mapping[str, Any]
+) -> Iterator[DoctorFinding]:
+    """Check the quorum, the open role proposals and the checkpoint votes.
+
+    The arguments are a running node's answers to `GET /v1/proposals` and `GET /v1/checkpoints`.
+    """
+    administrators, quorum = set(checkpoints["administrators"]), checkpoints["quorum"]
+    if quorum >= len(administrators) > 1:
+        yield warning(
+            "quorum",
+            f"{quorum} of {len(administrators)}, so one lost key ends all grants and checkpoints",
+            "add an administrator with: facechain role propose admin KEY --grant",
+        )
+
+    def waiting(name: str, what: str, item: Mapping[str, Any], cure: str) -> DoctorFinding:
+        blocks, missing = checkpoints["height"] - item["height"], administrators - set(item["approvals"])
+        found = f"{what}: {len(administrators - missing)} of {quorum} approvals after {blocks} blocks"
+        if blocks <= WAITING_BLOCKS:
+            return good(name, found)
+        keys = ", ".join(sorted(key[:16] for key in missing))
+        return warning(name, found, f"ask the administrators {keys} to run: {cure}; {_IF_LOST}")
+
+    for item in _still_open(proposals["proposals"]):
+        change = f"{item['action']} {item['role']} {item['key'][:16]}"
+        what = change if item.get("quorum") is None else f"a quorum of {item['quorum']}"
+        yield waiting("proposal", what, item, f"facechain role approve {item['id']}")
+    final = (checkpoints["checkpoint"] or {"height": -1})["height"]
+    if votes := [item for item in checkpoints["blocks"] if item["height"] > final]:
+        oldest = votes[-1]
+        yield waiting("votes", f"block {oldest['height']}", oldest, "facechain checkpoint witness")
+
+
+def _still_open(proposals: list[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
+    """Return the open proposals, except those whose question another proposal has settled since."""
+    settled: dict[tuple[str, str], int] = {}
+    for item in proposals:
+        question = item["role"], item["key"]
+        settled[question] = max(settled.get(question, 0), item["effective_height"] or 0)
+    return [
+        item for item in proposals if item["open"] and settled[item["role"], item["key"]] < item["height"]
+    ]

@@ -1,0 +1,51 @@
+"""Recognises a data directory on a network share, where the store's memory mapping and locks are not reliable."""
+
+from __future__ import annotations
+
+import logging
+from pathlib import Path
+from typing import Final
+
+MOUNT_TABLE: Final = Path("/proc/self/mounts")
+SHARES: Final = frozenset(
+    {
+        "nfs",
+        "nfs4",
+        "cifs",
+        "smb3",
+        "9p",
+        "afs",
+        "ceph",
+        "lustre",
+        "glusterfs",
+        "sshfs",
+        "s3fs",
+        "gcsfuse",
+        "rclone",
+    }
+)
+"""The types of file system whose files are on another machine, without the prefix `fuse.`."""
+
+SHARE_ADVICE: Final = (
+    "move the data directory to a local disk or a block volume, because a share can damage the store"
+)
+
+_log = logging.getLogger(__name__)
+
+
+def warn_of_share(store: Path) -> None:
+    """Log a warning if the folder `store` is on a network share."""
+    if kind := share_type(store):
+        _log.warning("%s is on a network share (%s); %s", store, kind, SHARE_ADVICE)
+
+
+def share_type(folder: Path) -> str | None:
+    """Return the type of the network file system that `folder` is on. None if it is local, or that is unknown."""
+    try:
+        rows = [line.split() for line in MOUNT_TABLE.read_text(errors="replace").splitlines()]
+    except OSError:
+        return None
+    types = {Path(place.replace(r"\040", " ")): kind.removeprefix("fuse.") for _, place, kind, *_ in rows}
+    real = folder.resolve()
+    kind = next((types[place] for place in (real, *real.parents) if place in types), None)
+    return kind if kind in SHARES else None

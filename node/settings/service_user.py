@@ -1,0 +1,222 @@
+"""Lets root run commands on a data directory that belongs to another user, such as the user of a service.
+
+New files must belong to that user, or its node cannot open them. The user is not trusted: it may have put
+links into its directory, so that root would read or overwrite other files.
+
+Where it can, a command therefore takes on the user's identity, and the kernel checks every access. A command
+that needs root's rights stays root if the directory has no such link, and hands its new files over at the
+end. For any user but root, nothing in this module has an effect.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from .data_dir import DataDirError
+
+Access = Callable[[], AbstractContextManager[object]]
+"""Returns a context manager in whose block the process has the rights of a particular user."""
+
+LARGE_FOLDERS: Final = frozenset({"objects", "references"})
+"""Folders of the data directory that may hold millions of files, and that only the node and `db` use."""
+
+INSTALLATION: Final = (Path(os.__file__), Path(__file__))
+"""Files that a user must be able to reach before a command takes on its identity, since imports are lazy."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class User:
+    """The user id, group id and supplementary groups with which a process accesses files."""
+
+    uid: int
+    gid: int
+    groups: tuple[int, ...] = ()
+
+
+def owner_of(root: Path) -> User | None:
+    """Return the user who owns a data directory, or else its store. None if there is only root, or no directory."""
+    for read in (root.stat, root.lstat, (root / "store").lstat):
+        with suppress(OSError):
+            if (found := read()).st_uid:
+                return User(uid=found.st_uid, gid=found.st_gid)
+    return None
+
+
+@contextmanager
+def acting_for_owner(root: Path, *, switch: bool = False, everywhere: bool = False) -> Iterator[None]:
+    """Run a command on the data directory `root`, so that its new files there belong to the directory's owner.
+
+    Args:
+        root: the data directory.
+        switch: take on the owner's identity, unless the directory or the installation is usable only by root.
+            The command must then open the other files that it was given through `access_to`.
+        everywhere: the command also uses `LARGE_FOLDERS`.
+
+    Raises:
+        DataDirError: the directory contains a link of another user, and the command cannot run as the owner.
+    """
+    owner = owner_of(root) if _is_root() else None
+    if owner is None:
+        yield
+        return
+    skip = frozenset() if everywhere else LARGE_FOLDERS
+    link = _foreign_link(root, skip)
+    if link is not None and not _can_reach(owner, root):
+        raise DataDirError(
+            f"{link} is a link that root did not make, so root does not follow it; remove it, or run the "
+            f"command as user {owner.uid}"
+        )
+    if link is not None or (switch and _can_reach(owner, root) and not any(unusable_by(owner, root))):
+        with _as_user(owner):
+            yield
+        return
+    older = set(_inodes_of_root(root, skip))
+    try:
+        yield
+    finally:
+        _hand_over(root.resolve(), owner, older, skip)
+
+
+def current_access() -> Access:
+    """Return the rights that the process has now, so that it can go back to them inside a block of `access_to`."""
+    return partial(_as_user, _current_user()) if _has_switched() else nullcontext
+
+
+def access_to(path: Path) -> Access:
+    """Return the rights with which to use a path that was named on the command line, such as a backup.
+
+    While root acts as a data directory's owner, these are root's own rights, unless the owner could have
+    redirected the path. Otherwise they are the present rights.
+    """
+    if not _has_switched():
+        return nullcontext
+    places = (path, *path.absolute().parents, path.resolve(), *path.resolve().parents)
+    if any(_uid_of(place) == os.geteuid() for place in places):
+        return current_access()
+    as_root = partial(_as_user, User(uid=0, gid=os.getgid()))
+    with as_root():
+        is_safe = _foreign_link(path, frozenset()) is None
+    return as_root if is_safe else current_access()
+
+
+def unusable_by(owner: User, root: Path) -> Iterator[Path]:
+    """Yield the files and folders of a data directory that belong to another user, and that `owner` cannot use.
+
+    The owner must be able to write in the store and the folders, and to read the other files. The files in
+    `LARGE_FOLDERS` are left out.
+    """
+    for entry in _entries(root, LARGE_FOLDERS):
+        with suppress(OSError):
+            found, path = entry.stat(follow_symlinks=False), Path(entry.path)
+            is_written = entry.is_dir(follow_symlinks=False) or path.parent.name == "store"
+            needed = stat.S_IROTH | (stat.S_IWOTH if is_written or path.suffix == ".log" else 0)
+            granted = found.st_mode >> 3 if found.st_gid == owner.gid else found.st_mode
+            if found.st_uid != owner.uid and needed & ~granted:
+                yield path
+
+
+def _is_root() -> bool:
+    return hasattr(os, "geteuid") and os.geteuid() == 0
+
+
+def _has_switched() -> bool:
+    return hasattr(os, "geteuid") and os.getuid() == 0 != os.geteuid()
+
+
+def _current_user() -> User:
+    return User(uid=os.geteuid(), gid=os.getegid(), groups=tuple(os.getgroups()))
+
+
+@contextmanager
+def _as_user(user: User) -> Iterator[None]:
+    """Give all threads of a process that root started the effective ids of `user`, until the block ends."""
+    before = _current_user()
+    try:
+        _become(user)
+        yield
+    finally:
+        _become(before)
+
+
+def _become(user: User) -> None:
+    os.seteuid(0)
+    if tuple(os.getgroups()) != user.groups:
+        os.setgroups(user.groups)
+    os.setegid(user.gid)
+    os.seteuid(user.uid)
+
+
+def _can_reach(owner: User, root: Path) -> bool:
+    """Return whether this process can take on the owner's identity, and then reach `root` and the installation."""
+    try:
+        with _as_user(owner):
+            for path in (root.absolute(), *INSTALLATION):
+                path.lstat()
+    except OSError:
+        return False
+    return True
+
+
+def _uid_of(path: Path) -> int | None:
+    try:
+        return path.lstat().st_uid
+    except OSError:
+        return None
+
+
+def _entries(root: Path, skip: frozenset[str]) -> Iterator[os.DirEntry[str]]:
+    """Yield everything below `root`, without following links or entering its subfolders named in `skip`."""
+    folders, skipped = [str(root)], {os.path.normpath(root / name) for name in skip}
+    while folders:
+        with suppress(OSError), os.scandir(folders.pop()) as entries:
+            for entry in entries:
+                yield entry
+                if entry.is_dir(follow_symlinks=False) and os.path.normpath(entry.path) not in skipped:
+                    folders.append(entry.path)
+
+
+def _foreign_link(root: Path, skip: frozenset[str]) -> Path | None:
+    """Return a symbolic link at or below `root` that a user other than root made, or None if there is none."""
+    links = (Path(entry.path) for entry in _entries(root, skip) if entry.is_symlink())
+    return root if root.is_symlink() and _uid_of(root) else next(filter(_uid_of, links), None)
+
+
+def _inodes_of_root(root: Path, skip: frozenset[str]) -> Iterator[int]:
+    for entry in _entries(root, skip):
+        with suppress(OSError):
+            if (found := entry.stat(follow_symlinks=False)).st_uid == 0:
+                yield found.st_ino
+
+
+def _hand_over(root: Path, owner: User, older: set[int], skip: frozenset[str]) -> None:
+    """Give `owner` root's files and folders below `root`, except those whose inode numbers are in `older`."""
+    with suppress(OSError):
+        for folder, below, names, descriptor in os.fwalk(root):
+            for name in (*below, *names):
+                with suppress(OSError):  # it is gone, or root may not change owners here
+                    _give(name, descriptor, owner, older)
+            if Path(folder) == root:
+                below[:] = [name for name in below if name not in skip]
+
+
+def _give(name: str, folder: int, owner: User, older: set[int]) -> None:
+    """Change the owner of one new file or folder of root. The check and the change use the same descriptor."""
+
+    def is_new(found: os.stat_result) -> bool:
+        is_plain = stat.S_ISDIR(found.st_mode) or (stat.S_ISREG(found.st_mode) and found.st_nlink == 1)
+        return is_plain and found.st_uid == 0 and found.st_ino not in older
+
+    if is_new(os.stat(name, dir_fd=folder, follow_symlinks=False)):
+        descriptor = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=folder)
+        try:
+            if is_new(os.fstat(descriptor)):
+                os.fchown(descriptor, owner.uid, owner.gid)
+        finally:
+            os.close(descriptor)
