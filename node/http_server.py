@@ -123,6 +123,13 @@ def _forget_when_erased(context: ApiContext, application: web.Application) -> No
         folders.on_erased.append(lambda digests: loop.call_soon_threadsafe(forget, digests))
 
 
+def _own_url(listening: socket.socket) -> str:
+    """Return the URL at which this machine reaches a listening socket, which may be bound to all addresses."""
+    host, port = listening.getsockname()[:2]
+    host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)  # noqa: S104 - nothing is bound here
+    return f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
+
+
 class ApiServer:
     """Serves the API and the explorer while it is entered as an async context manager."""
 
@@ -203,6 +210,8 @@ class ApiServer:
                 asyncio.create_task(sweep_uploads(self._context, objects), name="sweep-uploads"),
                 asyncio.create_task(maintain_bucket(objects.files), name="maintain-bucket"),
             ]
+        if config.marking is not None and not config.detect_only:
+            await config.marking.resume(_own_url(listening), config.token, self._context.references)
         return self
 
     async def _listen(self) -> socket.socket:

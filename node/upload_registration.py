@@ -12,13 +12,15 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+import time
+from collections.abc import AsyncIterator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 from dataclasses import dataclass
 from io import BytesIO
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NoReturn
 
+from ..consensus.publication import FileState
 from ..media.errors import CertificateError
 from ..media.files.temporary import temporary_folder
 from ..media.files.zip_archive import (
@@ -33,15 +35,19 @@ from .api.base.limits import RECEIPT_WAIT_SECONDS, RETRY_AFTER_SECONDS
 from .api.base.problems import RULE_STATUS, ApiProblem
 from .client.asynchronous import AsyncNodeClient
 from .client.base.asyncio_bridge import in_thread
+from .client.base.checkpoint_status import MARGIN_BLOCKS
 from .client.base.errors import CheckFailedError, ClientError, NotFoundError, UsageError
 from .client.base.http import NodeRefused
+from .client.base.low_level_client import NodeApi
 from .client.marking.asynchronous import AsyncMarkingClient
-from .client.marking.queue import BacklogFullError, keys_with_backlog
+from .client.marking.queue import BacklogFullError, ImageQueue, keys_with_backlog, queue_folder
+from .client.marking.queue_delivery import Courier, QueueKey
 from .keys.private_files import UnsafePermissions, read_private_file
 
 if TYPE_CHECKING:
     from ..consensus.base.signing import LedgerKey
     from .api.base.marking_interface import MarkChoices, MarkedUpload, Sender
+    from .image_store.reference_copies import References
     from .settings.config import NodeConfig
 
 _log = logging.getLogger(__name__)
@@ -106,7 +112,7 @@ class MarkingClients:
     """Marks and registers the images that programs upload to the node's API, with one client for each signing key.
 
     The node stores such a key encrypted, and can decrypt it only with the API token that a request brings. So
-    images that are still queued from before a restart wait until the next request with that token.
+    registrations are signed in advance, and those left from before a restart are delivered without the key.
     """
 
     def __init__(self, config: NodeConfig, network_id: bytes) -> None:
@@ -116,6 +122,7 @@ class MarkingClients:
         self._opening = asyncio.Lock()
         self._closing = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
+        self._leftovers: dict[bytes, asyncio.Task[None]] = {}
 
     def check_certificate(self) -> None:
         """Raise CertificateError, UnsafePermissions or OSError unless the certificate and its key can sign images."""
@@ -126,17 +133,44 @@ class MarkingClients:
         certificates = read_certificates(read_pem(certificate), str(certificate))
         read_key(read_private_file(key, max_bytes=FILE_BYTES_MAX), certificates, str(key))
 
-    def warn_of_backlog(self) -> None:
-        """Log a warning for each key that has marked images left in its queue.
+    async def resume(self, api: str, token: str, references: References | None) -> None:
+        """Start to deliver the marked images that were left in the queues when the node last stopped.
 
-        The node cannot register them until a request brings the API token that decrypts the key.
+        `api` and `token` give access to the node's own API. `references` is where it keeps thumbnails.
         """
-        for public in keys_with_backlog(self._config.data_dir):
-            _log.warning(
-                "marked images of key %s are not confirmed yet; their registration goes on with the next request to "
-                "/v1/marked-images that has a token of this key",
-                public.hex(),
+        try:
+            keys = await in_thread(keys_with_backlog, self._config.data_dir)
+        except (OSError, ClientError) as error:
+            _log.error("the queues of marked images cannot be read: %s", error)
+            return
+        for public in keys:
+            _log.info(
+                "marked images of key %s are not confirmed yet; their registration goes on", public.hex()
             )
+            delivery = self._deliver_leftovers(public, NodeApi(api, token=token), references)
+            self._leftovers[public] = asyncio.create_task(delivery, name="leftover marked images")
+
+    async def _deliver_leftovers(self, public: bytes, api: NodeApi, references: References | None) -> None:
+        """Deliver one key's queue of marked images without that key, until the queue is empty."""
+
+        async def store(thumbnails: Mapping[bytes, bytes]) -> None:
+            found = await api.find(list(thumbnails))
+            erased = {item.hash for item in found if item.file_state is FileState.ERASED}
+            kept = {digest: content for digest, content in thumbnails.items() if digest not in erased}
+            if references is not None:
+                await in_thread(references.keep, kept, int(time.time()))
+
+        key = QueueKey(public=public, network_id=self._network_id, open=_no_key, store_references=store)
+        folder = queue_folder(self._config.data_dir, public)
+        with closing(ImageQueue.open(folder, issues_numbers=False)) as queue:
+            async with api:
+                await Courier(queue, api, key, confirmations=MARGIN_BLOCKS).run(until_empty=True)
+
+    async def _stop_leftovers(self, keys: list[bytes]) -> None:
+        tasks = [self._leftovers.pop(public) for public in keys if public in self._leftovers]
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
 
     async def mark(self, content: bytes, choices: MarkChoices, sender: Sender) -> MarkedUpload:
         """Mark an uploaded image as AI-generated, and queue its registration under the sender's key.
@@ -172,6 +206,7 @@ class MarkingClients:
         """
         async with self._opening:
             self._closing.set()
+        await self._stop_leftovers(list(self._leftovers))
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     @asynccontextmanager
@@ -209,6 +244,7 @@ class MarkingClients:
             token=sender.token,
             network=self._network_id.hex(),
             keep_references=True,
+            sign_in_advance=True,
         )
         stack = AsyncExitStack()
         try:
@@ -217,6 +253,7 @@ class MarkingClients:
         except (ModuleNotFoundError, OSError, CertificateError, UnsafePermissions, ClientError) as error:
             _log.error("this node cannot mark images: %s", error)
             raise ApiProblem(501, "marking-unavailable", _why_unavailable(error)) from error
+        await self._stop_leftovers([sender.key.public])
         opened = self._opened[sender.key.public] = _OpenClient(client=client)
         task = asyncio.create_task(self._close_when_idle(sender.key.public, stack), name="marking client")
         self._tasks.add(task)
@@ -235,6 +272,13 @@ class MarkingClients:
                         break
             finally:
                 del self._opened[public]
+
+
+def _no_key() -> NoReturn:
+    raise UsageError(
+        "they must be signed again, and this node has no key until a request brings its token",
+        advice="send any request to /v1/marked-images with that token, or run `facechain submit --resume --key KEY`",
+    )
 
 
 def _why_unavailable(error: Exception) -> str:

@@ -102,7 +102,6 @@ def _run(config: NodeConfig, passphrases: Passphrases) -> None:
         marking.check_certificate()
     start_logging(config.layout.log_file, level=config.log_level, as_json=config.log_json)
     warn_of_share(config.layout.store)
-    marking.warn_of_backlog()
     run_node(config, genesis, keys, register=register, marking=marking)
 
 

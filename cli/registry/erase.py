@@ -43,6 +43,7 @@ def erase(
     same, and the erasure request is sent with it.
     """
     from ...node.client.base.api_tokens import ask_node
+    from ...node.client.marking.backlog import queued_images
     from ...node.client.submitting import erasure
     from ...node.client.submitting.outbox import Outbox
     from ...node.client.submitting.statement_signing import Author, known_network
@@ -50,10 +51,13 @@ def erase(
     wanted, outbox = read_target(target), Outbox.of(data_dir)
     opened = open_key(data_dir, key, Passphrases(file=passphrase_file))
     author = Author(key=opened, network_id=known_network(data_dir))
+    queued = queued_images(outbox, wanted)
     done = ask_node(
         api,
         data_dir,
-        lambda client: erasure.erase(client, outbox, author, wanted, wait=wait, timeout_seconds=timeout),
+        lambda client: erasure.erase(
+            client, outbox, author, wanted, wait=wait, timeout_seconds=timeout, queued=queued
+        ),
     )
     for warning in done.warnings:
         say(f"warning: {warning}")

@@ -11,6 +11,7 @@ from ..common.output import columns, emit, facts, plain, say
 from ..errors import NotFoundError
 
 if TYPE_CHECKING:
+    from ...node.client.marking.backlog import Backlog
     from ...node.client.submitting.outbox import OutboxBatch
     from ...node.settings.data_dir import DataDir
 
@@ -26,12 +27,14 @@ def outbox() -> None:
 @data_dir_option
 @json_option
 def list_command(*, data_dir: DataDir, as_json: bool) -> None:
-    """List the batches and their last known status, oldest first."""
+    """List the batches and their last known status, oldest first, and then the images that marking clients queued."""
+    from ...node.client.marking.backlog import backlogs
     from ...node.client.submitting.outbox import Outbox
 
     content = [_summary(group) for group in Outbox.of(data_dir).groups()]
+    content += [row for backlog in backlogs(data_dir.root) for row in _marking_rows(backlog)]
     rows = [
-        (item["id"][:_DIGITS_SHOWN], f"{item['images']:,}", item["state"], item["path"]) for item in content
+        (item["id"][:_DIGITS_SHOWN], f"{item['images']:,}", item["state"], item["source"]) for item in content
     ]
     lines = columns(("ID", "IMAGES", "STATE", "FROM"), rows) if rows else ["the outbox is empty"]
     emit(content, as_json=as_json, lines=lines)
@@ -75,15 +78,40 @@ def _summary(group: OutboxBatch) -> dict[str, Any]:
         "images": len(group.records()),
         "state": "not sent" if known is None else str(known["level"]),
         "path": draft.path,
+        "source": draft.source,
         "key": draft.key,
         "network": None if draft.network is None else draft.network.hex(),
     }
 
 
+def _marking_rows(backlog: Backlog) -> list[dict[str, Any]]:
+    """Describe a key's queue of marked images like batches: one for the unsent images, and one for the others."""
+    key = backlog.key.hex()
+    row = {
+        "id": key,
+        "path": "",
+        "source": f"marking client of key {key[:_DIGITS_SHOWN]}",
+        "key": key,
+        "network": None,
+    }
+    states = {"not sent": backlog.unsent, "unconfirmed": backlog.unconfirmed}
+    return [
+        {**row, "images": images, "state": state, "marking": True}
+        for state, images in states.items()
+        if images
+    ]
+
+
 def _find(data_dir: DataDir, batch: str) -> OutboxBatch:
+    from ...node.client.marking.queue import keys_with_backlog
     from ...node.client.submitting.outbox import Outbox
 
     matches = [group for group in Outbox.of(data_dir).groups() if group.path.name.startswith(batch.lower())]
+    if not matches and any(key.hex().startswith(batch.lower()) for key in keys_with_backlog(data_dir.root)):
+        raise NotFoundError(
+            f"{batch} is the queue of a marking client, whose images may be with customers, and not a batch",
+            advice="to send them, run `facechain submit --resume`",
+        )
     if len(matches) != 1:
         raise NotFoundError(
             f"{batch} matches {len(matches)} batches in the outbox, and must match exactly one",

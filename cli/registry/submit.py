@@ -21,20 +21,18 @@ from ..common.options import (
 from ..common.output import emit, facts, plain, say
 from ..common.progress import Progress, bars
 from ..common.submitting import (
-    SubmissionReporter,
     SubmissionTarget,
-    open_author,
     read_folder,
     submit_batch_folder,
     target_options,
 )
-from ..errors import CommandError, UsageError
+from ..errors import UsageError
 from ..reports.submission import receipt_lines
+from .resume import resume_all
 
 if TYPE_CHECKING:
     from ...consensus.params import Genesis
     from ...media.marks.generator_model import Model
-    from ...node.client.base.low_level_client import NodeApi
     from ...node.client.submitting.parts_and_receipts import SubmissionReceipt
     from ...node.client.submitting.planning import BatchPlan
 
@@ -61,7 +59,11 @@ __all__ = (
     )
 )
 @path_option("--batch", help="Folder, zip archive or image, or a folder that `facechain produce` wrote.")
-@click.option("--resume", is_flag=True, help="Continue all unfinished batches in the outbox.")
+@click.option(
+    "--resume",
+    is_flag=True,
+    help="Continue all unfinished batches in the outbox, and send the images that marking clients left there.",
+)
 @click.option(
     "--key",
     metavar="NAME",
@@ -129,7 +131,7 @@ def submit(
     """
     _check_mode(batch, resume=resume, dry_run=dry_run, model=model)
     if batch is None:
-        _resume_all(target, wait=wait, key=key, as_json=as_json)
+        resume_all(target, wait=wait, key=key, as_json=as_json)
         return
     if dry_run:
         from ...node.client.submitting.planning import draft_batch, plan_batch
@@ -173,42 +175,6 @@ def _check_mode(batch: Path | None, *, resume: bool, dry_run: bool, model: Model
         raise UsageError(
             "--model cannot be used with --resume: a batch in the outbox keeps the model that it has"
         )
-
-
-def _resume_all(target: SubmissionTarget, *, wait: int, key: str | None, as_json: bool) -> None:
-    """Finish sending every batch of images whose submission was interrupted.
-
-    Such batches are saved in the data directory's outbox. If one fails, the rest are still tried, and then
-    the first error is raised.
-    """
-    from ...node.client.base.api_tokens import ask_node
-    from ...node.client.submitting.outbox import Outbox
-    from ...node.client.submitting.submitter import resume_batches
-
-    receipts: list[SubmissionReceipt] = []
-    failures: list[CommandError] = []
-
-    async def run(client: NodeApi) -> None:
-        outbox = Outbox.of(target.data_dir)
-        async for batch in resume_batches(
-            client, outbox, lambda name: open_author(target, key or name), reporter.options, wait=wait
-        ):
-            if batch.error is not None:
-                failures.append(batch.error)
-            elif batch.receipt is not None:
-                receipt = reporter.finish(batch.receipt)
-                say(f"{receipt.images} images of {batch.path}: {receipt.level}")
-
-    with bars() as progress:
-        reporter = SubmissionReporter(target, progress, receipts.append)
-        ask_node(target.api, target.data_dir, run)
-    content = {"receipts": [receipt.to_json() for receipt in receipts], "failures": len(failures)}
-    lines = [line for receipt in receipts for line in receipt_lines(receipt)] or ["nothing to resume"]
-    emit(content, as_json=as_json, lines=[] if failures and not receipts else lines)
-    for other in failures[1:]:
-        say(f"error: {other.diagnostics()}")
-    if failures:
-        raise failures[0]
 
 
 def _emit_plan(plan: BatchPlan, *, as_json: bool) -> None:

@@ -426,11 +426,19 @@ class AsyncNodeClient:
         `key` must be the key that registered the files first, or an administrator's. An image is given as a
         path, bytes or a hash.
         """
+        from .marking.backlog import queued_images
         from .submitting.erasure import erase
 
         author, wanted = Author(key=key, network_id=self._trusted), await in_thread(read_target, target)
+        queued = await in_thread(queued_images, self._outbox(), wanted)
         return await erase(
-            self.api, self._outbox(), author, wanted, wait=wait, timeout_seconds=timeout_seconds
+            self.api,
+            self._outbox(),
+            author,
+            wanted,
+            wait=wait,
+            timeout_seconds=timeout_seconds,
+            queued=queued,
         )
 
     async def grant_view(

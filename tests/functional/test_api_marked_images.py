@@ -27,6 +27,7 @@ from facechain.cli.testnet.create import create_testnet
 from facechain.cli.testnet.network import TrialNetwork
 from facechain.node import upload_registration
 from facechain.node.api.auth.named_tokens import Scope, Tokens
+from facechain.node.client.marking.backlog import backlogs
 from facechain.node.settings.config import NodeConfig
 from support.api import Served, bearer, serve
 from support.chain import STRANGER, SUBMITTER, make_genesis
@@ -166,19 +167,33 @@ def test_publishing_and_leaving_out_the_perceptual_hash_are_explicit(testnet: di
     assert [item["public"] for item in wait_for_registration(far, private)["claims"]] == [False]
 
 
-def test_an_image_that_was_returned_is_registered_once_after_the_node_is_killed(tmp_path: Path) -> None:
+def test_returned_images_are_registered_once_and_without_a_request_after_the_node_is_killed(
+    tmp_path: Path,
+) -> None:
     network = create_testnet(tmp_path / "net", count=1, mines=True)
     token, folder = network.signing_token_file.read_text().strip(), network.root / "node-1"
     with NodeProcess(folder, network.genesis_file) as node:
         status, marked, headers = ask(
             f"{node.api}{PATH}?model=sdxl&watermark=false", token, make_picture(1).data
         )
+        later = [
+            ask(f"{node.api}{PATH}?model=sdxl&watermark=false{more}", token, make_picture(seed).data)[1]
+            for seed, more in ((2, ""), (3, "&publish=true"))
+        ]
         node.end(signal.SIGKILL)
     assert status == 200
+    assert [item.unsent for item in backlogs(folder)] == [3]
     with NodeProcess(folder, network.genesis_file, "--mine", "--mining-key", "producer") as node:
-        assert "goes on with the next request" in (folder / "node.log").read_text()
+        for file in (marked, *later):
+            assert len(wait_for_registration(node.api, file)["claims"]) == 1
+        served = f"{node.api}/v1/objects/{hashlib.sha256(later[1]).hexdigest()}"
+        wait_until(lambda: ask(served)[1] == later[1], seconds=120, what="the published file is served")
+        wait_until(
+            lambda: any((folder / "references").rglob(f"{headers['Facechain-File-Hash']}*")),
+            seconds=120,
+            what="the node keeps the reference",
+        )
         assert ask(node.api + headers["Facechain-Receipt"], token)[0] == 200
-        assert len(wait_for_registration(node.api, marked)["claims"]) == 1
 
 
 @asynccontextmanager

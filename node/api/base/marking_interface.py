@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
     from ....media.marks.generator_model import Model
     from ....media.marks.marker import MarkOptions
+    from ...image_store.reference_copies import References
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,6 +77,12 @@ class MarkingPort(Protocol):
         """Return, as JSON, how far the registration of a marked image file has got.
 
         The call first waits, for a limited time, until the registration has `wait` confirmations.
+        """
+
+    async def resume(self, api: str, token: str, references: References | None) -> None:
+        """Start to submit the registrations that were still queued when the node last stopped.
+
+        `api` and `token` give access to the node's own HTTP API. `references` is where it keeps thumbnails.
         """
 
     async def close(self) -> None:

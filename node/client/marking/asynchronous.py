@@ -8,10 +8,9 @@ None of these steps needs a node.
 from __future__ import annotations
 
 import asyncio
-import logging
 import os
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from contextlib import AsyncExitStack, closing, contextmanager
+from contextlib import AsyncExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self, TypeAlias, TypeVar
@@ -30,9 +29,10 @@ from ..base.checkpoint_status import MARGIN_BLOCKS
 from ..base.errors import CheckFailedError, NotFoundError, RefusedError, UnreachableError, UsageError
 from ..base.low_level_client import POLL_SECONDS, NodeApi
 from ..base.responses import Receipt
+from ..submitting.key_succession import successors
 from ..submitting.statement_signing import Author
 from .queue import BacklogLimits, BatchKey, ImageQueue, QueuedImage, queue_folder
-from .queue_delivery import Courier, now_ms
+from .queue_delivery import Courier, QueueKey, now_ms
 from .results import ImageReceipt, MarkedImage
 
 if TYPE_CHECKING:
@@ -51,7 +51,6 @@ Markable: TypeAlias = "Image | ArrayLike | bytes"
 """A PIL image, an array, or the bytes of an image file."""
 
 _Found = TypeVar("_Found")
-_log: Final = logging.getLogger("facechain.marking")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -98,6 +97,7 @@ class AsyncMarkingClient:
         backlog_max: int = BACKLOG_MAX,
         backlog_bytes_max: int = BACKLOG_BYTES_MAX,
         confirmations: int = MARGIN_BLOCKS,
+        sign_in_advance: bool = False,
     ) -> None:
         """Configure the client. Nothing is opened until it is entered.
 
@@ -119,6 +119,8 @@ class AsyncMarkingClient:
             backlog_max: the number of pending images at which `mark` raises `BacklogFullError`.
             backlog_bytes_max: the same limit for the total size of the files that await upload.
             confirmations: the number of confirmations after which an image leaves the queue on disk.
+            sign_in_advance: sign each registration before `mark` returns, so that it can be delivered after a
+                crash without the key. `mark` then waits for the node, for a few seconds at most.
 
         Raises:
             UsageError: there is no data directory or no way to sign, or a limit is below 1.
@@ -139,6 +141,7 @@ class AsyncMarkingClient:
         self._keep_references = keep_references
         self._limits = BacklogLimits(images=backlog_max, file_bytes=backlog_bytes_max)
         self._confirmations = confirmations
+        self._sign_in_advance = sign_in_advance
         self._stack = AsyncExitStack()
         self._parts: _Resources | None = None
         self._marking: set[asyncio.Task[MarkedImage]] = set()
@@ -164,7 +167,10 @@ class AsyncMarkingClient:
             api = await stack.enter_async_context(NodeApi(self.address, token=token))
             folder = queue_folder(self._data_dir.root, self._key.public)
             queue = await in_thread(lambda: stack.enter_context(closing(ImageQueue.open(folder))))
-            courier = Courier(queue, api, author, confirmations=self._confirmations)
+            key = QueueKey(public=self._key.public, network_id=author.network_id, open=lambda: self._key)
+            courier = Courier(
+                queue, api, key, confirmations=self._confirmations, sign_in_advance=self._sign_in_advance
+            )
             self._parts = _Resources(marker=marker, queue=queue, api=api, author=author, courier=courier)
             stack.push_async_callback(self._finish, self._parts, asyncio.create_task(courier.run()))
             self._stack = stack.pop_all()
@@ -180,14 +186,13 @@ class AsyncMarkingClient:
         await asyncio.wait([delivering, *self._marking])
         try:
             async with asyncio.timeout(CLOSING_SECONDS):
+                with suppress(UnreachableError):
+                    await parts.courier.take_over()
                 newest = await in_thread(parts.queue.newest)
                 while newest and await parts.courier.deliver(up_to=newest) is None:
                     pass
         except Exception as error:  # noqa: BLE001 - nothing is lost, so closing does not fail
-            reason = str(error) or "the node did not answer in time"
-            _log.warning(
-                "Marked images stay in %s until a client is opened again: %s", parts.queue.folder, reason
-            )
+            parts.courier.report(str(error) or "the node did not answer in time")
 
     @property
     def _open(self) -> _Resources:
@@ -256,7 +261,11 @@ class AsyncMarkingClient:
         task = asyncio.create_task(in_thread(work))
         self._marking.add(task)
         task.add_done_callback(self._marking.discard)
-        return await task
+        marked = await task
+        await parts.courier.sign_in_advance()
+        if parts.courier.has_no_role:
+            return replace(marked, notes=(*marked.notes, f"Its registration waits: {parts.courier.problem}."))
+        return marked
 
     def _register(
         self, queue: ImageQueue, marked: MarkedImageData, kind: BatchKey, seed: bytes, number: int
@@ -317,10 +326,16 @@ class AsyncMarkingClient:
         parts, pending = self._open, ImageReceipt(handle=digest.hex())
         place = await in_thread(parts.queue.find, digest)
         if place is None:
-            own = (
-                item for item in await parts.api.file_registrations(digest) if item.author == self._key.public
-            )
-            claim = next((item for item in own if item.file_hash == digest), None)
+            await parts.courier.take_over()
+            place = await in_thread(parts.queue.find, digest)
+        if place is None:
+            claims = [item for item in await parts.api.file_registrations(digest) if item.file_hash == digest]
+            keys = {self._key.public}
+            if any(item.author not in keys for item in claims):  # the key may have been rotated
+                keys.update(
+                    await parts.courier.lineage.learn(), await successors(parts.api, self._key.public)
+                )
+            claim = next((item for item in claims if item.author in keys), None)
             if claim is None:
                 raise NotFoundError(f"This key has marked no file with the hash {digest.hex()}")
             place = (claim.batch, claim.record)
@@ -356,15 +371,18 @@ class AsyncMarkingClient:
             raise UsageError(
                 f"wait is {wait}, but images are followed for only {self._confirmations} confirmations"
             )
-        newest = await in_thread(parts.queue.newest)
+        newest: int | None = None
 
         async def delivered() -> bool | None:
-            least = await parts.courier.deliver(up_to=newest)
+            nonlocal newest
+            if newest is None:
+                await parts.courier.take_over()
+                newest = await in_thread(parts.queue.newest)
+            least = await parts.courier.deliver(up_to=newest) if newest else wait
             return True if least is not None and least >= wait else None
 
-        if newest:
-            goal = f"{wait} confirmations" if wait else "the node"
-            await self._poll(delivered, f"The marked images have not reached {goal}", timeout_seconds)
+        goal = f"{wait} confirmations" if wait else "the node"
+        await self._poll(delivered, f"The marked images have not reached {goal}", timeout_seconds)
 
     async def _poll(
         self, ask: Callable[[], Awaitable[_Found | None]], failure: str, seconds: float
@@ -391,8 +409,15 @@ class AsyncMarkingClient:
             ) from problem
 
     async def backlog(self) -> int:
-        """Return how many images marked with this client's key are still queued on disk, unsent or not yet confirmed."""
-        return await in_thread(self._open.queue.count)
+        """Return how many images are still queued on disk, unsent or not yet confirmed.
+
+        That includes the images of keys that were rotated to this client's key, once a node has named them.
+        """
+        parts = self._open
+        with suppress(UnreachableError, TimeoutError):
+            async with asyncio.timeout(CLOSING_SECONDS):
+                await parts.courier.take_over()
+        return await in_thread(parts.queue.count)
 
 
 def _is_composite(image: Markable, options: MarkOptions | None) -> bool:

@@ -1,6 +1,6 @@
 """The queue on disk in which images wait to be registered after `mark` has labelled them as AI-generated.
 
-The queue also gives each image the number from which its watermark is made.
+The queue also gives each image the number from which its watermark is made (see `watermark_counter`).
 
 Each signing key has one SQLite database. Every change is one synced transaction, so threads and processes may
 share it, and a crash loses no image that `mark` returned. An image stays until its batch has enough
@@ -9,20 +9,19 @@ confirmations.
     outbox/marking/KEY/queue.sqlite     this database
     outbox/marking/KEY/groups, stages   the batches being delivered, in the format of `Outbox`
 
-To look up a watermark, a node searches only a few of the batches whose range of numbers includes the
-watermark's number. The ranges of batches should therefore rarely overlap. So images that can share a batch
-(see `BatchKey`) take their numbers from a range reserved for them, called a "run", and no batch spans two
-runs.
+The column `batch` of an image is the id of its batch's first image, or NULL until it is in a batch. It is the
+image's own id, negated, for a file that was sent again unchanged and may therefore be registered already.
 """
 
 from __future__ import annotations
 
+import asyncio
 import json
-import secrets
 import sqlite3
 import threading
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import closing, contextmanager
+import time
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from contextlib import ExitStack, asynccontextmanager, closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self
@@ -31,21 +30,17 @@ from ....consensus.publication import Publication
 from ....media.files.atomic_write import sync_folder
 from ....media.files.locks import file_lock
 from ....media.marks.generator_model import Model
-from ....media.watermark.registration_code import NUMBERS
 from ..base.errors import CheckFailedError, RefusedError
 from ..submitting.outbox import FOLDER, PRIVATE_MODE
+from .watermark_counter import RUN_NUMBERS as RUN_NUMBERS  # noqa: PLC0414 - exported
+from .watermark_counter import WatermarkCounter
 
 if TYPE_CHECKING:
     from ....consensus.records import Record
 
 DATABASE: Final = "queue.sqlite"
 VERSION: Final = 1
-RUN_NUMBERS: Final = 8_192
-"""The size of the range of serial numbers that is reserved at a time for images that can share a batch.
-
-Each image's watermark is made from its serial number. This many images can be registered in one statement of
-1 MiB.
-"""
+LOCK_RETRY_SECONDS: Final = 0.25
 BUSY_SECONDS: Final = 60.0
 
 _SETTINGS: Final = """
@@ -71,6 +66,11 @@ INSERT INTO counter VALUES (NULL, 0, NULL, 0, 0);
 PRAGMA user_version = {VERSION};
 COMMIT;
 """  # noqa: S608 - a constant
+_LATER_TABLES: Final = """
+CREATE TABLE IF NOT EXISTS counter_use (id INTEGER PRIMARY KEY, uses INTEGER, time_ms INTEGER);
+CREATE TABLE IF NOT EXISTS signed_in_advance (first INTEGER, last INTEGER, images INTEGER, slot TEXT, content BLOB);
+"""
+"""Tables that release 4f1e3ac does not have. It ignores them, so the version of the database is unchanged."""
 
 
 class BacklogFullError(RefusedError):
@@ -153,12 +153,27 @@ def queue_folder(data_dir: Path, author: bytes) -> Path:
 
 def keys_with_backlog(data_dir: Path) -> tuple[bytes, ...]:
     """Return the public keys for which images still wait in a data directory to be registered."""
-    found = []
-    for path in sorted(queue_folder(data_dir, b"").glob(f"*/{DATABASE}")):
-        with closing(ImageQueue.open(path.parent)) as queue:
-            if queue.count():
-                found.append(bytes.fromhex(path.parent.name))
-    return tuple(found)
+    return tuple(key for key, queue in open_queues(data_dir) if queue.count())
+
+
+def open_queues(data_dir: Path) -> Iterator[tuple[bytes, ImageQueue]]:
+    """Open the queues of marked images in a data directory one at a time, and yield each with its public key."""
+    for path in sorted(queue_folder(data_dir, b"").glob(f"{'[0-9a-f]' * 64}/{DATABASE}")):
+        with closing(ImageQueue.open(path.parent, issues_numbers=False)) as queue:
+            yield bytes.fromhex(path.parent.name), queue
+
+
+@asynccontextmanager
+async def delivery_lock(folder: Path) -> AsyncIterator[None]:
+    """Wait for and hold the lock that lets one process at a time send the images of the queue in `folder`."""
+    with ExitStack() as stack:
+        while True:
+            try:
+                stack.enter_context(file_lock(folder / "delivery.lock"))
+                break
+            except BlockingIOError:
+                await asyncio.sleep(LOCK_RETRY_SECONDS)
+        yield
 
 
 class ImageQueue:
@@ -168,10 +183,15 @@ class ImageQueue:
         self.folder = folder
         self._connection = connection
         self._lock = threading.Lock()
+        self._counter = WatermarkCounter(folder)
 
     @classmethod
-    def open(cls, folder: Path) -> Self:
-        """Open or create the queue in `folder`. Raise CheckFailedError if a later release of facechain wrote it."""
+    def open(cls, folder: Path, *, issues_numbers: bool = True) -> Self:
+        """Open or create the queue in `folder`. Raise CheckFailedError if a later release of facechain wrote it.
+
+        Unless `issues_numbers` is false, later watermarks get a new seed, because the database may have been
+        restored from a backup.
+        """
         for path in (*reversed(folder.parents[:2]), folder):
             path.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
             sync_folder(path.parent)
@@ -182,10 +202,14 @@ class ImageQueue:
             )
             try:
                 _prepare(connection, database)
+                queue = cls(folder, connection)
+                if issues_numbers:
+                    with queue.transaction() as db:
+                        queue._counter.restart(db)
             except BaseException:
                 connection.close()
                 raise
-        return cls(folder, connection)
+        return queue
 
     def close(self) -> None:
         """Close the database."""
@@ -193,7 +217,8 @@ class ImageQueue:
             self._connection.close()
 
     @contextmanager
-    def _transaction(self, *, writes: bool = True) -> Iterator[sqlite3.Connection]:
+    def transaction(self, *, writes: bool = True) -> Iterator[sqlite3.Connection]:
+        """Yield the database inside a transaction, which is committed and synced at the end of the block."""
         with self._lock, _as_os_error(self.folder / DATABASE), self._connection as connection:
             connection.execute("BEGIN IMMEDIATE" if writes else "BEGIN")
             yield connection
@@ -203,19 +228,15 @@ class ImageQueue:
 
         Raise BacklogFullError if the queue is full.
         """
-        name = kind.encode()
-        with self._transaction() as db:
+        with self.transaction() as db:
             self._check_limits(db, limits)
-            run = db.execute("SELECT seed, free FROM runs WHERE kind = ?", (name,)).fetchone()
-            seed, number = run if run and run[1] % RUN_NUMBERS else _start_run(db)
-            db.execute("REPLACE INTO runs VALUES (?, ?, ?)", (name, seed, number + 1))
-        return seed, number
+            return self._counter.take(db, kind.encode(), time.time_ns() // 1_000_000)
 
     def add(self, entry: QueuedImage, limits: BacklogLimits, *, now_ms: int) -> None:
         """Add an image to the queue durably. Raise BacklogFullError if the queue is full."""
         record = entry.record
         row = (entry.kind.encode(), entry.seed, record.generator_index, *entry.size)
-        with self._transaction() as db:
+        with self.transaction() as db:
             self._check_limits(db, limits)
             image = db.execute(
                 "INSERT INTO images VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, NULL, NULL, NULL)",
@@ -224,6 +245,12 @@ class ImageQueue:
             if entry.file is not None:
                 db.execute("INSERT INTO files VALUES (?, ?)", (image, entry.file))
             _count(db, images=1, file_bytes=len(entry.file or b""))
+
+    def add_file(self, image: int, content: bytes) -> None:
+        """Keep a file to upload for the queued image with this id, unless it has one."""
+        with self.transaction() as db:
+            if db.execute("INSERT OR IGNORE INTO files VALUES (?, ?)", (image, content)).rowcount:
+                _count(db, file_bytes=len(content))
 
     def _check_limits(self, db: sqlite3.Connection, limits: BacklogLimits) -> None:
         images, file_bytes = db.execute("SELECT images, file_bytes FROM counter").fetchone()
@@ -241,13 +268,13 @@ class ImageQueue:
 
     def count(self) -> int:
         """Return the number of queued images."""
-        with self._transaction(writes=False) as db:
+        with self.transaction(writes=False) as db:
             images: int = db.execute("SELECT images FROM counter").fetchone()[0]
         return images
 
     def newest(self) -> int:
         """Return the id of the image that was added last; 0 if the queue is empty."""
-        with self._transaction(writes=False) as db:
+        with self.transaction(writes=False) as db:
             return db.execute("SELECT max(id) FROM images").fetchone()[0] or 0
 
     def gather(self, *, age_ms: int, now_ms: int, up_to: int = 0) -> tuple[PendingBatch, ...]:
@@ -258,7 +285,7 @@ class ImageQueue:
         previous batch with the same model, privacy level and image size. Thus a node outage produces a few
         large batches instead of many small ones. A batch's id is that of its first image.
         """
-        with self._transaction() as db:
+        with self.transaction() as db:
             due = db.execute(
                 "SELECT min(id), kind, seed, number / :run, width, height FROM images WHERE batch IS NULL "
                 "AND kind NOT IN (SELECT kind FROM images WHERE id = batch AND statement IS NULL) "
@@ -270,24 +297,26 @@ class ImageQueue:
                 "AND number / ? = ? AND width = ? AND height = ?",
                 [(*row[:3], RUN_NUMBERS, *row[3:]) for row in due],
             )
-            rows = db.execute(
-                "SELECT batch, kind, seed, width, height, group_concat(DISTINCT hex(statement)) FROM images "
-                "WHERE batch IS NOT NULL GROUP BY batch ORDER BY batch"
-            ).fetchall()
-        return tuple(
-            PendingBatch(
-                id=first,
-                kind=BatchKey.decode(kind),
-                seed=seed,
-                size=(width, height),
-                statements=tuple(bytes.fromhex(text) for text in statements.split(",") if text),
+            return _batches(db)
+
+    def gather_range(self, first: int, last: int) -> PendingBatch | None:
+        """Make a batch of the image with the id `first` and those up to `last` that can share its batch.
+
+        If that image already starts a batch, leave it as it is. Return the batch, or None if there is no such
+        batch or a node has acknowledged it.
+        """
+        with self.transaction() as db:
+            db.execute(
+                "UPDATE images SET batch = :first WHERE batch IS NULL AND id BETWEEN :first AND :last "
+                "AND (kind, seed, number / :run, width, height) = "
+                "(SELECT kind, seed, number / :run, width, height FROM images WHERE id = :first AND batch IS NULL)",
+                {"first": first, "last": last, "run": RUN_NUMBERS},
             )
-            for first, kind, seed, width, height, statements in rows
-        )
+            return next((batch for batch in _batches(db, first, first) if not batch.statements), None)
 
     def oldest_ungathered(self) -> tuple[int, int] | None:
         """Return the id and queueing time (Unix ms) of the oldest image that is in no batch yet, or None."""
-        with self._transaction(writes=False) as db:
+        with self.transaction(writes=False) as db:
             row: tuple[int, int] | None = db.execute(
                 "SELECT id, time_ms FROM images WHERE batch IS NULL ORDER BY id LIMIT 1"
             ).fetchone()
@@ -297,7 +326,7 @@ class ImageQueue:
         """Return the record and the perceptual hash of each image of a batch, in order."""
         from ....consensus.records import NO_CLUSTER, Record
 
-        with self._transaction(writes=False) as db:
+        with self.transaction(writes=False) as db:
             rows = db.execute(
                 "SELECT pixel_hash, file_hash, number, look FROM images WHERE batch = ? ORDER BY id",
                 (batch.id,),
@@ -313,7 +342,7 @@ class ImageQueue:
         `places` has one pair for each image: the id of the statement that registers it (None if there is none
         yet), and its position in that statement.
         """
-        with self._transaction() as db:
+        with self.transaction() as db:
             rows = db.execute(
                 "SELECT id, statement, record FROM images WHERE batch = ? ORDER BY id", (batch.id,)
             ).fetchall()
@@ -327,7 +356,7 @@ class ImageQueue:
 
         Return (None, None) if it has not been delivered yet, and None if it is not in the queue.
         """
-        with self._transaction(writes=False) as db:
+        with self.transaction(writes=False) as db:
             row: tuple[bytes | None, int | None] | None = db.execute(
                 "SELECT statement, record FROM images WHERE file_hash = ? ORDER BY id LIMIT 1", (file_hash,)
             ).fetchone()
@@ -339,7 +368,7 @@ class ImageQueue:
         Only images with an id above `after` are included.
         """
         found = []
-        with self._transaction(writes=False) as db:
+        with self.transaction(writes=False) as db:
             query = (
                 "SELECT id, file_hash, content FROM images JOIN files ON image = id "
                 "WHERE batch = ? AND id > ? ORDER BY id"
@@ -352,16 +381,29 @@ class ImageQueue:
 
     def remove_files(self, images: Iterable[int]) -> None:
         """Delete the file contents that were kept for uploading the images with these ids. The images stay queued."""
-        with self._transaction() as db:
+        with self.transaction() as db:
             _remove_files(db, images)
 
     def remove(self, batch: PendingBatch) -> None:
         """Delete a batch and its images from the queue."""
-        with self._transaction() as db:
-            images = [row[0] for row in db.execute("SELECT id FROM images WHERE batch = ?", (batch.id,))]
-            _remove_files(db, images)
-            db.execute("DELETE FROM images WHERE batch = ?", (batch.id,))
-            _count(db, images=-len(images))
+        with self.transaction() as db:
+            _remove_images(
+                db, [row[0] for row in db.execute("SELECT id FROM images WHERE batch = ?", (batch.id,))]
+            )
+
+    def remove_images(self, images: Sequence[int]) -> None:
+        """Delete the images with these ids from the queue."""
+        with self.transaction() as db:
+            _remove_images(db, images)
+
+    def shred(self, file_hash: bytes) -> None:
+        """Overwrite and delete the file that was kept for uploading an image. The image stays queued."""
+        with self.transaction() as db:
+            db.execute("PRAGMA secure_delete = ON")
+            images = db.execute("SELECT id FROM images WHERE file_hash = ?", (file_hash,)).fetchall()
+            _remove_files(db, [row[0] for row in images])
+        with self._lock, _as_os_error(self.folder / DATABASE):
+            self._connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
 
 
 def _prepare(connection: sqlite3.Connection, database: Path) -> None:
@@ -375,28 +417,32 @@ def _prepare(connection: sqlite3.Connection, database: Path) -> None:
             f"{database} has format {version}, but this release reads only {VERSION}",
             advice="upgrade facechain",
         )
-    # A copy of the database, such as a restored backup, gets a new seed. Otherwise it would repeat the
-    # numbers that the original has issued since.
-    inode = str(database.stat().st_ino)
-    with connection:
-        connection.execute("BEGIN IMMEDIATE")
-        if connection.execute(
-            "UPDATE counter SET seed = NULL, inode = ? WHERE inode IS NOT ?", (inode, inode)
-        ).rowcount:
-            connection.execute("DELETE FROM runs")
+    connection.executescript(_LATER_TABLES)
 
 
-def _start_run(db: sqlite3.Connection) -> tuple[bytes, int]:
-    """Reserve the next unused range of watermark numbers, and return its seed and its first number.
+def _batches(db: sqlite3.Connection, first: int = 1, last: int = 2**62) -> tuple[PendingBatch, ...]:
+    """Return the queue's batches whose ids are between `first` and `last`, oldest first."""
+    rows = db.execute(
+        "SELECT batch, kind, seed, width, height, group_concat(DISTINCT hex(statement)) FROM images "
+        "WHERE batch BETWEEN ? AND ? GROUP BY batch ORDER BY batch",
+        (first, last),
+    )
+    return tuple(
+        PendingBatch(
+            id=batch,
+            kind=BatchKey.decode(kind),
+            seed=seed,
+            size=(width, height),
+            statements=tuple(bytes.fromhex(text) for text in statements.split(",") if text),
+        )
+        for batch, kind, seed, width, height, statements in rows
+    )
 
-    Each image's watermark is made from a random seed and a serial number. Once a seed's numbers are used up,
-    a new random seed is chosen.
-    """
-    seed, first = db.execute("SELECT seed, free FROM counter").fetchone()
-    if seed is None or first not in NUMBERS:
-        seed, first = secrets.token_bytes(32), 0
-    db.execute("UPDATE counter SET seed = ?, free = ?", (seed, first + RUN_NUMBERS))
-    return seed, first
+
+def _remove_images(db: sqlite3.Connection, images: Sequence[int]) -> None:
+    _remove_files(db, images)
+    removed = db.executemany("DELETE FROM images WHERE id = ?", [(image,) for image in images]).rowcount
+    _count(db, images=-removed)
 
 
 def _remove_files(db: sqlite3.Connection, images: Iterable[int]) -> None:

@@ -13,31 +13,41 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from contextlib import ExitStack
-from typing import TYPE_CHECKING, Final, NoReturn
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
 
-from ....consensus.base.hashing import sha256
-from ....consensus.publication import Publication
-from ....media.files.locks import file_lock
+from ....consensus.publication import Erasure, Publication
 from ..base.asyncio_bridge import in_thread
-from ..base.errors import ClientError, NotFoundError, RefusedError
-from ..base.http import NodeBusy
+from ..base.errors import ClientError, NotFoundError, RefusedError, UnreachableError, UsageError
+from ..base.http import NodeBusy, NodeRefused
 from ..base.responses import Receipt
-from ..batch.provenance_stages import MODEL_LABEL, StageDraft, mark_composite, mark_unpublished, model_stage
-from ..submitting.outbox import Draft, Outbox, OutboxBatch
-from ..submitting.statement_signing import Author
+from ..submitting.key_succession import NO_ROLE
+from ..submitting.outbox import Outbox
+from ..submitting.pending_erasures import PendingErasures
+from ..submitting.statement_signing import check_network
 from ..submitting.submitter import Submitter
+from .advance_signing import AdvanceSigner, use_advance_signatures
+from .batch_drafts import keep_in_outbox
+from .key_takeover import Lineage, take_over
+from .queue import delivery_lock
 
 if TYPE_CHECKING:
+    from ....consensus.base.signing import LedgerKey
+    from ....consensus.params import Genesis
     from ..base.low_level_client import NodeApi
     from .queue import BatchKey, ImageQueue, PendingBatch
 
 TICK_SECONDS: Final = 0.25
-"""Seconds between checks for newly queued images, and between attempts to get the lock for sending them."""
+"""Seconds between checks for newly queued images."""
 FIRST_RETRY_SECONDS: Final = 5.0
 """Seconds between attempts to send queued images, until a node has reported the time between blocks."""
 REPORT_SECONDS: Final = 600.0
 """The interval at which a persistent delivery failure is logged."""
+ALARM_SECONDS: Final = 60.0
+"""The interval at which an error is logged while the key has no role, and no marked image can be registered."""
+ADVANCE_SECONDS: Final = 5.0
+"""The longest time for which a marked file is held back so that its registration can be signed in advance."""
 REFERENCES_BYTES: Final = 4 * 2**20
 """Bytes of thumbnails that are uploaded in one request.
 
@@ -48,6 +58,19 @@ request of its own.
 _log: Final = logging.getLogger("facechain.marking")
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class QueueKey:
+    """The key under which a queue's marked images are registered. Its private half is asked for only when needed."""
+
+    public: bytes
+    network_id: bytes | None
+    """The id of the network that the node must be on. None accepts any network."""
+    open: Callable[[], LedgerKey]
+    """Returns the private key, or raises UsageError if it is not available."""
+    store_references: Callable[[Mapping[bytes, bytes]], Awaitable[object]] | None = None
+    """Stores thumbnails by their images' file hashes. None uploads them, which needs the private key."""
+
+
 class Courier:
     """Registers images with a node in the background, after they were marked as AI-generated.
 
@@ -55,49 +78,117 @@ class Courier:
     file lock lets only one of them send at a time, so that the key's statements are signed in order.
     """
 
-    def __init__(self, queue: ImageQueue, api: NodeApi, author: Author, *, confirmations: int) -> None:
+    def __init__(
+        self,
+        queue: ImageQueue,
+        api: NodeApi,
+        key: QueueKey,
+        *,
+        confirmations: int,
+        sign_in_advance: bool = False,
+    ) -> None:
         """Prepare to register the images in `queue`. They stay there until they have `confirmations` confirmations."""
         self._queue = queue
         self._api = api
-        self._author = author
+        self._key = key
         self._confirmations = confirmations
-        self._outbox = Outbox(queue.folder)
-        self._submitter = Submitter(
-            client=api, outbox=self._outbox, open_key=lambda: author.key, timeout_seconds=0
-        )
-        self._interval_ms: int | None = None
+        self._signs_in_advance = sign_in_advance
+        self._signing = asyncio.Lock()
+        self._erasures = PendingErasures(queue.folder)
+        self._genesis: Genesis | None = None
         self._reported_at: float | None = None
+        self._warned: set[str] = set()
+        self.lineage = Lineage(queue.folder, api, key.public)
         self.problem: Exception | None = None
         """The error of the last delivery attempt; None if it succeeded."""
 
-    async def run(self) -> NoReturn:
-        """Send queued images to the node until cancelled, retrying after any error.
+    @property
+    def has_no_role(self) -> bool:
+        """Whether the last delivery failed because the key has no role, for example after it was rotated."""
+        return isinstance(self.problem, NodeRefused) and self.problem.code == NO_ROLE
+
+    @property
+    def _interval_ms(self) -> int | None:
+        return None if self._genesis is None else self._genesis.params.spacing_ms
+
+    async def run(self, *, until_empty: bool = False) -> None:
+        """Send queued images to the node until cancelled or, if asked, until none is left. Retry after any error.
 
         The queue is sent about once per block. It is sent earlier if an image has already waited for the time
         between two blocks.
         """
         clock = asyncio.get_running_loop().time
-        next_round = 0.0
+        next_round = next_takeover = 0.0
         while True:
             await asyncio.sleep(TICK_SECONDS)
+            if clock() >= next_takeover:
+                next_takeover = clock() + await self._try_takeover()
             try:
                 is_due = clock() >= next_round or (
                     self.problem is None and await in_thread(self._is_batch_due)
                 )
-                if not is_due or not await in_thread(self._queue.count):
+                if not is_due:
                     continue
-                await self.deliver()
+                if not await in_thread(self._queue.count):
+                    if until_empty:
+                        return
+                    continue
+                await self.deliver(up_to=await in_thread(self._queue.newest) if until_empty else 0)
                 self._reported_at = None
             except Exception as error:  # noqa: BLE001 - delivery must be retried after any error
                 self.problem = error
-                if self._reported_at is None or clock() > self._reported_at + REPORT_SECONDS:
+                pause = ALARM_SECONDS if self.has_no_role else REPORT_SECONDS
+                if self._reported_at is None or clock() > self._reported_at + pause:
                     self._reported_at = clock()
-                    _log.warning(
-                        "Marked images stay in %s and will be sent later: %s", self._queue.folder, error
-                    )
+                    self.report(str(error))
             next_round = clock() + (
                 FIRST_RETRY_SECONDS if self._interval_ms is None else self._interval_ms / 1_000
             )
+
+    async def _try_takeover(self) -> float:
+        """Call `take_over` without letting a failure hold up this key's own images. Return the seconds until the next."""
+        try:
+            await self.take_over()
+        except UnreachableError:
+            pass
+        except Exception as error:  # noqa: BLE001 - it is tried again
+            _log.warning("Marked images of a rotated key could not be taken over: %s", error)
+            return REPORT_SECONDS
+        return FIRST_RETRY_SECONDS
+
+    def report(self, reason: str) -> None:
+        """Log why images stay in the queue: as an error if the key has no role, and otherwise as a warning."""
+        if self.has_no_role:
+            _log.error(
+                "Marked images are NOT being registered, and stay in %s: %s", self._queue.folder, reason
+            )
+        else:
+            _log.warning("Marked images stay in %s and will be sent later: %s", self._queue.folder, reason)
+
+    async def take_over(self) -> None:
+        """Add to the queue the images that wait in the data directory under keys that were rotated to its key."""
+        if await in_thread(self.lineage.may_inherit):
+            await self.lineage.learn()
+            if len(self.lineage.keys) > 1:
+                async with delivery_lock(self._queue.folder):
+                    await take_over(self._queue, self.lineage)
+
+    async def sign_in_advance(self) -> None:
+        """If this courier is set up to, sign and save the registrations of all unsent images. Failures are logged."""
+        if not self._signs_in_advance:
+            return
+        try:
+            async with asyncio.timeout(ADVANCE_SECONDS), self._signing:
+                await AdvanceSigner(self._queue, self._api, self._key.open(), await self._network()).sign()
+        except (ClientError, OSError) as error:
+            reason = str(error) or "the node did not answer in time"
+            _log.warning("The registrations of marked images could not be signed in advance: %s", reason)
+
+    async def _network(self) -> Genesis:
+        if self._genesis is None:
+            await check_network(self._api, self._key.network_id)
+            self._genesis = await self._api.genesis()
+        return self._genesis
 
     def _is_batch_due(self) -> bool:
         oldest = self._queue.oldest_ungathered()
@@ -118,13 +209,7 @@ class Courier:
             ClientError: the node is unreachable, or has refused a batch. A refusal does not hold up images of
                 another model, privacy level or size.
         """
-        with ExitStack() as stack:
-            while True:
-                try:
-                    stack.enter_context(file_lock(self._queue.folder / "delivery.lock"))
-                    break
-                except BlockingIOError:
-                    await asyncio.sleep(TICK_SECONDS)
+        async with delivery_lock(self._queue.folder):
             try:
                 least = await self._round(up_to)
             except ClientError as error:
@@ -134,37 +219,67 @@ class Courier:
         return least
 
     async def _round(self, up_to: int) -> int | None:
-        await self._author.greet(self._api)
-        if self._interval_ms is None:
-            self._interval_ms = (await self._api.genesis()).params.spacing_ms
-        batches = await in_thread(self._queue.gather, age_ms=self._interval_ms, now_ms=now_ms(), up_to=up_to)
-        delivered: dict[PendingBatch, int] = {}
-        refused: dict[BatchKey, RefusedError] = {}
-        for batch in batches:
-            if batch.kind in refused and not batch.statements:
-                continue
-            try:
-                delivered[batch] = await self._deliver(batch)
-            except RefusedError as error:
-                refused[batch.kind] = error
+        await check_network(self._api, self._key.network_id)
+        async with self._signing:
+            delivered, refused = await self._register(up_to)
+        await self.sign_in_advance()  # this round may have used the sequence numbers of the saved statements
         await self._complete(delivered)
         if refused:
-            raise next(iter(refused.values()))
+            raise refused[0]
         least = min(
             [self._confirmations, *(count for batch, count in delivered.items() if batch.id <= up_to)]
         )
         oldest = await in_thread(self._queue.oldest_ungathered)
         return None if oldest is not None and oldest[0] <= up_to else least
 
+    async def _register(self, up_to: int) -> tuple[dict[PendingBatch, int], list[ClientError]]:
+        """Send the batches that are due. Return the confirmations of those that the node has, and its refusals."""
+        interval_ms = (await self._network()).params.spacing_ms
+        if up_to or await in_thread(self._is_batch_due):
+            await in_thread(use_advance_signatures, self._queue, self._key.public)
+        batches = await in_thread(self._queue.gather, age_ms=interval_ms, now_ms=now_ms(), up_to=up_to)
+        delivered: dict[PendingBatch, int] = {}
+        refused: dict[BatchKey, ClientError] = {}
+        for batch in batches:
+            if batch.kind in refused and not batch.statements:
+                continue
+            try:
+                delivered[batch] = await self._deliver(batch)
+            except (RefusedError, UsageError) as error:
+                refused[batch.kind] = error
+        return delivered, list(refused.values())
+
     async def _deliver(self, batch: PendingBatch) -> int:
-        """Send a batch unless the node already has it, and return its number of confirmations."""
+        """Send a batch and the erasure requests for its images, unless the node has them. Return its confirmations."""
         confirmations = await self._confirmations_of(batch)
         if confirmations is None:
-            receipt = await self._submitter.deliver(await in_thread(self._keep, batch), wait=0)
+            submitter = Submitter(
+                client=self._api,
+                outbox=Outbox(self._queue.folder),
+                open_key=self._key.open,
+                timeout_seconds=0,
+                lineage=self.lineage.keys,
+            )
+            group = await in_thread(keep_in_outbox, self._queue, batch, self._key.public)
+            receipt = await submitter.deliver(group, wait=0)
             places = [(part.id, record) for part in receipt.parts for record in range(part.images)]
             await in_thread(self._queue.keep_places, batch, places)
             confirmations = receipt.confirmations
+            for warning in set(receipt.warnings) - self._warned:
+                _log.warning("Marked images are registered, but %s", warning)
+            self._warned.update(receipt.warnings)
+        for digest, request in await in_thread(self._erased, batch):
+            status = await self._erasures.send(self._api, self._key.open, digest, request)
+            confirmations = min(confirmations, status.confirmations)
         return confirmations
+
+    def _erased(self, batch: PendingBatch) -> list[tuple[bytes, Erasure]]:
+        """Return the file hash and the erasure request of each image in a sent batch that the user has erased."""
+        query = "SELECT file_hash, statement, record FROM images WHERE file_hash = ? AND batch = ?"
+        digests = self._erasures.hashes()
+        with self._queue.transaction(writes=False) as db:
+            rows = [row for digest in digests for row in db.execute(query, (digest, batch.id))]
+        return [(digest, Erasure(batch=statement, record=record)) for digest, statement, record in rows]
 
     async def _complete(self, delivered: dict[PendingBatch, int]) -> None:
         """Upload the files of batches that the node has accepted, and remove confirmed batches from the queue.
@@ -202,47 +317,12 @@ class Courier:
             return None
         return min((status.confirmations for status in found), default=None)
 
-    def _keep(self, batch: PendingBatch) -> OutboxBatch:
-        """Save a batch of queued images in the outbox, the folder from which batches are signed and sent.
-
-        If the batch is already there, that copy is reused.
-        """
-        from ....consensus.records import Records
-        from ....consensus.statement import seed_commitment
-
-        images = self._queue.images_of(batch)
-        records = Records.of(record for record, _ in images)
-        publication = batch.kind.publication
-        public = publication is not Publication.PRIVATE
-        stages: tuple[StageDraft, ...] = (model_stage(batch.kind.model),)
-        if batch.kind.is_composite:
-            stages, _ = mark_composite(stages, MODEL_LABEL)
-        draft = Draft(
-            author=self._author.key.public,
-            network=None,
-            key="",
-            path="",
-            width=batch.size[0],
-            height=batch.size[1],
-            public=public,
-            seed=batch.seed if public else None,
-            seed_commitment=seed_commitment(batch.seed),
-            micro_batch=0,
-            manifest_hash=sha256(records.packed),
-            stages=mark_unpublished(stages, MODEL_LABEL)[0]
-            if publication is Publication.UNPUBLISHED
-            else stages,
-            model=MODEL_LABEL,
-            clustering=None,
-            filter=None,
-            wait=0,
-            with_objects=False,
-        )
-        return self._outbox.keep(draft, records, tuple(look for _, look in images))
-
     def _forget(self, batch: PendingBatch) -> None:
-        self._keep(batch).drop()  # first, or a crash would leave an orphaned group
+        erased = self._erased(batch)
+        keep_in_outbox(self._queue, batch, self._key.public).drop()  # first, or a crash would leave it behind
         self._queue.remove(batch)
+        for digest, _ in erased:
+            self._erasures.remove(digest)
 
     async def _upload(self, batch: PendingBatch) -> ClientError | None:
         """Upload a batch's published files or thumbnails.
@@ -257,8 +337,10 @@ class Courier:
             try:
                 if is_published:
                     await self._api.put_object(*contents.popitem())
+                elif self._key.store_references is None:
+                    await self._api.put_references(self._key.open(), contents)
                 else:
-                    await self._api.put_references(self._author.key, contents)
+                    await self._key.store_references(contents)
             except (RefusedError, NotFoundError) as error:
                 refusal = error
             else:

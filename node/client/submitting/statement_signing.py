@@ -31,13 +31,7 @@ class Author:
 
     async def greet(self, client: NodeApi) -> NodeStatus:
         """Fetch the node's status. Raise RefusedError if the node is not on the expected network."""
-        status = await client.status()
-        if self.network_id is not None and status.network_id != self.network_id:
-            raise RefusedError(
-                f"the node at {client.api} is on network {status.name} ({status.network_id.hex()}), not on the network of this data directory, {self.network_id.hex()}",
-                advice="check the address and the data directory",
-            )
-        return status
+        return await check_network(client, self.network_id)
 
     async def say(
         self, client: NodeApi, kind: Kind, payload: AnyPayload, *, wait: int, timeout: float
@@ -62,6 +56,17 @@ class Author:
         if wait == 0:
             return accepted
         return await client.wait(statement.id, confirmations=wait, timeout_seconds=timeout)
+
+
+async def check_network(client: NodeApi, network_id: bytes | None) -> NodeStatus:
+    """Fetch the node's status. Raise RefusedError if `network_id` is given and the node is on another network."""
+    status = await client.status()
+    if network_id is not None and status.network_id != network_id:
+        raise RefusedError(
+            f"the node at {client.api} is on network {status.name} ({status.network_id.hex()}), not on the network of this data directory, {network_id.hex()}",
+            advice="check the address and the data directory",
+        )
+    return status
 
 
 def known_network(data_dir: DataDir) -> bytes | None:

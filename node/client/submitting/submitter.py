@@ -127,6 +127,8 @@ class ResumedBatch:
     """The path from which the batch was first submitted."""
     receipt: SubmissionReceipt | None = None
     error: ClientError | None = None
+    source: str = ""
+    """Where the batch's images came from, for messages: their path, or words for a list that a program passed."""
 
 
 async def submit_batch(
@@ -172,9 +174,10 @@ async def resume_batches(
         opener = partial(open_key, draft.key)
         submitter = Submitter(client=client, outbox=outbox, open_key=opener, lineage=lineage, **delivery)
         try:
-            yield ResumedBatch(path=draft.path, receipt=await submitter.deliver(group, wait=wanted))
+            receipt = await submitter.deliver(group, wait=wanted)
+            yield ResumedBatch(path=draft.path, source=draft.source, receipt=receipt)
         except ClientError as error:
-            yield ResumedBatch(path=draft.path, error=error)
+            yield ResumedBatch(path=draft.path, source=draft.source, error=error)
 
 
 def unfinished(outbox: Outbox, wait: int) -> Iterator[tuple[OutboxBatch, int]]:

@@ -240,7 +240,7 @@ def test_each_watermark_leads_to_its_image_across_batches_and_clients(node, conn
         with connect(node) as client:
             marked += [client.mark(portrait(seed), model) for model in "ab"]
         node.seal()
-    assert len({item.watermark[:4] for item in marked}) == 1
+    assert len({item.watermark[:4] for item in marked}) == 2, "each client draws one seed for all its batches"
     for item in marked:
         found = ask(node, lambda api, item=item: api.get(f"/v1/watermarks/{item.watermark.hex()}"))
         assert ([claim["file_hash"] for claim in found["claims"]], found["complete"]) == ([item.handle], True)

@@ -1,5 +1,7 @@
 """The queue numbers watermarks and gathers batches; the time is the test's."""
 
+import shutil
+import sqlite3
 from contextlib import closing
 from itertools import pairwise
 
@@ -9,8 +11,19 @@ from facechain.consensus.base.hashing import sha256
 from facechain.consensus.publication import Publication
 from facechain.consensus.records import NO_CLUSTER, Record
 from facechain.media.marks import Model
+from facechain.media.watermark.registration_code import watermark_code
 from facechain.node.client import CheckFailedError
-from facechain.node.client.marking.queue import RUN_NUMBERS, BacklogLimits, BatchKey, ImageQueue, QueuedImage
+from facechain.node.client.marking import watermark_counter
+from facechain.node.client.marking.own_watermarks import has_issued
+from facechain.node.client.marking.queue import (
+    RUN_NUMBERS,
+    BacklogLimits,
+    BatchKey,
+    ImageQueue,
+    QueuedImage,
+    keys_with_backlog,
+    queue_folder,
+)
 from facechain.node.maintenance.backups.non_store_files import restore_files, save_files
 
 LIMITS = BacklogLimits(images=1_000, file_bytes=1)
@@ -19,7 +32,7 @@ INTERVAL_MS = 60_000
 
 @pytest.fixture
 def queue(tmp_path):
-    with closing(ImageQueue.open(tmp_path / "outbox/marking/key")) as opened:
+    with closing(ImageQueue.open(queue_folder(tmp_path, bytes(32)))) as opened:
         yield opened
 
 
@@ -39,6 +52,49 @@ def gathered(queue, now_ms):
     return [[record.generator_index for record, _ in queue.images_of(batch)] for batch in batches]
 
 
+@pytest.fixture
+def from_zero(monkeypatch):
+    """Let the numbers of each seed start at 0 instead of a random place."""
+    monkeypatch.setattr(watermark_counter.secrets, "choice", lambda starts: starts[0])
+
+
+def overwrite(database, backup):
+    """Put a backup into a database in place, as SQLite's own tools do. The file keeps its inode."""
+    with closing(sqlite3.connect(backup)) as source, closing(sqlite3.connect(database)) as target:
+        source.backup(target)
+
+
+@pytest.mark.parametrize("restore", [shutil.copyfile, lambda backup, file: overwrite(file, backup)])
+def test_no_number_repeats_after_a_backup_is_put_back_in_place(tmp_path, restore):
+    def numbers():
+        with closing(ImageQueue.open(tmp_path / "outbox/marking/key")) as opened:
+            return {add(opened, model) for model in "aab"}
+
+    database, before = tmp_path / "outbox/marking/key/queue.sqlite", numbers()
+    shutil.copyfile(database, tmp_path / "backup")
+    lost = numbers()
+    restore(tmp_path / "backup", database)
+    assert len(before | lost | numbers()) == 9
+
+
+def test_no_number_repeats_after_a_restore_under_an_open_queue_or_a_long_pause(queue, tmp_path):
+    issued = {add(queue)}
+    overwrite(tmp_path / "backup", queue.folder / "queue.sqlite")
+    issued |= {add(queue), add(queue)}
+    overwrite(queue.folder / "queue.sqlite", tmp_path / "backup")
+    seed, number = add(queue)
+    assert (seed, number) not in issued
+    assert keys_with_backlog(tmp_path) == (bytes(32),)
+    assert add(queue) == (seed, number + 1), "reading the queue does not end the seed"
+    queue._connection.execute(
+        "UPDATE counter_use SET time_ms = time_ms - ?", (watermark_counter.PAUSE_MS + 1,)
+    )
+    assert add(queue)[0] != seed
+    assert all(has_issued(queue.folder, watermark_code(*pair)) for pair in issued)
+    assert not has_issued(queue.folder, watermark_code(seed, number ^ 2**31))
+
+
+@pytest.mark.usefixtures("from_zero")
 def test_a_batch_is_made_once_in_an_interval_and_not_while_the_one_before_is_unsent(queue):
     add(queue)
     add(queue, now_ms=INTERVAL_MS - 1)
@@ -60,6 +116,7 @@ def test_the_numbers_of_batches_do_not_interleave_however_the_models_do(queue):
     assert all(before[1] < after[0] for before, after in pairwise(spans))
 
 
+@pytest.mark.usefixtures("from_zero")
 def test_a_batch_ends_with_its_run_and_a_seed_with_its_numbers(queue):
     seed, _ = add(queue)
     add(queue, model="other")
@@ -80,6 +137,7 @@ def test_a_damaged_or_newer_database_is_named(queue, tmp_path):
         ImageQueue.open(tmp_path)
 
 
+@pytest.mark.usefixtures("from_zero")
 def test_a_backup_holds_a_queue_that_is_in_use_as_one_file(queue, tmp_path):
     backup, restored = tmp_path / "backup", tmp_path / "restored"
     backup.mkdir()
@@ -90,5 +148,5 @@ def test_a_backup_holds_a_queue_that_is_in_use_as_one_file(queue, tmp_path):
     save_files(tmp_path, backup)
     assert [path.name for path in backup.rglob("queue.*")] == ["queue.sqlite"]
     restore_files(backup, restored)
-    with closing(ImageQueue.open(restored / "outbox/marking/key")) as copy:
+    with closing(ImageQueue.open(queue_folder(restored, bytes(32)))) as copy:
         assert gathered(copy, INTERVAL_MS) == [[0, 1, 2]]

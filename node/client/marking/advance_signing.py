@@ -1,0 +1,148 @@
+"""Signs the registrations of waiting images in advance, so that they can be delivered later without the key.
+
+A node that marks images over HTTP has a key only in memory, and only after a request has brought its token.
+So before it returns a marked file, it signs statements for all images that are still unsent, and saves them
+in the queue's database in place of the previous ones. Superseded statements never leave the disk. The saved
+ones are delivered at the end of the block interval, or at the node's next start.
+
+They carry the key's next sequence numbers. If another program uses those numbers first, the node refuses the
+statements, and the images must be signed again.
+"""
+
+from __future__ import annotations
+
+import time
+from itertools import count, groupby
+from typing import TYPE_CHECKING, Final
+
+from ..base.asyncio_bridge import in_thread
+from ..base.errors import NotFoundError
+from ..base.responses import Receipt
+from ..batch.provenance_stages import MODEL_LABEL
+from ..submitting.outbox import Outbox
+from ..submitting.parts_and_receipts import part_header, split
+from .batch_drafts import draft_of, keep_in_outbox
+from .queue import RUN_NUMBERS, BatchKey, ImageQueue, PendingBatch
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from ....consensus.base.signing import LedgerKey
+    from ....consensus.params import Genesis
+    from ....consensus.payloads import AnyPayload
+    from ....consensus.records import Record
+    from ....consensus.statement import BatchHeader, Statement
+    from ..base.low_level_client import NodeApi
+
+IMAGES_MAX: Final = RUN_NUMBERS
+"""The most images whose registrations are signed in advance, so that a long backlog does not slow each request."""
+
+_SAME_BATCH: Final = "batch, kind, seed, number / :run, width, height"
+
+
+class AdvanceSigner:
+    """Signs statements for the unsent images of one queue, and saves them in it."""
+
+    def __init__(self, queue: ImageQueue, api: NodeApi, key: LedgerKey, genesis: Genesis) -> None:
+        self._queue = queue
+        self._api = api
+        self._key = key
+        self._genesis = genesis
+
+    async def sign(self) -> None:
+        """Replace the saved statements with ones that cover the images that are unsent now."""
+        unsent = await in_thread(self._unsent)
+        sequences = count((await self._api.account(self._key.public)).next_sequence)
+        stages: dict[bytes, tuple[bytes, Statement | None]] = {}
+        rows = []
+        for batch, last, images in unsent:
+            draft, records, looks = draft_of(batch, images, self._key.public)
+            (stage,) = (item.payload({}) for item in draft.stages)
+            if stage.encode() not in stages:
+                stages[stage.encode()] = await self._stage(stage, sequences)
+            model, statement = stages[stage.encode()]
+            signed = {} if statement is None else {"stage-0000": statement}
+            parts = await in_thread(split, draft, records, looks, self._genesis.params)
+            for part in parts:
+                header = part_header(draft, parts, part, {MODEL_LABEL: model})
+                signed[f"part-{part.index:04d}"] = await in_thread(
+                    self._sign, part.payload, next(sequences), header
+                )
+            rows += [(batch.id, last, len(images), slot, item.encode()) for slot, item in signed.items()]
+        await in_thread(self._save, rows)
+
+    def _unsent(self) -> list[tuple[PendingBatch, int, list[tuple[Record, bytes]]]]:
+        """Return the batches that the unsent images would form, each with its last image's id and its images."""
+        from ....consensus.records import NO_CLUSTER, Record
+
+        with self._queue.transaction(writes=False) as db:
+            rows = db.execute(
+                f"SELECT {_SAME_BATCH}, id, pixel_hash, file_hash, number, look FROM images "  # noqa: S608 - a constant
+                "WHERE statement IS NULL AND ifnull(batch, 1) > 0 ORDER BY id LIMIT :most",
+                {"run": RUN_NUMBERS, "most": IMAGES_MAX},
+            ).fetchall()
+        groups: dict[tuple[object, ...], list[tuple[int, Record, bytes]]] = {}
+        batches = {}
+        for *same, image, pixels, file, number, look in rows:
+            if tuple(same) not in batches:
+                _, kind, seed, _, width, height = same
+                batches[tuple(same)] = PendingBatch(
+                    id=image, kind=BatchKey.decode(kind), seed=seed, size=(width, height), statements=()
+                )
+            record = Record(pixel_hash=pixels, file_hash=file, generator_index=number, cluster=NO_CLUSTER)
+            groups.setdefault(tuple(same), []).append((image, record, look))
+        return [
+            (batches[same], images[-1][0], [(record, look) for _, record, look in images])
+            for same, images in groups.items()
+        ]
+
+    async def _stage(self, stage: AnyPayload, sequences: Iterator[int]) -> tuple[bytes, Statement | None]:
+        """Return the id of the statement that describes a model, and that statement if it had to be signed now."""
+        outbox = Outbox(self._queue.folder)
+        known = outbox.stage_id(self._genesis.network_id, self._key.public, stage.encode())
+        try:
+            if known is not None and (await self._api.statement(known)).receipt is not Receipt.REFUSED:
+                return known, None
+        except NotFoundError:
+            pass
+        statement = await in_thread(self._sign, stage, next(sequences), None)
+        return statement.id, statement
+
+    def _sign(self, payload: AnyPayload, sequence: int, header: BatchHeader | None) -> Statement:
+        from ....consensus.enums_and_permissions import Kind
+        from ....consensus.statement import sign_statement
+
+        return sign_statement(
+            self._key,
+            self._genesis.network_id,
+            payload=payload,
+            kind=Kind.STAGE if header is None else Kind.IMAGE_BATCH,
+            sequence=sequence,
+            claimed_time_ms=time.time_ns() // 1_000_000,
+            batch=header,
+        )
+
+    def _save(self, rows: list[tuple[int, int, int, str, bytes]]) -> None:
+        with self._queue.transaction() as db:
+            db.execute("DELETE FROM signed_in_advance")
+            db.executemany("INSERT INTO signed_in_advance VALUES (?, ?, ?, ?, ?)", rows)
+
+
+def use_advance_signatures(queue: ImageQueue, author: bytes) -> None:
+    """Form the batches that were signed in advance, and put their statements where the delivery looks for them.
+
+    Call this with the queue's delivery lock. After a crash, it can be repeated.
+    """
+    from ....consensus.statement import Statement
+
+    with queue.transaction(writes=False) as db:
+        rows = db.execute("SELECT first, last, images, slot, content FROM signed_in_advance").fetchall()
+    for (first, last, images), signed in groupby(rows, key=lambda row: row[:3]):
+        batch = queue.gather_range(first, last)
+        if batch is not None and len(queue.images_of(batch)) == images:
+            group = keep_in_outbox(queue, batch, author)
+            for *_, slot, content in signed:
+                group.keep_statement(slot, Statement.decode(content))
+    if rows:
+        with queue.transaction() as db:
+            db.execute("DELETE FROM signed_in_advance")

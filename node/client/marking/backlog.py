@@ -1,0 +1,102 @@
+"""Lists, delivers and erases the images that marking clients have left in a data directory, without such a client.
+
+The commands `outbox list`, `submit --resume` and `erase` use these functions. They may run beside open
+clients.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from ....consensus.publication import Erasure
+from ..base.asyncio_bridge import in_thread
+from ..base.checkpoint_status import MARGIN_BLOCKS
+from ..base.errors import CheckFailedError
+from ..base.low_level_client import POLL_SECONDS
+from ..submitting.pending_erasures import PendingErasures, WaitingImage
+from .queue import ImageQueue, open_queues, queue_folder
+from .queue_delivery import Courier, QueueKey
+
+if TYPE_CHECKING:
+    from ..base.low_level_client import NodeApi
+    from ..submitting.outbox import Outbox
+    from ..submitting.withdrawal_targets import WithdrawalTarget
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Backlog:
+    """The marked images that wait in a data directory under one public key."""
+
+    key: bytes
+    unsent: int
+    """How many of the images no node has acknowledged. They are lost if the data directory is."""
+    unconfirmed: int
+    """How many of the images a node has, but not yet with enough confirmations."""
+
+
+def backlogs(data_dir: Path) -> list[Backlog]:
+    """Return how many marked images wait in a data directory, for each key that has any."""
+    found = []
+    for key, queue in open_queues(data_dir):
+        with queue.transaction(writes=False) as db:
+            images, sent = db.execute("SELECT count(*), count(statement) FROM images").fetchone()
+        if images:
+            found.append(Backlog(key=key, unsent=images - sent, unconfirmed=sent))
+    return found
+
+
+async def deliver_backlog(
+    api: NodeApi, data_dir: Path, key: QueueKey, *, wait: int, timeout_seconds: float
+) -> None:
+    """Send a node the marked images that wait under a key or its predecessors, and wait for `wait` confirmations.
+
+    Raises:
+        ClientError: the node is unreachable or refuses, the key is not available, or the timeout expired.
+    """
+    folder = queue_folder(data_dir, key.public)
+    with closing(await in_thread(ImageQueue.open, folder, issues_numbers=False)) as queue:
+        courier = Courier(queue, api, key, confirmations=max(wait, MARGIN_BLOCKS))
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + timeout_seconds
+        await courier.take_over()
+        newest = await in_thread(queue.newest)
+        while newest and ((least := await courier.deliver(up_to=newest)) is None or least < wait):
+            if least is not None:
+                if clock() + POLL_SECONDS > deadline:
+                    raise CheckFailedError(
+                        f"the marked images have {least} of {wait} confirmations after {timeout_seconds:g} s",
+                        advice="the node has them; run the same command again to keep waiting",
+                    )
+                await asyncio.sleep(POLL_SECONDS)
+
+
+def queued_images(outbox: Outbox, target: WithdrawalTarget) -> list[WaitingImage]:
+    """Return the entries of an image in the marking queues of an outbox, so that it can be erased."""
+    return [image for key, queue in open_queues(outbox.root.parent) for image in _entries(key, queue, target)]
+
+
+def _entries(key: bytes, queue: ImageQueue, target: WithdrawalTarget) -> Iterator[WaitingImage]:
+    with queue.transaction(writes=False) as db:
+        rows = db.execute(
+            "SELECT file_hash, statement, record FROM images WHERE file_hash = ? OR pixel_hash = ?",
+            (target.digest, target.pixel_hash or target.digest),
+        ).fetchall()
+    for digest, statement, record in rows:
+        yield WaitingImage(
+            author=key,
+            file_hash=digest,
+            request=None if statement is None else Erasure(batch=statement, record=record),
+            erasures=PendingErasures(queue.folder),
+            delete_file=partial(_shred, queue.folder, digest),
+        )
+
+
+def _shred(folder: Path, file_hash: bytes) -> None:
+    with closing(ImageQueue.open(folder, issues_numbers=False)) as queue:
+        queue.shred(file_hash)

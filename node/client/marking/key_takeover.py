@@ -1,0 +1,136 @@
+"""Lets a key take over the marked images that still wait under the keys that were rotated to it.
+
+After `facechain key rotate`, the old key can register nothing. Its images move to the new key's queue in the
+same data directory, with their watermark numbers, and with the registrations that they already have. An image
+is copied before it is deleted, and is never copied twice, so a crash loses and repeats nothing.
+
+    outbox/marking/KEY/predecessors    the public keys that were rotated to KEY, 32 bytes each
+"""
+
+from __future__ import annotations
+
+import logging
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from ..base.asyncio_bridge import in_thread
+from ..base.errors import CheckFailedError
+from ..submitting.key_succession import predecessors
+from ..submitting.outbox import HASH_BYTES, Outbox, write_durably
+from ..submitting.pending_erasures import PendingErasures
+from .queue import DATABASE, ImageQueue, delivery_lock, keys_with_backlog
+
+if TYPE_CHECKING:
+    from ..base.low_level_client import NodeApi
+
+FILE: Final = "predecessors"
+IMAGES_AT_ONCE: Final = 1_000
+"""How many images that are in no batch yet are moved to another key's queue in one transaction."""
+
+_log: Final = logging.getLogger("facechain.marking")
+
+
+class Lineage:
+    """A public key and the keys that were rotated to it, as far as a node has reported them."""
+
+    def __init__(self, folder: Path, api: NodeApi, public: bytes) -> None:
+        """`folder` is the key's folder in the outbox, where the node's answer is saved."""
+        self._folder = folder
+        self._api = api
+        self.keys: tuple[bytes, ...] = (public,)
+        """The key itself, then its predecessors, newest first."""
+        with suppress(FileNotFoundError):
+            saved = (folder / FILE).read_bytes()
+            self.keys += tuple(saved[at : at + HASH_BYTES] for at in range(0, len(saved), HASH_BYTES))
+        self._is_complete = len(self.keys) > 1
+
+    async def learn(self) -> tuple[bytes, ...]:
+        """Ask the node for the key's predecessors, unless they are known, and return `keys`."""
+        # Only a key without a role can gain a predecessor.
+        if not self._is_complete:
+            has_role = bool((await self._api.account(self.keys[0])).roles)
+            if earlier := await predecessors(self._api, self.keys[0]):
+                await in_thread(write_durably, self._folder / FILE, b"".join(earlier))
+            self.keys, self._is_complete = (self.keys[0], *earlier), has_role or bool(earlier)
+        return self.keys
+
+    def folders(self) -> list[Path]:
+        """Return the folders of the key and of its known predecessors, whether or not they exist."""
+        return [self._folder, *(self._folder.with_name(key.hex()) for key in self.keys[1:])]
+
+    def may_inherit(self) -> bool:
+        """Return whether the data directory has waiting images of a key that is, or may be, a predecessor."""
+        if self._is_complete:
+            return any((folder / DATABASE).exists() for folder in self.folders()[1:])
+        try:
+            return any(key != self.keys[0] for key in keys_with_backlog(self._folder.parents[2]))
+        except (OSError, CheckFailedError):  # the unreadable queue may be that of any key
+            return True
+
+
+async def take_over(queue: ImageQueue, lineage: Lineage) -> None:
+    """Move the images that wait under a key's predecessors into that key's queue. Call this with its delivery lock."""
+    for folder in lineage.folders()[1:]:
+        if (folder / DATABASE).exists():
+            with closing(await in_thread(ImageQueue.open, folder, issues_numbers=False)) as old:
+                if await in_thread(old.count):
+                    async with delivery_lock(folder):
+                        moved = await in_thread(_move, old, queue)
+                    _log.info("%d marked images of the rotated key %s are taken over", moved, folder.name)
+
+
+def _move(old: ImageQueue, new: ImageQueue) -> int:
+    """Move all images, with their files and erasures, from one queue to another. Return how many there were."""
+    for group in Outbox(old.folder).groups():  # the node finds the batches that it has by their records
+        group.drop()
+    erased, moved = PendingErasures(old.folder), 0
+    while images := _next_images(old):
+        digests = {image[0]: image[7] for image in images}
+        withheld = erased.hashes().intersection(digests.values())
+        for digest in withheld:
+            PendingErasures(new.folder).add(digest)
+        copies = _copy(images, new)
+        for image, digest in digests.items():
+            with old.transaction(writes=False) as db:
+                file = db.execute("SELECT content FROM files WHERE image = ?", (image,)).fetchone()
+            if file is not None and digest not in withheld:
+                new.add_file(copies[image], file[0])
+        old.remove_images(list(digests))
+        moved += len(images)
+    return moved
+
+
+def _next_images(queue: ImageQueue) -> list[tuple[Any, ...]]:
+    """Return the database rows of a queue's oldest batch, or else of some images that are in no batch."""
+    with queue.transaction(writes=False) as db:
+        whole = "SELECT * FROM images WHERE batch = (SELECT min(batch) FROM images) ORDER BY id"
+        return (
+            db.execute(whole).fetchall()
+            or db.execute("SELECT * FROM images ORDER BY id LIMIT ?", (IMAGES_AT_ONCE,)).fetchall()
+        )
+
+
+def _copy(images: list[tuple[Any, ...]], queue: ImageQueue) -> dict[int, int]:
+    """Add rows of another queue's images to `queue`, unless it has them. Return the new id for each old one."""
+    copies: dict[int, int] = {}
+    with queue.transaction() as db:
+        for image, *row, batch, statement, record in images:
+            known = db.execute(
+                "SELECT id FROM images WHERE file_hash = ? AND kind = ?", (row[6], row[0])
+            ).fetchone()
+            if known is not None:
+                copies[image] = known[0]
+                continue
+            insert = "INSERT INTO images VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, NULL, ?, ?)"
+            copies[image] = db.execute(insert, (*row, statement, record)).lastrowid or 0
+            db.execute("UPDATE counter SET images = images + 1")
+            if (
+                batch is not None
+            ):  # a batch has the id of its first image, negated for a file that was sent again
+                first = copies[abs(batch)]
+                db.execute(
+                    "UPDATE images SET batch = ? WHERE id = ?",
+                    (first if batch > 0 else -first, copies[image]),
+                )
+    return copies

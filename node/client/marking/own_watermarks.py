@@ -1,0 +1,43 @@
+"""Records which watermark codes a data directory has issued, so that their images can be recognised without a node.
+
+When an edit of an earlier image is marked, its old watermark is replaced only if it is the provider's own.
+
+    outbox/marking/KEY/watermarks    16 bytes for each range of codes: the first code and the last
+"""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Final
+
+from ....media.files.atomic_write import sync_folder
+from ....media.watermark.registration_code import CODE_BYTES, watermark_code
+from ..submitting.outbox import PRIVATE_MODE
+
+FILE: Final = "watermarks"
+_ROW_BYTES: Final = 2 * CODE_BYTES
+
+
+def record_codes(folder: Path, seed: bytes, numbers: range) -> None:
+    """Record durably in a key's folder that the watermarks made from `seed` and `numbers` belong to that key."""
+    folder.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
+    with os.fdopen(os.open(folder / FILE, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600), "ab") as file:
+        size = file.seek(0, os.SEEK_END)
+        if size % _ROW_BYTES:  # a power cut tore the last row
+            file.truncate(size - size % _ROW_BYTES)
+        file.write(watermark_code(seed, numbers[0]) + watermark_code(seed, numbers[-1]))
+        file.flush()
+        os.fsync(file.fileno())
+    if not size:
+        sync_folder(folder)
+
+
+def has_issued(folder: Path, code: bytes) -> bool:
+    """Return whether a key's folder records the 8-byte watermark `code` as one of that key's."""
+    try:
+        rows = (folder / FILE).read_bytes()
+    except FileNotFoundError:
+        return False
+    starts = range(0, len(rows) - _ROW_BYTES + 1, _ROW_BYTES)
+    return any(rows[at : at + CODE_BYTES] <= code <= rows[at + CODE_BYTES : at + _ROW_BYTES] for at in starts)

@@ -1,0 +1,235 @@
+"""Images that wait in an outbox are listed, resumed, erased, and taken over after a key rotation."""
+
+import asyncio
+import logging
+import subprocess
+import sys
+
+import numpy as np
+import pytest
+
+from facechain.cli.main import run
+from facechain.consensus.base.signing import LedgerKey
+from facechain.node.api.handlers import read_handlers
+from facechain.node.client import AsyncMarkingClient, MarkingClient, NodeClient, RefusedError
+from facechain.node.client.submitting import key_succession
+from facechain.node.keys.keystore import Keystore
+from facechain.node.maintenance.backups.non_store_files import save_files
+from support.chain import PRODUCER, SUBMITTER
+from support.commands import failure, output
+from support.marking import signer_files
+from support.pictures import make_picture
+from support.portrait import make_portrait, picture_of
+from support.submitting import images, submit
+
+NEXT, LAST = (LedgerKey.from_seed(bytes([number]) * 32) for number in (91, 92))
+
+
+@pytest.fixture
+def connect(data_dir, tmp_path):
+    """Return a function that makes a marking client, by default of the node in FACECHAIN_API."""
+    files = signer_files(tmp_path)
+    for name, key in (("next", NEXT), ("last", LAST), ("other", PRODUCER)):
+        Keystore(data_dir / "keys").add(name, key, None)
+    return lambda address=None, key=SUBMITTER, kind=MarkingClient, **options: kind(
+        address, key=key, data_dir=data_dir, **files, **options
+    )
+
+
+def mark(client, seed=0, **options):
+    noise = np.random.default_rng(seed).integers(0, 256, (16, 16, 3), np.uint8)
+    return client.mark(noise, "m", watermark=False, **options)
+
+
+def ask(node, question):
+    with NodeClient(node.url, token=node.token) as client:
+        return client.ask(question)
+
+
+def authors(node, image):
+    return [claim.author for claim in ask(node, lambda api: api.file_registrations(image.file_hash))]
+
+
+def file_state(node, image):
+    return ask(node, lambda api: api.find([image.file_hash]))[0].file_state
+
+
+def is_stored(node, image):
+    return any(node.config.objects.rglob(image.file_hash.hex()))
+
+
+def test_marked_images_are_listed_and_resumed(keeper, connect, silent, capsys, data_dir):
+    with connect(silent) as client:
+        marked = [mark(client), mark(client, 1, publish=True)]
+    (row,) = output(capsys, "outbox", "list")
+    assert (row["images"], row["state"], row["key"]) == (2, "not sent", SUBMITTER.public.hex())
+    assert "queue of a marking client" in failure(capsys, "outbox", "drop", row["id"][:12])[1]
+    assert "name that key with --key" in failure(capsys, "submit", "--resume", "--key", "other")[1]
+    assert output(capsys, "submit", "--resume", "--wait", "1")["marked"] == [{"key": row["key"], "images": 2}]
+    assert [authors(keeper, item) for item in marked] == [[SUBMITTER.public]] * 2
+    assert is_stored(keeper, marked[1])
+    assert [row["state"] for row in output(capsys, "outbox", "list")] == ["unconfirmed"]
+    keeper.seal(6)
+    (data_dir / "keys/sam.pem").unlink()
+    output(capsys, "submit", "--resume")
+    assert output(capsys, "outbox", "list") == []
+
+
+def test_a_client_that_is_not_closed_delivers_at_exit(keeper, data_dir, tmp_path):
+    program = (
+        "import sys, numpy, pathlib; from facechain.node.client import MarkingClient, read_key\n"
+        "client = MarkingClient(sys.argv[1], key=read_key(pathlib.Path(sys.argv[2], 'keys/sam.pem')), data_dir=sys.argv[2],"
+        " certificate=sys.argv[3], certificate_key=sys.argv[4]).open()\n"
+        "print(client.mark(numpy.zeros((8, 8, 3), 'uint8'), 'm', watermark=False).handle)"
+    )
+    arguments = (keeper.url.replace("127.0.0.1", "localhost"), data_dir, *signer_files(tmp_path).values())
+    done = subprocess.run(
+        [sys.executable, "-c", program, *arguments], capture_output=True, text=True, check=True
+    )
+    assert done.stderr == ""
+    assert ask(keeper, lambda api: api.claims(bytes.fromhex(done.stdout))) == 1
+
+
+def test_a_successor_registers_what_its_predecessors_left_once(keeper, connect, capsys, caplog):
+    with connect() as old:
+        early = mark(old)
+        old.flush()
+        output(capsys, "key", "rotate", "next", "--key", "sam")
+        left = [old.mark(picture_of(make_portrait(256)), "m"), mark(old, 1, publish=True)]
+        with pytest.raises(
+            RefusedError, match=f"was rotated, so sign with its successor {NEXT.public.hex()}"
+        ):
+            old.flush()
+        left.append(mark(old, 2))
+        assert "was rotated" in left[-1].notes[-1]
+    assert any(
+        item.levelno == logging.ERROR and "NOT being registered" in item.message for item in caplog.records
+    )
+    output(capsys, "key", "rotate", "last", "--key", "next")
+    with connect(key=PRODUCER) as unrelated:
+        assert unrelated.backlog() == 0
+    with connect(key=LAST) as new:
+        assert new.backlog() == 4
+        new.flush(wait=1)
+        assert [authors(keeper, item) for item in (early, *left)] == [
+            [SUBMITTER.public],
+            *[[LAST.public]] * 3,
+        ]
+        keeper.seal(6)
+        new.flush(wait=6)
+        assert [new.receipt(item).level for item in (early, left[0])] == ["confirmed"] * 2
+    assert output(capsys, "outbox", "list") == []
+    assert is_stored(keeper, left[1])
+    (claim,) = ask(keeper, lambda api: api.watermarked(left[0].watermark))
+    assert claim.file_hash == left[0].file_hash
+    with NodeClient(keeper.url, network=keeper.genesis.network_id.hex()) as auditor:
+        assert auditor.audit(left[0].data).result == "verified"
+    (height,) = {
+        start for start, _ in ask(keeper, lambda api: key_succession._role_intervals(api, LAST.public))
+    }
+    assert ask(keeper, lambda api: key_succession._rotation_from_roles(api, height)) == [
+        (NEXT.public, LAST.public)
+    ]
+
+
+def test_resume_signs_only_with_a_batchs_own_key_or_its_successor(keeper, connect, silent, capsys, tmp_path):
+    assert failure(capsys, *submit(images(tmp_path / "images"), "--api", silent))[0] == 4
+    with connect(silent) as client:
+        marked = mark(client)
+    assert run(["submit", "--resume", "--key", "other"]) == 5
+    assert "belongs to key sam" in capsys.readouterr().err
+    assert authors(keeper, make_picture(0)) == []
+    output(capsys, "key", "rotate", "next", "--key", "sam")
+    assert run(["submit", "--resume"]) == 5
+    assert "sign with its successor" in capsys.readouterr().err
+    assert authors(keeper, marked) == [NEXT.public], "the successor is found in the data directory"
+    (receipt,) = output(capsys, "submit", "--resume", "--key", "next")["receipts"]
+    assert (receipt["author"], authors(keeper, make_picture(0))) == (NEXT.public.hex(), [NEXT.public])
+
+
+@pytest.mark.usefixtures("keeper")
+def test_a_resumed_list_says_why_its_files_are_not_uploaded(silent, data_dir, capsys):
+    with NodeClient(silent, data_dir=data_dir) as client, pytest.raises(Exception, match="refused"):
+        client.submit([make_picture(number).data for number in range(2)], key=SUBMITTER)
+    assert run(["submit", "--resume", "--key", "sam"]) == 0
+    said = capsys.readouterr().err
+    assert ("submit the same list again" in said, "does not exist" in said) == (True, False)
+
+
+@pytest.mark.parametrize("is_node_down", [True, False])
+def test_a_marked_image_that_is_erased_while_it_waits_is_never_uploaded(
+    keeper, connect, silent, capsys, data_dir, *, is_node_down
+):
+    with connect(silent) as client:
+        erased, kept = (mark(client, seed, publish=True) for seed in (1, 2))
+    assert "outbox of key" in failure(capsys, "erase", erased.handle, "--key", "other")[1]
+    done = output(
+        capsys, "erase", erased.handle, "--key", "sam", "--api", silent if is_node_down else keeper.url
+    )
+    assert (done["waiting"], done["statements"]) == (1, [])
+    on_disk = b"".join(path.read_bytes() for path in data_dir.glob("outbox/marking/*/queue.sqlite*"))
+    assert (erased.data[-200:-100] in on_disk, kept.data[-200:-100] in on_disk) == (False, True)
+    with connect() as client:
+        client.flush(wait=1)
+        keeper.seal(6)
+        client.flush(wait=6)
+    assert [(is_stored(keeper, item), file_state(keeper, item)) for item in (erased, kept)] == [
+        (False, "erased"),
+        (True, "published"),
+    ]
+    assert not list(data_dir.glob("outbox/marking/*/erasures/*"))
+
+
+def test_a_submitted_image_that_is_erased_while_it_waits_is_never_uploaded(keeper, silent, capsys, tmp_path):
+    folder = images(tmp_path / "images")
+    assert failure(capsys, *submit(folder, "--api", silent))[0] == 4
+    assert output(capsys, "erase", str(folder / "00000001.png"), "--key", "sam")["waiting"] == 1
+    (folder / "00000001.png").unlink()
+    output(capsys, "submit", "--resume")
+    assert [is_stored(keeper, make_picture(number)) for number in range(3)] == [True, False, True]
+    assert file_state(keeper, make_picture(1)) == "erased"
+
+
+def test_an_image_in_the_mempool_is_erased_with_its_block_and_only_once(keeper, connect, capsys):
+    keeper.node.blocks_after_submit = 0
+    with connect() as client:
+        marked = mark(client, publish=True)
+    assert output(capsys, "erase", marked.handle, "--key", "sam")["files"] == 1
+    output(capsys, "submit", "--resume")
+    assert [item.kind.label for item in keeper.waiting()] == ["stage", "image-batch", "cancel"]
+    keeper.seal()
+    assert file_state(keeper, marked) == "erased"
+
+
+async def test_what_was_signed_in_advance_is_delivered_without_the_key(keeper, connect, data_dir, tmp_path):
+    keeper.node.blocks_after_submit = 0
+    async with connect(kind=AsyncMarkingClient, sign_in_advance=True) as client:
+        await mark(client)
+        await client.flush()
+        marked = [await mark(client, seed, perceptual_hash=seed != 2) for seed in (1, 2, 3)]
+        crashed = tmp_path / "crashed"
+        crashed.mkdir()
+        save_files(data_dir, crashed)
+        await asyncio.to_thread(run, ["submit", "--resume", "--data-dir", str(crashed)])
+        batches = [item.header.batch.record_count for item in keeper.waiting() if item.header.batch]
+    assert batches == [1, 2, 1]
+    await asyncio.to_thread(keeper.seal)
+    assert [await asyncio.to_thread(authors, keeper, item) for item in marked] == [[SUBMITTER.public]] * 3
+
+
+@pytest.mark.parametrize("is_old", [True, False])
+def test_a_node_that_ignores_unpublished_batches_and_erasures_is_named(
+    keeper, capsys, tmp_path, monkeypatch, is_old
+):
+    if is_old:  # its status has no field "uploads"
+        answer = read_handlers.web.json_response
+
+        def as_old_node(*content, **options):
+            return answer(*({k: v for k, v in item.items() if k != "uploads"} for item in content), **options)
+
+        monkeypatch.setattr(read_handlers.web, "json_response", as_old_node)
+    receipt = output(capsys, *submit(images(tmp_path / "images"), "--unpublished"))
+    assert any("without unpublished batches" in text for text in receipt["warnings"]) == is_old
+    for target in (str(tmp_path / "images/00000000.png"), receipt["batches"][0]):
+        warnings = output(capsys, "erase", target, "--key", "sam")["warnings"]
+        assert any("without erasure" in text for text in warnings) == is_old
