@@ -56,6 +56,10 @@ test: $(VENV)/.dev ## all tests, on all cores (about a quarter of an hour on two
 	  echo 'make test: no SeaweedFS found, so the tests against an S3 server are left out (install: micromamba install -c conda-forge seaweedfs)' >&2; \
 	  marks="$$marks and not s3"; \
 	fi; \
+	if ! command -v softhsm2-util >/dev/null || ! command -v pkcs11-tool >/dev/null; then \
+	  echo 'make test: no SoftHSM or no pkcs11-tool found, so the tests with keys in an HSM are left out (install: apt-get install softhsm2 opensc)' >&2; \
+	  marks="$$marks and not hsm"; \
+	fi; \
 	if ! strace -qq -o /dev/null true 2>/dev/null; then \
 	  echo 'make test: no strace that may trace, so the tests of failing system calls are left out (install: apt-get install strace)' >&2; \
 	  marks="$$marks and not strace"; \

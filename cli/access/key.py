@@ -1,4 +1,4 @@
-"""`facechain key` creates, lists, exports, imports and rotates signing keys. It never prints a private key."""
+"""`facechain key` creates, lists, exports, imports, links and rotates signing keys. It never prints a private key."""
 
 from __future__ import annotations
 
@@ -80,7 +80,10 @@ def list_keys(*, data_dir: DataDir, as_json: bool) -> None:
             infos.append(keystore.info(name))
         except (KeystoreError, UnsafePermissions) as problem:
             problems.append(problem)
-    rows = [(info.name, info.public.hex(), "yes" if info.encrypted else "no") for info in infos]
+    rows = [
+        (info.name, info.public.hex(), "external" if info.external else "yes" if info.encrypted else "no")
+        for info in infos
+    ]
     emit(
         [_as_json(info) for info in infos],
         as_json=as_json,
@@ -146,6 +149,11 @@ def export(
     if out.exists():
         raise RefusedError(f"{out} already exists", advice="choose another name")
     keystore = Keystore(data_dir.keys)
+    if keystore.info(name).external:
+        raise RefusedError(
+            f"key {name} stays with its signing command, so it cannot be exported",
+            advice="back it up with the tools of its HSM or KMS",
+        )
     if keystore.info(name).encrypted and not new_passphrase and new_passphrase_file is None:
         keystore.export(name, out)
     else:
@@ -185,6 +193,28 @@ def import_key(
     _report(info, as_json=as_json)
 
 
+@key.command(epilog=examples("facechain key link alice alice.pub --sign-command /usr/local/bin/sign-alice"))
+@NAME_ARGUMENT
+@click.argument("public_key", type=click.Path(path_type=Path, exists=True, dir_okay=False))
+@click.option(
+    "--sign-command",
+    metavar="COMMAND",
+    required=True,
+    help="Program that reads bytes on standard input and writes their 64-byte Ed25519 signature.",
+)
+@data_dir_option
+@json_option
+def link(name: str, public_key: Path, *, sign_command: str, data_dir: DataDir, as_json: bool) -> None:
+    """Add a key that stays in an HSM or a KMS as NAME.
+
+    PUBLIC_KEY is a file with its Ed25519 public key, in PEM or DER. The signing command is tested now, and run
+    for each later signature. It must not log signatures, because one of them decrypts a private batch.
+    """
+    from ...node.keys.keystore import Keystore
+
+    _report(Keystore(data_dir.keys).link(name, public_key, sign_command), as_json=as_json)
+
+
 @key.command(epilog=examples("facechain key rotate alice-2 --key alice --wait 1"))
 @click.argument("new_key", metavar="NEW")
 @signing_options
@@ -221,7 +251,7 @@ def rotate(
 
 
 def _report(info: KeyInfo, *, as_json: bool) -> None:
-    if not info.encrypted:
+    if not info.encrypted and not info.external:
         say(UNPROTECTED.format(name=info.name, path=info.path))
     lines = facts((("name", info.name), ("public key", info.public.hex()), ("file", info.path)))
     emit(_as_json(info), as_json=as_json, lines=lines)
@@ -233,5 +263,6 @@ def _as_json(info: KeyInfo) -> dict[str, Any]:
         "kind": info.kind.value,
         "public_key": info.public.hex(),
         "encrypted": info.encrypted,
+        "external": info.external,
         "file": str(info.path),
     }

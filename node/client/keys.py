@@ -22,6 +22,9 @@ _Key = TypeVar("_Key")
 def read_key(path: Path, passphrase: str | None = None) -> LedgerKey:
     """Load a signing key from a file, such as `keys/alice.pem` in the data directory.
 
+    A key from `facechain key link` runs its signing command for each signature, and raises RefusedError if
+    that fails.
+
     Raises:
         NotFoundError: the file does not exist.
         UsageError: the file is not a key file, or needs a passphrase and none was given.
@@ -29,9 +32,13 @@ def read_key(path: Path, passphrase: str | None = None) -> LedgerKey:
             file.
     """
     from ...consensus.base.signing import LedgerKey
+    from ..keys.command_key import CommandPrivateKey
     from ..keys.keystore import read_key_file
 
-    return _load_key(lambda ask: read_key_file(path, LedgerKey, ask), passphrase)
+    key = _load_key(lambda ask: read_key_file(path, LedgerKey, ask), passphrase)
+    if isinstance(key.private_key, CommandPrivateKey):
+        return LedgerKey(CommandPrivateKey(key.public, key.private_key.command, error=RefusedError))
+    return key
 
 
 def read_view_key(path: Path, passphrase: str | None = None) -> X25519PrivateKey:

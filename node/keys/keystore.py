@@ -7,10 +7,14 @@ passphrase; the caller passes a function that supplies it.
     Facechain-Key: ledger
     Facechain-Public: 6f1c…
     -----BEGIN ENCRYPTED PRIVATE KEY-----
+
+The file of a key that stays in an HSM or a KMS has a third line, `Facechain-Signer`, in place of the private
+key. It names the command that signs; see `command_key`.
 """
 
+import os
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
@@ -23,6 +27,7 @@ from ...consensus.base.ed25519 import PUBLIC_KEY_BYTES
 from ...consensus.base.exit_codes import ExitCode, ReportedError, format_error
 from ...consensus.base.signing import LedgerKey, NodeKey
 from . import pkcs8
+from .command_key import CommandPrivateKey, parse_public_key
 from .private_files import create_private_file, make_private_directory, read_private_file
 
 SUFFIX: Final = ".pem"
@@ -46,6 +51,7 @@ class KeyKind(StrEnum):
 
 _KINDS: Final = MappingProxyType({LedgerKey: KeyKind.LEDGER, NodeKey: KeyKind.NODE})
 _KIND_LINE: Final = re.compile(r"^Facechain-Key: (.*)$", re.MULTILINE)
+_SIGNER_LINE: Final = re.compile(r"^Facechain-Signer: (.*)$", re.MULTILINE)
 _PUBLIC_LINE: Final = re.compile(r"^Facechain-Public: (.*)$", re.MULTILINE)
 
 
@@ -96,15 +102,20 @@ class KeyInfo:
     public: bytes
     """Ed25519 public key, 32 bytes."""
     encrypted: bool
+    external: bool = False
+    """Whether the file has a signing command in place of the private key."""
 
 
 def write_key_file(path: Path, key: LedgerKey | NodeKey, passphrase: bytes | None) -> None:
     """Create a key file with mode 0600. Raises KeyRefused if `path` already exists."""
-    text = (
-        f"Facechain-Key: {_KINDS[type(key)]}\n"
-        f"Facechain-Public: {key.public.hex()}\n"
-        f"{pkcs8.encode_pem(key.private_key, passphrase)}"
+    private = key.private_key
+    text = f"Facechain-Key: {_KINDS[type(key)]}\nFacechain-Public: {key.public.hex()}\n" + (
+        f"Facechain-Signer: {private.encode()}\n"
+        if isinstance(private, CommandPrivateKey)
+        else pkcs8.encode_pem(private, passphrase)
     )
+    if len(text) > MAX_FILE_BYTES:
+        raise KeyFileInvalid("the signing command is too long for a key file", advice="put it into a script")
     _create(path, text.encode())
 
 
@@ -130,7 +141,7 @@ def read_key_file(path: Path, key_type: type[AnyKey], ask: Ask) -> AnyKey:
         raise KeyRefused(
             f"{path} is a {info.kind} key, but a {_KINDS[key_type]} key is needed", advice="name another key"
         )
-    key = key_type(_decrypt(path, text, ask))
+    key = key_type(_command_key(path, text, info.public) if info.external else _decrypt(path, text, ask))
     if key.public != info.public:
         raise KeyFileInvalid(
             f"{path} names public key {info.public.hex()}, but contains the private key of {key.public.hex()}",
@@ -165,6 +176,24 @@ class Keystore:
         make_private_directory(self.folder)
         write_key_file(path, key, passphrase)
         return inspect_key_file(path)
+
+    def link(self, name: str, public_file: Path, command: Sequence[str]) -> KeyInfo:
+        """Store a key that stays in an HSM or a KMS, after testing the `command` that signs with it.
+
+        `public_file` has its public key in PEM or DER. Raises KeyFileInvalid, KeyRefused or KeySigningError.
+        """
+        self.check_free(name)
+        try:
+            with public_file.open("rb") as file:
+                public = parse_public_key(file.read(MAX_FILE_BYTES))
+        except ValueError:
+            raise KeyFileInvalid(
+                f"{public_file} is not an Ed25519 public key in PEM or DER",
+                advice="export the public key from the HSM or KMS",
+            ) from None
+        key = CommandPrivateKey(public, command)
+        key.check()
+        return self.add(name, LedgerKey(key), None)
 
     def check_free(self, name: str) -> None:
         """Raise KeyRefused if the name is taken. Call this before prompting the user for a passphrase."""
@@ -252,13 +281,31 @@ def _inspect(path: Path, text: str) -> KeyInfo:
             f"{path} lacks the lines Facechain-Key and Facechain-Public",
             advice="if another program made this key, import it with: facechain key import NAME FILE",
         )
+    external = kind is KeyKind.LEDGER and _SIGNER_LINE.search(text) is not None
     try:
-        public, encrypted = _public(line[1].strip()), pkcs8.is_encrypted(text)
+        public, encrypted = _public(line[1].strip()), not external and pkcs8.is_encrypted(text)
     except (ValueError, pkcs8.NotPkcs8) as error:
         raise KeyFileInvalid(
             f"{path} is not a complete key file: {error}", advice="restore it from a backup"
         ) from None
-    return KeyInfo(name=path.stem, path=path, kind=kind, public=public, encrypted=encrypted)
+    return KeyInfo(
+        name=path.stem, path=path, kind=kind, public=public, encrypted=encrypted, external=external
+    )
+
+
+def _command_key(path: Path, text: str, public: bytes) -> CommandPrivateKey:
+    """Return the key whose signing command a key file names. Another user's command is never run."""
+    if path.stat().st_uid not in {0, os.geteuid()}:
+        raise KeyRefused(
+            f"{path} names a signing command, but belongs to another user",
+            advice="run facechain as that user",
+        )
+    try:
+        return CommandPrivateKey.decode(public, _SIGNER_LINE.findall(text)[0])
+    except ValueError as error:
+        raise KeyFileInvalid(
+            f"{path} is not a complete key file: {error}", advice="create it again with: facechain key link"
+        ) from None
 
 
 def _public(text: str) -> bytes:

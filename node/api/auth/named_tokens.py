@@ -24,7 +24,7 @@ from ...keys.private_files import (
     make_private_directory,
     read_private_file,
 )
-from .token_file import TOKEN_BYTES, TOKEN_FILE_BYTES_MAX, TokenFileError, given_token
+from .token_file import TOKEN_BYTES, TokenFileError, given_token
 from .token_signing_keys import EncryptedSigner
 
 _log = logging.getLogger(__name__)
@@ -32,6 +32,8 @@ _log = logging.getLogger(__name__)
 NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 SUFFIX: Final = ".json"
 FORMAT: Final = "facechain-token-1"
+RECORD_BYTES_MAX: Final = 2**15
+"""Largest file of a named token. It has room for the longest signing command of a key file, in hex."""
 
 
 class Scope(StrEnum):
@@ -154,7 +156,7 @@ class Tokens:
 
 def _read(path: Path) -> NamedToken:
     try:
-        content = json.loads(read_private_file(path, max_bytes=TOKEN_FILE_BYTES_MAX))
+        content = json.loads(read_private_file(path, max_bytes=RECORD_BYTES_MAX))
         if content["format"] != FORMAT:
             raise ValueError(content["format"])
         digest = bytes.fromhex(content["sha256"])

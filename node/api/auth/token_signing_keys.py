@@ -14,7 +14,8 @@ from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from ....consensus.base.signing import LedgerKey
+from ....consensus.base.signing import SEED_BYTES, LedgerKey
+from ...keys.command_key import CommandPrivateKey
 
 PURPOSE: Final = b"facechain/token-signer/v1"
 KEY_BYTES: Final = 32
@@ -26,7 +27,8 @@ NONCE: Final = bytes(12)
 class EncryptedSigner:
     """A private signing key, encrypted with an API token.
 
-    `public` is the matching public key, and `box` is the encrypted private key.
+    `public` is the matching public key, and `box` is the encrypted private key. For a key in an HSM or a
+    KMS, `box` is its encrypted signing command, which is always longer than a key.
     """
 
     public: bytes
@@ -35,15 +37,23 @@ class EncryptedSigner:
     @classmethod
     def seal(cls, key: LedgerKey, token: bytes) -> Self:
         """Encrypt a signing key under a newly created token."""
-        seed = key.private_key.private_bytes_raw()
-        return cls(public=key.public, box=_cipher(token).encrypt(NONCE, seed, key.public))
+        private = key.private_key
+        secret = (
+            private.encode().encode()
+            if isinstance(private, CommandPrivateKey)
+            else private.private_bytes_raw()
+        )
+        return cls(public=key.public, box=_cipher(token).encrypt(NONCE, secret, key.public))
 
     def open(self, token: bytes) -> LedgerKey:
         """Decrypt the signing key. Raises `ValueError` if the token is wrong or the ciphertext was altered."""
         try:
-            return LedgerKey.from_seed(_cipher(token).decrypt(NONCE, self.box, self.public))
+            secret = _cipher(token).decrypt(NONCE, self.box, self.public)
         except InvalidTag as error:
             raise ValueError("the encrypted signing key does not belong to this token") from error
+        if len(secret) == SEED_BYTES:
+            return LedgerKey.from_seed(secret)
+        return LedgerKey(CommandPrivateKey.decode(self.public, secret))
 
 
 def _cipher(token: bytes) -> ChaCha20Poly1305:

@@ -351,7 +351,8 @@ class BatchDelivery:
 
         key = self._author()
         account = await self._client.account(key.public)
-        statement = sign_statement(
+        statement = await in_thread(  # a signing command may be slow
+            sign_statement,
             key,
             self.genesis.network_id,
             payload=payload,
@@ -435,7 +436,7 @@ class BatchDelivery:
             self._group.records(),
             self._folder,
             self._on_progress,
-            content_key=self._content_key() if draft.sealed else None,
+            content_key=await in_thread(self._content_key) if draft.sealed else None,
             erased=self._erased,
         )
 
