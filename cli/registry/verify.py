@@ -1,4 +1,4 @@
-"""`facechain verify` checks a proof file offline, without contacting a node."""
+"""`facechain verify` checks a proof file or a signed detection result offline, without contacting a node."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import click
 
 from ...node.client.auditing.audit import Audit, Result
 from ...node.client.auditing.trust_store import trust_store
+from ..common.hexadecimal import read_hash
 from ..common.options import (
     LongNameOption,
     data_dir_option,
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
         "facechain verify face.png face.fcproof --network genesis.json",
         "facechain verify face.png face.fcproof --headers chain.fcheaders --json",
         "facechain verify key.fcrole --height 1200 --headers chain.fcheaders",
+        "facechain verify photo.jpg detection.json --trust root.pem",
     ),
 )
 @click.argument(
@@ -50,6 +52,19 @@ if TYPE_CHECKING:
     metavar="HEIGHT",
     help="For a role proof: the height to check.  [default: that of the proof]",
 )
+@click.option(
+    "--signer",
+    "signers",
+    multiple=True,
+    metavar="KEY",
+    help="For a detection result: a node key that you trust, in hex. Repeat it for several.",
+)
+@file_option(
+    "--trust",
+    exists=True,
+    metavar="FILE",
+    help="For a detection result: certificates, in PEM, of authorities whose signers you trust.",
+)
 @network_option("--network", "--trust-network", "network", cls=LongNameOption)
 @data_dir_option
 @json_option
@@ -59,11 +74,13 @@ def verify(
     proof: Path | None,
     headers: Path | None,
     height: int | None,
+    signers: tuple[str, ...],
+    trust: Path | None,
     network: str | None,
     data_dir: DataDir,
     as_json: bool,
 ) -> int:
-    """Check a proof file offline.
+    """Check a proof file or a signed detection result offline.
 
     PROOF is a file from `facechain audit --proof`, which proves that IMAGE is registered or that it is not.
     ROLE_PROOF is a file from `facechain role prove`. You need a trust anchor: the network's genesis file, and
@@ -71,11 +88,19 @@ def verify(
 
     Exit codes: 0 verified (or: the key had the role), 1 proven not to be registered (or: the key did not have
     the role), 2 the proof is invalid, 3 wrong usage, 7 withdrawn or disputed, 8 you have no trust anchor.
+
+    PROOF may also be a signed result from a node's page /detect or from POST /v1/detect; IMAGE is then
+    optional. The exit code is about the signature, whatever the answer says: 0 valid and from a signer that
+    you trust, 2 invalid or about another file, 8 valid, but you have not named the signer as trusted.
     """
+    from ...node.client.auditing.detection_result_file import is_result_file
     from ...node.client.auditing.proof_files import verify_proof
     from ...node.client.auditing.role_proof import verify_role_proof
     from ..reports.role_proof import RoleProofReport
 
+    for saved, checked in ((proof, image), (image, proof)):
+        if saved is not None and is_result_file(saved):
+            return _verify_result(saved, checked, signers, trust, as_json=as_json)
     trusted = trusted_network(network, data_dir)
     if proof is None:
         store = trust_store(trusted, data_dir)
@@ -101,3 +126,18 @@ def verify(
         )
     emit_report(content, as_json=as_json, lines=lines)
     return Result(result.result.value).exit_code
+
+
+def _verify_result(
+    saved: Path, image: Path | None, signers: tuple[str, ...], trust: Path | None, *, as_json: bool
+) -> int:
+    from ...media.marks.facts.trust_lists import load_trust_lists
+    from ...node.client.auditing.detection_result_file import check_result_file
+    from ..reports.signed_result import result_json, result_lines
+
+    node_keys = [read_hash("--signer", text) for text in signers]
+    checked = check_result_file(
+        saved, image, node_keys=node_keys, roots=load_trust_lists(trust, None).signers
+    )
+    emit_report(result_json(checked), as_json=as_json, lines=result_lines(checked))
+    return checked.exit_code

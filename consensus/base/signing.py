@@ -40,6 +40,7 @@ class Purpose(StrEnum):
     API = "api"
     HANDSHAKE_INITIATOR = "handshake-initiator"
     HANDSHAKE_RESPONDER = "handshake-responder"
+    DETECTION_RESULT = "detection-result"
 
 
 def signed_message(purpose: Purpose, network_id: bytes, *parts: bytes) -> bytes:
@@ -118,8 +119,8 @@ class LedgerKey(_Key):
 
 
 class NodeKey(_Key):
-    """A private key that identifies a node to its peers. It signs only handshakes."""
+    """A private key that identifies a node to its peers. It signs only handshakes and detection results."""
 
     __slots__ = ()
 
-    purposes = frozenset((Purpose.HANDSHAKE_INITIATOR, Purpose.HANDSHAKE_RESPONDER))
+    purposes = frozenset((Purpose.HANDSHAKE_INITIATOR, Purpose.HANDSHAKE_RESPONDER, Purpose.DETECTION_RESULT))

@@ -477,7 +477,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
         "post_detect": record(
             result=TEXT, sure=maybe(TEXT), headline=TEXT, confirmed=maybe(FLAG), notes=some(TEXT), not_checked=some(TEXT),
             layers=some(record(layer=TEXT, result=TEXT, sure=maybe(TEXT), says=TEXT)),
-            registration=maybe(_REGISTERED_IMAGE), match=maybe(_MATCH),
+            registration=maybe(_REGISTERED_IMAGE), match=maybe(_MATCH), signed_result={"type": "object"},
             file=record(manifest={"type": "object"}, source_field=maybe(TEXT), labels=some(record(tool=TEXT, field=TEXT))),
         ),
         "get_marked_image": record(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import base64
+import json
 from functools import partial
 from http import HTTPStatus
 from typing import Any
@@ -11,7 +13,7 @@ from aiohttp import web
 from ...media.verdict.results import Detection
 from ..api.base.problems import ApiProblem
 from ..api.handlers.context import ApiContext, context_of
-from ..api.handlers.detection import Upload, check_upload
+from ..api.handlers.detection import Upload, check_upload, signed_result
 from .audit_result import audit_view, data_url
 from .image_grid import is_held
 from .page_helpers import show_page, uploaded_files
@@ -40,7 +42,10 @@ async def audit_image(request: web.Request, *, unreadable_status: int = HTTPStat
     checked = await context.reader.view(lambda found: check_proof(found, proof, upload)) if proof else None
     shown = _displayed_files(found, checked)
     held = await context.reader.run(lambda: {item.hex() for item in shown if is_held(context.objects, item)})
-    page = await show_page(request, "detect.html", result=result, proof=checked, held=held, detection=found)
+    signed = await _download_url(context, upload, found) if upload and found else None
+    page = await show_page(
+        request, "detect.html", result=result, proof=checked, held=held, detection=found, signed=signed
+    )
     if image and found is None:
         page.set_status(unreadable_status)
     return page
@@ -55,6 +60,12 @@ async def _check(context: ApiContext, data: bytes) -> tuple[Upload, Detection | 
             raise
         return await context.reader.run(partial(Upload.undecoded, data, str(problem))), None
     return checked.upload, checked.detection
+
+
+async def _download_url(context: ApiContext, upload: Upload, detection: Detection) -> str:
+    """Return the signed detection result as a `data:` URL, so that the node need not keep it for the download."""
+    text = json.dumps(await signed_result(context, detection, upload.file_hash), indent=2) + "\n"
+    return f"data:application/json;base64,{base64.b64encode(text.encode()).decode()}"
 
 
 def _displayed_files(detection: Detection | None, proof: dict[str, Any] | None) -> list[bytes]:

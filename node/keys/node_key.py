@@ -1,7 +1,7 @@
 """The key that identifies a node to its peers, stored as `node-key.pem` in the data directory.
 
 It is created on first start. It is not encrypted, because a node must be able to start unattended and the key
-signs only handshakes.
+signs only handshakes and detection results.
 """
 
 from __future__ import annotations

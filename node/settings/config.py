@@ -196,6 +196,15 @@ class NodeConfig:
     mark_time_stamp: str = _setting(
         "", URL, "the RFC 3161 authority that time-stamps each marked image; if empty, none does"
     )
+    detector_url: str = _setting(
+        "", URL, "the node's public address, which its signed detection results state"
+    )
+    detector_certificate: Path | None = _setting(
+        None, PATH, "PEM file of the certificates that sign detection results; default: the node key signs"
+    )
+    detector_certificate_key: Path | None = _setting(
+        None, PATH, "private key of that certificate, with mode 0600"
+    )
     log_level: str = _setting(
         "info", choice("debug", "info", "warning", "error"), "the lowest level that is written to the log"
     )

@@ -10,6 +10,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from facechain.cli.main import run
 from facechain.media.watermark.registration_code import watermark_code
+from facechain.node.api.handlers import detection
 from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.client.compliance.preserved_manifests import has_lost_marks, manifests_in
 from facechain.node.client.compliance.trial_setup_check import is_local_address, is_self_made
@@ -50,6 +51,16 @@ def test_each_measure_is_told_with_what_shows_it(tmp_path: Path, keeper: ApiThre
     assert states(capsys, batch)[1]["3.1"] == "not done", "nobody trusts a certificate for trials"
     assert run(["compliance", batch]) == 2
     assert "images of 64 pixels are too small" in capsys.readouterr().out
+
+
+def test_the_detector_is_done_only_if_the_node_signs_its_results(
+    tmp_path: Path, keeper: ApiThread, capsys: Capture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    batch = batch_of(images(tmp_path / "plain"), capsys)
+    found = states(capsys, batch, "--look-at", 1)[1]
+    assert (found["2.1"], "2.1.2" in found) == ("done", False)
+    monkeypatch.setattr(detection, "ANSWER_KEY", "other")  # nodes of earlier releases lack this member
+    assert states(capsys, batch, "--look-at", 1)[1]["2.1"] == "in part"
 
 
 def test_images_that_the_node_does_not_hold_are_looked_at_where_they_lie(

@@ -37,6 +37,7 @@ from ..base.limits import (
 from ..base.marking_interface import MarkingPort
 from ..base.node_interface import NodePort, Registrar
 from ..base.problems import STATEMENT_NOT_FOUND, ApiProblem
+from ..base.result_signing import ResultSigner
 from ..base.upload_decoding import UploadDecoder
 from ..views.statements import MempoolStatus
 from .metrics import Metrics
@@ -89,6 +90,7 @@ class ApiConfig:
     """
     trust_lists: TrustLists = NO_TRUST
     """The certificate authorities trusted to sign the C2PA manifests of uploaded images."""
+    result_signer: ResultSigner = field(default_factory=ResultSigner)
     objects: Path | None = None
     """Folder for image files. If None, the node stores no images."""
     object_quota_bytes: int = OBJECT_QUOTA_BYTES

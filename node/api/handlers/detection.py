@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final, Self
+from typing import Any, Final, Self
 
 from aiohttp import web
 
@@ -19,6 +19,7 @@ from ....media.verdict.detect import detect_image
 from ....media.verdict.examine_image import AuditedImage
 from ....media.verdict.registry_search import Candidate, VisualSearch, Watermark, look_up
 from ....media.verdict.results import Detection
+from ....media.verdict.signed_result import ANSWER_KEY
 from ...proofs.local_audit import judge_places
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.limits import CLAIMS_MAX
@@ -85,7 +86,21 @@ async def post_detect(request: web.Request) -> web.Response:
     """Answer whether the image in the body is marked or registered as AI-generated."""
     context = context_of(request)
     data = await read_body(request, context.config.read_body_seconds)
-    return web.json_response((await check_upload(context, data)).detection.as_json())
+    checked = await check_upload(context, data)
+    signed = await signed_result(context, checked.detection, checked.upload.file_hash)
+    return web.json_response(checked.detection.as_json() | {ANSWER_KEY: signed})
+
+
+async def signed_result(context: ApiContext, detection: Detection, digest: bytes) -> dict[str, Any]:
+    """Return this node's verdict on the uploaded file with the SHA-256 `digest`, as a signed JSON object."""
+    height = await context.reader.view(lambda snapshot: snapshot.height)
+    sign = partial(
+        context.config.result_signer.sign,
+        software=f"facechain/{context.node.status().version}",
+        network_id=context.node.chain.network_id,
+        height=height,
+    )
+    return await context.reader.run(partial(sign, detection, digest))
 
 
 async def check_upload(

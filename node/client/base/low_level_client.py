@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
 from .errors import CheckFailedError, NotFoundError, RefusedError
@@ -361,6 +361,13 @@ class NodeApi(NodeSession):
         media = "image/*" if found is None else found.media_type
         answer = await self._request("POST", "/v1/matches/byContent", body=picture, content_type=media)
         return tuple(item.text("manifestId") for item in Fields.of("manifests", answer).objects("matches"))
+
+    async def detection_answer(self, picture: bytes) -> dict[str, Any]:
+        """Upload an image to the node's detector, and return its JSON answer, which includes the signed result."""
+        answer = await self._request(
+            "POST", "/v1/detect", body=picture, content_type="application/octet-stream"
+        )
+        return dict(Fields.of("detection", answer).content)
 
     async def manifest(self, name: str) -> bytes:
         """Download the C2PA manifests of an image, as one block of bytes (a "manifest store").

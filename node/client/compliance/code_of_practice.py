@@ -67,6 +67,8 @@ class ComplianceFacts:
     api: str
     is_published: bool = True
     """Whether nodes may serve the batch's files."""
+    signs_results: bool = True
+    """Whether the node's detector gave a validly signed result, as sub-measure 2.1.2 requires."""
 
 
 def judge_measures(batch: ComplianceFacts) -> Iterator[Measure]:
@@ -170,11 +172,16 @@ def _earlier_marks(batch: ComplianceFacts) -> Measure:
 
 
 def _detection(batch: ComplianceFacts) -> Iterator[Measure]:
+    signed = (
+        "Its results can be downloaded, signed (2.1.2)."
+        if batch.signs_results
+        else "It gave no signed result (2.1.2): upgrade the node, and let POST /v1/detect through."
+    )
     yield Measure(
         number="2.1",
         name="a detector, free of charge",
-        state=MeasureState.DONE,
-        by=f"The node's page {batch.api}/detect needs no account.",
+        state=MeasureState.DONE if batch.signs_results else MeasureState.IN_PART,
+        by=f"The node's page {batch.api}/detect needs no account. {signed}",
         command=DETECT,
         trial=_address_trial(batch),
     )

@@ -6,6 +6,8 @@ the Code's requirements, which are called "measures".
 
 from __future__ import annotations
 
+import io
+import json
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -14,7 +16,7 @@ from ....consensus.publication import Publication
 from ....consensus.statement import BatchHeader, Statement
 from ....media.watermark.trustmark_reader import TrustMarkReader
 from ..auditing.audit import Result, audit_hash
-from ..base.errors import NotFoundError, UsageError
+from ..base.errors import NotFoundError, RefusedError, UsageError
 from .code_of_practice import ComplianceFacts, Measure, MeasureState, judge_measures
 from .image_checks import CopyTracer, check_image_marks
 
@@ -132,8 +134,24 @@ async def check_compliance(
         images=[item async for item in found],
         api=client.api,
         is_published=is_published,
+        signs_results=await _signs_results(client),
     )
     return Compliance(batch=batch, measures=tuple(judge_measures(facts)))
+
+
+async def _signs_results(client: NodeApi) -> bool:
+    """Return whether the node's detector answers with a validly signed result. It is asked about a blank image."""
+    from PIL import Image
+
+    from ....consensus.base.hashing import sha256
+    from ....media.verdict.signed_result import InvalidResultError, verify_result
+
+    Image.new("RGB", (8, 8)).save(blank := io.BytesIO(), "PNG")
+    try:
+        answer = await client.detection_answer(blank.getvalue())
+        return verify_result(json.dumps(answer).encode()).file_hash == sha256(blank.getvalue())
+    except (NotFoundError, RefusedError, InvalidResultError):
+        return False
 
 
 async def _open_batch(client: NodeApi, digest: bytes) -> tuple[ImageBatch, BatchHeader]:

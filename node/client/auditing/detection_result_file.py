@@ -1,0 +1,73 @@
+"""Checks a saved, signed detection result offline: its signature, its signer, and the file that it is about."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Collection
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from ....media.files.bounded_read import read_bounded
+from ..base.errors import ExitCode, UsageError
+
+if TYPE_CHECKING:
+    from ....media.verdict.signed_result import SignedResult
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CheckedResult:
+    """The outcome of checking a signed detection result."""
+
+    signed: SignedResult | None
+    """The file's content; None unless its signature is valid."""
+    problem: str = ""
+    """Why the file is not a valid result for the image; empty if it is."""
+    distrust: str | None = None
+    """Why the signer is not trusted; None if the signer is trusted or the signature is not valid."""
+    is_of_image: bool | None = None
+    """Whether the result is about the given image file; None if no image was compared."""
+
+    @property
+    def exit_code(self) -> ExitCode:
+        """The exit code of `facechain verify`, which is about the signature and not about the answer."""
+        return ExitCode.FAILED if self.problem else ExitCode.UNVOUCHED if self.distrust else ExitCode.OK
+
+
+def is_result_file(path: Path) -> bool:
+    """Return whether a file starts like a JSON object, in any Unicode encoding. Images and proof files do not."""
+    if not path.is_file():  # reading from a pipe would use up its start
+        return False
+    with path.open("rb") as file:
+        return file.read(64).lstrip(b"\xef\xbb\xbf\xff\xfe\x00 \t\r\n").startswith(b"{")
+
+
+def check_result_file(
+    path: Path, image: Path | None = None, *, node_keys: Collection[bytes] = (), roots: bytes = b""
+) -> CheckedResult:
+    """Check a signed detection result, and that it is about the file `image` if one is given.
+
+    The signer is trusted if it is one of `node_keys`, or has a certificate under one of the PEM `roots`.
+    """
+    from ....media.verdict.signed_result import FILE_BYTES_MAX, InvalidResultError, verify_result
+
+    with path.open("rb") as file:
+        data = read_bounded(file, FILE_BYTES_MAX)
+    if len(data) > FILE_BYTES_MAX:
+        raise UsageError(
+            f"{path} has more than {FILE_BYTES_MAX:,} bytes, which no signed detection result has"
+        )
+    try:
+        signed = verify_result(data)
+    except InvalidResultError as error:
+        return CheckedResult(signed=None, problem=f"{path}: {error.message}")
+    is_of_image, problem = None, ""
+    if image is not None:
+        with image.open("rb") as file:
+            is_of_image = hashlib.file_digest(file, "sha256").digest() == signed.file_hash
+        if not is_of_image:
+            problem = (
+                f"{path} is about another file than {image}; even saving an image again changes its SHA-256"
+            )
+    distrust = signed.distrust(node_keys=node_keys, roots=roots)
+    return CheckedResult(signed=signed, problem=problem, distrust=distrust, is_of_image=is_of_image)
