@@ -2,8 +2,7 @@
 
 `Node.open` opens the store and the chain. `Node.run` then opens the peer port and the HTTP API, and runs the
 peer connections and the miner in one task group. The chain and the mempool are changed only through
-`ChainRunner`. `Node` is also the interface (`NodePort`) through which the HTTP API and the miner reach the
-rest.
+`ChainRunner`. `Node` is also the interface (`NodePort`) through which the API and the miner reach the rest.
 """
 
 from __future__ import annotations
@@ -30,6 +29,7 @@ from .api.auth.named_tokens import Tokens
 from .api.base.events import EventHub, ReceiptChanged, StoreChanged, TipChanged
 from .api.base.marking_interface import MarkingPort
 from .api.base.node_interface import PeerInfo, Registrar, RuntimeStatus, StoreTrouble
+from .api.base.result_signing import ResultSigner
 from .api.handlers.context import ApiConfig
 from .chain.active_chain import ChainPolicy, ChainState
 from .chain.chain_writer import ChainRunner
@@ -178,8 +178,7 @@ class Node:
         Raises:
             StoreError: the store is in use, damaged, or of another version.
             ChainMismatch: the store belongs to another network.
-            LibraryMismatch: this machine's Ed25519 library would accept different signatures than the
-                network.
+            LibraryMismatch: this machine's Ed25519 library would accept other signatures than the network.
         """
         check_library()
         policy = ChainPolicy(
@@ -271,6 +270,7 @@ class Node:
                 register=self._register,
                 marking=self._marking,
                 trust_lists=self._trust_lists,
+                result_signer=ResultSigner.open(self.config, self._keys.identity),
                 objects=self.config.layout.objects,
                 object_quota_bytes=self.config.uploaded_images_mib * 2**20,
                 object_bytes_max=self.config.max_image_mib * 2**20,
