@@ -10,12 +10,14 @@ import click
 
 from ..common.certificate_options import mark_signer_options, open_marker
 from ..common.failed_files import raise_failures
+from ..common.generator_options import folders_are_people_option
 from ..common.options import data_dir_option, examples, json_option
 from ..common.output import emit, say, say_left_out
 from ..common.submitting import bars
 from ..errors import UsageError
 
 if TYPE_CHECKING:
+    from ...gan.data.datasets import FaceSet
     from ...media.anonymization.anonymize_folder import AnonymizationReport, AnonymizedFile
     from ...media.anonymization.detection import Detector
     from ...media.anonymization.painter import FacePainter
@@ -66,6 +68,7 @@ if TYPE_CHECKING:
     metavar="N",
     help="With --aligned: write one synthetic face for each group of at least N different people, and nothing else of them.",
 )
+@folders_are_people_option
 @click.option(
     "--weights",
     type=click.Path(path_type=Path, exists=True, file_okay=False),
@@ -90,6 +93,7 @@ def anonymize(
     aligned: bool,
     no_steering: bool,
     k: int | None,
+    folders_are_people: bool,
     weights: Path | None,
     stand_ins: Path | None,
     mark: bool,
@@ -112,6 +116,8 @@ def anonymize(
         raise UsageError(
             "--k needs --aligned and one folder or zip archive, and cannot go with --no-steering"
         )
+    if folders_are_people and k is None:
+        raise UsageError("--folders-are-people is used only with --k")
     if not mark and (mark_signer.certificate or mark_signer.sign_command or mark_signer.time_stamp):
         raise UsageError("a certificate or a time stamp is used only for marks", advice="add --mark")
     if stand_ins and aligned:
@@ -119,7 +125,14 @@ def anonymize(
     painter = FacePainter(weights)
     with open_marker(mark_signer, Origin(), data_dir) if mark else nullcontext() as marker:
         if k is not None:
-            _release(photos[0], out, k=k, marker=marker, painter=painter, as_json=as_json)
+            _release(
+                _read_people(photos[0], folders_are_people=folders_are_people),
+                out,
+                k=k,
+                marker=marker,
+                painter=painter,
+                as_json=as_json,
+            )
             return
         finder = ALIGNED if aligned else open_detector(detector)
         portraits = None if stand_ins is None else _read_stand_ins(stand_ins, finder)
@@ -148,26 +161,39 @@ def _read_stand_ins(path: Path, detector: Detector) -> StandIns:
     return stand_ins
 
 
-def _release(
-    source: Path, out: Path, *, k: int, marker: Marker | None, painter: FacePainter, as_json: bool
-) -> None:
-    from ...gan.data.datasets import open_dataset
-    from ...media.anonymization import release_k_anonymous
-    from ...media.anonymization.face_crop import SIDE
+def _read_people(source: Path, *, folders_are_people: bool) -> FaceSet:
+    from ...gan.data.aligned_crops import open_people
 
-    faces = open_dataset(source, resolution=SIDE)
+    faces = open_people(source, folders_are_people=folders_are_people)
     for line in faces.census.lines():
         say(line)
-    groups = release_k_anonymous(faces.images, faces.identities, out, k=k, marker=marker, painter=painter)
+    return faces
+
+
+def _release(
+    faces: FaceSet, out: Path, *, k: int, marker: Marker | None, painter: FacePainter, as_json: bool
+) -> None:
+    from ...gan.data.identities import PeopleSource
+    from ...gan.data.person_folders import GUESS_WARNING
+    from ...media.anonymization import release_k_anonymous
+
+    warning = GUESS_WARNING if faces.people_source is PeopleSource.GUESS else None
+    groups = release_k_anonymous(
+        faces.images, faces.identities, out, k=k, marker=marker, painter=painter, warning=warning
+    )
     sizes = [len(group.people) for group in groups]
     content = {
         "k": k,
         "images": len(faces),
         "people": sum(sizes),
         "groups": [{"face": str(group.face), "people": len(group.people)} for group in groups],
+        "people_source": str(faces.people_source),
+        "warnings": [warning] if warning else [],
     }
     line = f"{_counted(len(groups), 'synthetic face')} for {sum(sizes):,} people, at least {min(sizes):,} each, in {out}"
     emit(content, as_json=as_json, lines=[line])
+    if warning:
+        say(f"warning: {warning}")
 
 
 def _print(report: AnonymizationReport, *, as_json: bool) -> None:

@@ -16,6 +16,7 @@ from .progress import progress_bar
 if TYPE_CHECKING:
     from ...gan.clusters.clustering import ClusteringOptions
     from ...gan.data.datasets import FaceSet
+    from ...gan.data.identities import PeopleRule
     from ...gan.data.ingest_statistics import IngestStatistics
     from ...gan.model.checkpoints import LoadedGenerator
 
@@ -62,6 +63,12 @@ evaluation_holdout_option = click.option(
     type=click.FloatRange(0, 0.9),
     default=0.125,
     help="Share of held-out people. It must be the same as in training.",
+)
+folders_are_people_option = click.option(
+    "--folders-are-people",
+    is_flag=True,
+    help="Declare that each folder has the images of one person, and that nobody has two folders. A labels.csv "
+    "overrides this. [default: guessed from the names]",
 )
 checkpoint_images_option = click.option(
     "--checkpoint-images", type=click.IntRange(1), default=50_000, help="Images between two checkpoints."
@@ -127,12 +134,19 @@ def batch_seed(given: str | None) -> bytes:
     return secrets.token_bytes(32) if given is None else parse_seed(given)
 
 
-def load_faces(path: Path, resolution: int | None, *, quiet: bool = False) -> "FaceSet":
-    """Load a data set of faces. Unless `quiet`, show a progress bar and report which images were skipped."""
+def load_faces(
+    path: Path, resolution: int | None, *, people: "PeopleRule | None" = None, quiet: bool = False
+) -> "FaceSet":
+    """Load a data set of faces. Unless `quiet`, show a progress bar and report which images were skipped.
+
+    `people` is the rule by which a training run identifies people, if the faces are needed as that run sees them.
+    """
     from ...gan.data.datasets import open_dataset
 
     with progress_bar(None, "decode", quiet=quiet) as advance:
         faces = open_dataset(path, resolution=resolution, progress=lambda _: advance(1))
+    if people is not None:
+        faces = faces.named_by(people)
     if not quiet:
         report_ingest_statistics(faces.source, faces.census)
     return faces

@@ -116,7 +116,7 @@ def evaluate(
     files = {"inception_weights": inception_weights, "resnet_weights": resnet_weights}
     networks = [open_network(name, **files, dinov2_weights=dinov2_weights) for name in asked]
     loaded, stages = open_generator(checkpoint)
-    faces = load_faces(data, loaded.config.generator.resolution)
+    faces = load_faces(data, loaded.config.generator.resolution, people=loaded.config.people)
     options = evaluation.EvaluationOptions(count=count, seed=seed, rounds=rounds, holdout_share=holdout_share)
     with bars() as report:
         result = evaluation.evaluate(

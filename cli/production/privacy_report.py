@@ -28,7 +28,7 @@ def dp_options(command: Command) -> Command:
             "--dp-unit",
             type=click.Choice(UNITS),
             default=None,
-            help="What the guarantee protects: one image, or all images of one person. [default: image]",
+            help="What the guarantee protects: one image, or all images of one person. With 'image', the ε of a person with several images is much larger. [default: image]",
         ),
         click.option(
             "--dp-delta",
@@ -152,6 +152,8 @@ def privacy_report(
         on_step=lambda step: say(f"{step} …"),
     )
     emit(report.to_json(), as_json=as_json, lines=_lines(report))
+    for warning in report.person.warnings:
+        say(f"warning: {warning}")
 
 
 def _lines(report: "PrivacyReport") -> list[str]:

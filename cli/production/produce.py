@@ -61,6 +61,10 @@ if TYPE_CHECKING:
     from ..common.watermark_options import WatermarkChoice
 
 STORE_FOLDER = "images"
+GUESSABLE_SEED = (
+    "this --seed can be guessed. The chain shows a hash of the seed, so anyone can test guesses, and then "
+    "generate all images of this private batch if they have the generator. Leave out --seed to get a random one"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -106,6 +110,13 @@ class _BatchOptions:
             public=not (self.private or self.encrypt),
             model_statement=self.model_statement,
         )
+
+    def warnings(self) -> list[str]:
+        """Return a warning if the batch is to stay private but its seed is not random."""
+        from ...gan.model.latents import looks_random
+
+        is_guessable = self.seed is not None and not looks_random(self.seed)
+        return [GUESSABLE_SEED] if is_guessable and (self.private or self.encrypt) else []
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -191,7 +202,7 @@ class _EngineOptions:
 @click.option(
     "--private",
     is_flag=True,
-    help="Keep the seed and the perceptual hashes off the chain, and upload no images.",
+    help="Keep the seed and the perceptual hashes off the chain, and upload no images. Do not choose a --seed: whoever guesses it can generate the images.",
 )
 @click.option(
     "--encrypt",
@@ -259,7 +270,9 @@ def produce(
     from ...gan.faces.load_generator import open_generator
 
     _check_options(model_statement=asked.model_statement, submit=submit, key=key, data_dir=target.data_dir)
-    options = asked.options()
+    options, warnings = asked.options(), asked.warnings()
+    for warning in warnings:
+        say(f"warning: {warning}")
     watermarks = watermark.open()
     loaded, stages = open_generator(checkpoint)
     warn_if_unfinished(loaded, checkpoint)
@@ -289,7 +302,7 @@ def produce(
         receipt = submit_batch_folder(out, key=key, target=target, wait=wait, encrypt=asked.encrypt)
     if watermarks and batch.without_watermark:
         say(f"{batch.without_watermark} images carry no watermark: their texture is too dense")
-    _report(batch, options.seed, receipt, has_watermarks=bool(watermarks), as_json=as_json)
+    _report(batch, options.seed, receipt, warnings, has_watermarks=bool(watermarks), as_json=as_json)
 
 
 def _marker(
@@ -327,6 +340,7 @@ def _report(
     batch: "ProducedBatch",
     seed: bytes,
     receipt: "SubmissionReceipt | None",
+    warnings: list[str],
     *,
     has_watermarks: bool,
     as_json: bool,
@@ -351,7 +365,7 @@ def _report(
     if receipt is not None:
         result["receipt"] = receipt.to_json()
         lines += ["", *receipt_lines(receipt)]
-    emit(result, as_json=as_json, lines=lines)
+    emit({**result, "warnings": warnings}, as_json=as_json, lines=lines)
 
 
 def _check_options(
@@ -377,7 +391,7 @@ def _release_filter(reference: _FilterOptions, loaded: "LoadedGenerator") -> "Re
         return None
     from ...gan.batch.build_release_filter import calibrate_filter
 
-    faces = load_faces(reference.faces, loaded.config.generator.resolution)
+    faces = load_faces(reference.faces, loaded.config.generator.resolution, people=loaded.config.people)
     return calibrate_filter(
         faces,
         holdout_share=reference.holdout_share,
@@ -405,6 +419,7 @@ def _ray_work(
             holdout_share=reference.holdout_share,
             false_match_rate=reference.false_match_rate,
             kind=reference.filter_kind,
+            people=loaded.config.people,
         )
     return RayWork(
         generator=loaded.path.resolve(),

@@ -12,6 +12,7 @@ from click.core import ParameterSource
 from ..common.generator_options import (
     checkpoint_images_option,
     device_option,
+    folders_are_people_option,
     load_faces,
     show,
     training_holdout_option,
@@ -26,6 +27,7 @@ from .privacy_report import dp_options, made_private, with_privacy
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from ...gan.data.datasets import FaceSet
     from ...gan.model.config import TrainingConfig
     from ...gan.training.distributed import ProcessGroup
     from ...gan.training.loop import Tick
@@ -33,7 +35,16 @@ if TYPE_CHECKING:
     from ...gan.training.runs import RunResult, TrainingRun
     from ...gan.training.starting_weights import StartingWeights
 
-SETTINGS = ("preset", "images", "seed", "holdout_share", "dp_epsilon", "dp_delta", "dp_unit")
+SETTINGS = (
+    "preset",
+    "images",
+    "seed",
+    "holdout_share",
+    "folders_are_people",
+    "dp_epsilon",
+    "dp_delta",
+    "dp_unit",
+)
 """The options that affect the trained weights. A resumed run keeps its original values for them."""
 
 PRESETS = (
@@ -72,6 +83,7 @@ FINE_TUNING_PRESETS = ("ppsa-perceptual", "ppsa-matching", "ppsa-adapt")
 )
 @click.option("--seed", type=click.IntRange(0), default=0, help="Seed for initial weights, order and noise.")
 @training_holdout_option
+@folders_are_people_option
 @checkpoint_images_option
 @click.option(
     "--resume",
@@ -122,6 +134,7 @@ def train(
     images: int | None,
     seed: int,
     holdout_share: float,
+    folders_are_people: bool,
     checkpoint_images: int,
     resume: bool,
     start: tuple[str, ...],
@@ -143,7 +156,8 @@ def train(
     weights = _open_start(start)
     own = _saved_settings(out) if resume and out is not None else None
     if own is None:
-        chosen = with_privacy(_preset(preset, images, seed), epsilon=dp_epsilon, delta=dp_delta, unit=dp_unit)
+        chosen = _preset(preset, images, seed, folders_are_people=folders_are_people)
+        chosen = with_privacy(chosen, epsilon=dp_epsilon, delta=dp_delta, unit=dp_unit)
         config = made_private(_override(chosen if weights is None else weights.of(chosen), assignments))
     else:
         config, holdout_share = own.config, own.holdout_share
@@ -159,11 +173,10 @@ def train(
 
     with _group(out, device) as group:
         where = open_device(device, bf16=config.bf16, number=group.local_rank)
-        faces = load_faces(data, config.generator.resolution, quiet=not group.leads)
         run = TrainingRun(
             out,
             config=config,
-            faces=faces,
+            faces=_load(data, config, quiet=not group.leads),
             device=where,
             holdout_share=holdout_share,
             resume=resume,
@@ -173,6 +186,14 @@ def train(
         )
         finished = _finish(run, checkpoint_images, evaluate, as_json=as_json)
     return exit_code_of(finished=finished, quiet=not group.leads)
+
+
+def _load(data: Path, config: "TrainingConfig", *, quiet: bool) -> "FaceSet":
+    """Load the data set. A guess at its people is kept, because a run that ignores it still warns about it."""
+    from ...gan.data.identities import PeopleRule
+
+    declared = config.people if config.people is PeopleRule.TABLES_OR_FOLDERS else None
+    return load_faces(data, config.generator.resolution, people=declared, quiet=quiet)
 
 
 @contextmanager
@@ -190,13 +211,17 @@ def _group(out: Path, device: str) -> "Iterator[ProcessGroup]":
 
 def _finish(run: "TrainingRun", checkpoint_images: int, evaluate: int, *, as_json: bool) -> bool:
     """Run the training, and return False if it was interrupted. Of several processes, only rank 0 prints."""
-    if run.group.leads:
-        _announce(run)
+    announced = _announce(run) if run.group.leads else ()
     result = _run(run, checkpoint_images)
     run.close()
     if run.group.leads:
         distances = _evaluate(run, evaluate) if evaluate and result.finished else {}
-        show({**_facts(run, result), **distances}, as_json=as_json)
+        person = run.person_guarantee()
+        warnings = {"warnings": list(person.warnings)} if as_json else {}
+        show({**_facts(run, result), **person.facts, **distances, **warnings}, as_json=as_json)
+        for warning in person.warnings:
+            if warning not in announced:
+                say(f"warning: {warning}")
     return result.finished
 
 
@@ -234,14 +259,17 @@ def _facts(run: "TrainingRun", result: "RunResult") -> dict[str, object]:
         "images_per_second": round(result.images_per_second, 1),
         "device": run.trainer.device.name,
         "processes": run.group.size,
-        **run.trainer.privacy_facts(),
+        **run.privacy_facts(),
     }
 
 
-def _preset(preset: str, images: int | None, seed: int) -> "TrainingConfig":
+def _preset(preset: str, images: int | None, seed: int, *, folders_are_people: bool) -> "TrainingConfig":
+    from ...gan.data.identities import PeopleRule
     from ...gan.model.presets import find_preset
 
     chosen = dataclasses.replace(find_preset(preset), seed=seed)
+    if folders_are_people:
+        chosen = dataclasses.replace(chosen, people=PeopleRule.TABLES_OR_FOLDERS)
     return chosen if images is None else dataclasses.replace(chosen, total_images=images)
 
 
@@ -273,7 +301,8 @@ def _print_plan(config: "TrainingConfig") -> None:
     click.echo(json.dumps({"config": json.loads(to_json(config)), **training_cost(config)}, sort_keys=True))
 
 
-def _announce(run: "TrainingRun") -> None:
+def _announce(run: "TrainingRun") -> tuple[str, ...]:
+    """Describe the run on stderr before it starts, and return the warnings that were printed."""
     from ...gan.model.networks import parameter_count
     from ...gan.model.presets import deviations
 
@@ -289,6 +318,15 @@ def _announce(run: "TrainingRun") -> None:
         say(f"deviation from the paper: {line}")
     if trainer.images_seen:
         say(f"resumed after {trainer.images_seen:,} images")
+    if run.has_discarded_attempt:
+        say(
+            f"removed the statistics and samples of an earlier attempt in {run.folder}. The ε of this run does not "
+            "count them, so delete any copy too"
+        )
+    warnings = run.people_warnings()
+    for warning in warnings:
+        say(f"warning: {warning}")
+    return warnings
 
 
 def _run(run: "TrainingRun", checkpoint_images: int) -> "RunResult":

@@ -6,6 +6,7 @@ detector. Face crops that are already aligned like those of the CelebA data set 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
@@ -28,7 +29,6 @@ from ...media.anonymization.face_crop import (
     MARGIN,
     PADDED_SIDE,
     POSE,
-    SIDE,
     SMILE,
     TONE,
     VALUES,
@@ -37,10 +37,12 @@ from ...media.anonymization.face_crop import (
     Floats,
 )
 from ...media.anonymization.skin_tone import measure_tone
-from ..data.csv_tables import read_table
-from ..data.datasets import LABELS_NAME, FaceSet, Pixels, open_dataset, split_by_identity
+from ..data.aligned_crops import open_aligned_crops
+from ..data.csv_tables import CsvRow, read_table
+from ..data.datasets import LABELS_NAME, FaceSet, Pixels, split_by_identity
+from ..data.identities import OTHER_LABELS
 from ..data.ingest_statistics import IngestStatistics
-from ..data.label_path_matching import FILE_COLUMNS
+from ..data.label_path_matching import FILE_COLUMNS, TableValues, match_tables
 from ..data.list_files import list_files
 from ..errors import DatasetError
 from .fairface import LabelledImage, Network, digest_of, fills_image, find_landmarks, read_fairface
@@ -54,7 +56,8 @@ COLUMNS: Final = {"smiling": 1, "male": 1, "eyeglasses": 1, "young": 0}
 
 For "young" that label is 0, because the anonymizer's attribute is the opposite one, "older".
 """
-_LABELS: Final = {"1": 1, "0": 0, "-1": 0}
+_LABELS: Final = {"1": 1, "0": 0, "-1": 0, "true": 1, "false": 0}
+_Labels = tuple[bool | None, ...]
 _ROWS, _COLUMNS = np.mgrid[FACE]
 
 
@@ -133,7 +136,7 @@ def open_training_data(data: Path, detector: Network) -> TrainingData:
 
 def open_split(data: Path) -> Split:
     """Read a folder or zip of aligned face crops, and split it by person into training, validation and held-out sets."""
-    rest, held_out = split_by_identity(open_dataset(data, resolution=SIDE), holdout_share=HOLDOUT_SHARE)
+    rest, held_out = split_by_identity(open_aligned_crops(data), holdout_share=HOLDOUT_SHARE)
     training, validation = split_by_identity(rest, holdout_share=HOLDOUT_SHARE + VALIDATION_SHARE)
     return Split(training=training, validation=validation, held_out=held_out)
 
@@ -146,23 +149,34 @@ def read_attributes(data: Path, faces: FaceSet) -> Floats:
     Raises:
         DatasetError: one of the four attributes is given for none of the faces.
     """
-    by_name: dict[str, list[float]] = {}
+    tables: list[TableValues[_Labels]] = []
+    paths: dict[str, str] = {}
     for file in list_files(data, IngestStatistics()):
-        path = PurePosixPath(file.name)
-        if path.name.lower() == LABELS_NAME:
-            for row in read_table(file, lambda columns: columns >= COLUMNS.keys()) or ():
-                labels = {name: _LABELS.get(row.value((name,))) for name in COLUMNS}
-                by_name[str(path.parent / row.value(FILE_COLUMNS))] = [
-                    np.nan if label is None else label == COLUMNS[name] for name, label in labels.items()
-                ]
-    unknown = [np.nan] * len(COLUMNS)
-    attributes = np.array([by_name.get(name, unknown) for name in faces.names], dtype=np.float32)
+        name = PurePosixPath(file.path).name
+        if name.lower() in {LABELS_NAME, *OTHER_LABELS}:
+            rows = read_table(file, lambda columns: columns >= COLUMNS.keys()) or ()
+            values = {row.value(FILE_COLUMNS): _read_labels(row) for row in rows}
+            rank = 0 if name.lower() in OTHER_LABELS else len(tables)  # later tables decide
+            tables.insert(rank, TableValues(folder=file.path[: -len(name)], values=values))
+        else:
+            paths[file.name] = file.path
+    by_name = dict(zip(paths, match_tables(tables, list(paths.values())), strict=True))
+    unknown = (None,) * len(COLUMNS)
+    attributes = np.array([by_name.get(name) or unknown for name in faces.names], dtype=np.float32)
     if np.isnan(attributes).all(axis=0).any():
         raise DatasetError(
             f"{data} does not label the attributes of its faces",
             hint=f"add a {LABELS_NAME} with the columns file, {', '.join(COLUMNS)}, and 0 or 1 for some of the faces",
         )
     return attributes
+
+
+def _read_labels(row: CsvRow) -> _Labels:
+    """Return whether a table's row says yes to each attribute, or None where it says neither yes nor no."""
+    cells = {
+        name: re.sub(r"[.,]0+$", "", row.value((name,)).lower()) for name in COLUMNS
+    }  # pandas writes 1.0
+    return tuple(_LABELS[cell] == COLUMNS[name] if cell in _LABELS else None for name, cell in cells.items())
 
 
 def label(crops: Crops, attributes: Floats, detector: Network) -> Examples:

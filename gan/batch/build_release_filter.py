@@ -10,6 +10,7 @@ from pathlib import Path
 from threadpoolctl import threadpool_limits
 
 from ..data.datasets import FaceSet, open_dataset, split_by_identity
+from ..data.identities import PeopleRule
 from .face_recognition_filter import FaceFilter
 from .release_filter import ReferenceFilter
 
@@ -17,10 +18,19 @@ FILTERS = {"pixels": ReferenceFilter, "face": FaceFilter}
 
 
 def open_reference_filter(
-    path: Path, *, resolution: int, holdout_share: float, false_match_rate: float, kind: str = "pixels"
+    path: Path,
+    *,
+    resolution: int,
+    holdout_share: float,
+    false_match_rate: float,
+    kind: str = "pixels",
+    people: PeopleRule = PeopleRule.TABLES_OR_GUESS,
 ) -> ReferenceFilter:
-    """Read the real faces at `path`, and build a filter that rejects generated images resembling the training ones."""
-    faces = open_dataset(path, resolution=resolution)
+    """Read the real faces at `path`, and build a filter that rejects generated images resembling the training ones.
+
+    `people` is the rule in the generator's configuration, which tells its training faces from the held-out ones.
+    """
+    faces = open_dataset(path, resolution=resolution).named_by(people)
     return calibrate_filter(faces, holdout_share=holdout_share, false_match_rate=false_match_rate, kind=kind)
 
 

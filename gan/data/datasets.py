@@ -18,8 +18,17 @@ from ...media.files.zip_archive import ARCHIVE_SUFFIX, MAX_NESTED_BYTES, MAX_NES
 from ...media.formats.identification import SUFFIXES
 from ..errors import DatasetError
 from .decode_dataset import MAX_IMAGES, ImageLoader, Progress
-from .decode_image import MAX_SOURCE_PIXELS, RESIZER, Pixels, decode_image
-from .identities import CELEBA_IDENTITIES, LABELS_NAME, IdentityResolver
+from .decode_image import MAX_SOURCE_PIXELS, RESIZER, Cut, Pixels, decode_image
+from .identities import (
+    CELEBA_IDENTITIES,
+    LABELS_NAME,
+    IdentityResolver,
+    PeopleRule,
+    PeopleSource,
+    folder_of,
+    normalise_name,
+    people_remarks,
+)
 from .ingest_statistics import IngestStatistics
 from .list_files import MAX_ENTRY_BYTES, list_files
 
@@ -66,6 +75,7 @@ class FaceSet:
         source: the name of the folder or archive that was read, without its parent folders.
         census: counts of the files that were used and left out.
         former_digest: `digest` as facechain 0.1.0 computed it, with duplicate images included.
+        people_source: where `identities` come from.
     """
 
     images: Pixels
@@ -75,6 +85,7 @@ class FaceSet:
     source: str
     census: IngestStatistics = field(default_factory=IngestStatistics, compare=False)
     former_digest: str = ""
+    people_source: PeopleSource = PeopleSource.TABLE
 
     def __len__(self) -> int:
         return len(self.names)
@@ -83,6 +94,22 @@ class FaceSet:
     def resolution(self) -> int:
         """The width and height of the images, in pixels."""
         return int(self.images.shape[1])
+
+    def named_by(self, rule: PeopleRule) -> FaceSet:
+        """Return this data set with its people identified by `rule`, as a training run with that rule sees it."""
+        if rule is PeopleRule.TABLES_OR_GUESS:
+            return self
+        identities, source = self.identities, PeopleSource.TABLE
+        if self.people_source is not source and rule is PeopleRule.TABLES_OR_FOLDERS:
+            identities, source = tuple(folder_of(name).name for name in self.names), PeopleSource.FOLDERS
+        elif self.people_source is not source:
+            identities = ("",) * len(self)
+        # Otherwise a person would have the spelling of their first image, which one more image can change.
+        identities = tuple(map(normalise_name, identities))
+        outdated = people_remarks(self.identities, self.people_source)
+        remarks = [line for line in self.census.remarks if line not in outdated]
+        census = replace(self.census, remarks=remarks + people_remarks(identities, source))
+        return replace(self, identities=identities, people_source=source, census=census)
 
     def subset(self, chosen: NDArray[np.bool_]) -> FaceSet:
         """Return the images where `chosen` (N,) is true. The subset keeps the whole data set's digest."""
@@ -124,10 +151,13 @@ def open_array(path: Path) -> FaceSet:
     )
 
 
-def open_dataset(path: Path, *, resolution: int | None, progress: Progress | None = None) -> FaceSet:
+def open_dataset(
+    path: Path, *, resolution: int | None, progress: Progress | None = None, cut: Cut | None = None
+) -> FaceSet:
     """Decode a folder, zip archive or CelebA root into memory, resized to `resolution`.
 
     Duplicates are left out. Without a resolution the images keep their size, which must be the same for all.
+    `cut` chooses the square that is used of each image; by default the central one.
 
     Raises:
         DatasetError: the path is missing, has no image, or images cannot be decoded.
@@ -136,7 +166,7 @@ def open_dataset(path: Path, *, resolution: int | None, progress: Progress | Non
         raise DatasetError(f"data set not found: {path}", hint="name a folder or a zip archive")
     census = IngestStatistics()
     people = IdentityResolver(census)
-    intake = ImageLoader(resolution=resolution, census=census, progress=progress)
+    intake = ImageLoader(resolution=resolution, census=census, cut=cut, progress=progress)
     for file in list_files(path, census):
         if not (intake.take(file) or people.take(file)):
             census.leave_file(file.path)
@@ -148,6 +178,7 @@ def open_dataset(path: Path, *, resolution: int | None, progress: Progress | Non
         source=path.name,
         census=census,
         former_digest=intake.former_digest,
+        people_source=people.source,
     )
 
 

@@ -16,7 +16,7 @@ from PIL import Image
 
 from ...media.formats.identification import PHOTOGRAPHS, SUFFIXES
 from ..errors import DatasetError
-from .decode_image import Pixels, decode_image, fit
+from .decode_image import Cut, Pixels, decode_image, fit
 from .ingest_statistics import COPY, IngestStatistics
 from .list_files import File
 from .source_duplicates import DuplicateIndex
@@ -43,6 +43,7 @@ class ImageLoader:
         once_anywhere: if true, the same image under any path or in any format is a duplicate. If false, a
             duplicate must have the same bytes and the same path, as in an archive next to its unpacked
             folder.
+        cut: chooses the square that is used of each image; by default the central one.
         finish: a conversion that is applied to each decoded image.
         progress: called with the number of images so far.
     """
@@ -53,12 +54,14 @@ class ImageLoader:
         resolution: int | None,
         census: IngestStatistics,
         once_anywhere: bool = True,
+        cut: Cut | None = None,
         finish: Callable[[Pixels], Pixels] = lambda pixels: pixels,
         progress: Progress | None = None,
     ) -> None:
         self._resolution = resolution
         self._census = census
         self._once_anywhere = once_anywhere
+        self._cut = cut
         self._finish = finish
         self._progress = progress
         self._frames: list[Pixels] = []
@@ -127,7 +130,7 @@ class ImageLoader:
         if is_copy:
             self._skip_duplicate(file, content)
             return
-        frame = self._finish(decode_image(file.path, data, self._resolution))
+        frame = self._finish(decode_image(file.path, data, self._resolution, cut=self._cut))
         self._check_fits(file.path, frame)
         if self._once_anywhere:
             self._numbers[content] = self._originals.place(file.path, frame)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 import warnings
+from collections.abc import Callable
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
 
@@ -32,6 +33,8 @@ if TYPE_CHECKING:
     from PIL.ImageFile import ImageFile
 
 Pixels = NDArray[np.uint8]
+Cut = Callable[[Image.Image, int | None], Pixels]
+"""A function that cuts a square out of an image and resizes it to a given side, as `fit` does."""
 
 RESIZER: Final = "pillow-bicubic-antialias"
 MAX_SOURCE_PIXELS: Final = 4096 * 4096
@@ -70,8 +73,10 @@ STRIP_ROWS: Final = 16
 """A large image is downscaled in horizontal strips, to save memory. Each strip yields this many rows."""
 
 
-def decode_image(name: str, data: bytes, resolution: int | None) -> Pixels:
+def decode_image(name: str, data: bytes, resolution: int | None, *, cut: Cut | None = None) -> Pixels:
     """Decode a file to upright uint8 RGB (H, W, 3). With a resolution, crop its central square and resize it.
+
+    `cut` chooses another square than the central one.
 
     Raises:
         DatasetError: the file is not an image, is damaged, or needs too much memory to decode.
@@ -91,7 +96,7 @@ def decode_image(name: str, data: bytes, resolution: int | None) -> Pixels:
         ) from error
     except (OSError, ValueError, SyntaxError) as error:
         raise DatasetError(f"{name} cannot be decoded: {error}", hint="remove or repair this file") from error
-    return fit(colour, resolution)
+    return (cut or fit)(colour, resolution)
 
 
 def fit(picture: Image.Image, resolution: int | None) -> Pixels:

@@ -13,12 +13,13 @@ import re
 import unicodedata
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
+from enum import StrEnum
 from pathlib import PurePosixPath
 from typing import Final
 
 from .csv_tables import Columns, CsvRow, first_line, read_table, read_text
 from .ingest_statistics import UNUSED_TABLE, IngestStatistics
-from .label_path_matching import FILE_COLUMNS, TableValues, fill_gaps
+from .label_path_matching import FILE_COLUMNS, TableValues, match_tables
 from .list_files import File
 
 LABELS_NAME: Final = "labels.csv"
@@ -47,6 +48,25 @@ MAX_IMAGES_PER_PERSON: Final = 500
 """If a data set's folders hold more images than this on average, they are not assumed to be one per person."""
 
 
+class PeopleRule(StrEnum):
+    """How a training run decides who is in each image. If the data set has a table of people, it always decides."""
+
+    TABLES_OR_GUESS = "tables or guess"
+    """Without a table, folders are people if the layout of the whole data set suggests it."""
+    TABLES = "tables"
+    """Without a table, nobody is named. No image's person depends on the other images."""
+    TABLES_OR_FOLDERS = "tables or folders"
+    """Without a table, each image's folder is its person. No image's person depends on the other images."""
+
+
+class PeopleSource(StrEnum):
+    """Where the names of a data set's people come from."""
+
+    TABLE = "named in a table"
+    FOLDERS = "folders, as declared"
+    GUESS = "guessed from folder names"
+
+
 class IdentityResolver:
     """Works out which person each image of a data set shows, from its label files or its folder names."""
 
@@ -54,6 +74,11 @@ class IdentityResolver:
         self._census = census
         self._celeba: dict[str, str] = {}
         self._tables: list[TableValues[str]] = []
+
+    @property
+    def source(self) -> PeopleSource:
+        """Whether the people are named by the tables read so far, or have to be guessed."""
+        return PeopleSource.TABLE if self._tables or self._celeba else PeopleSource.GUESS
 
     def take(self, file: File) -> bool:
         """Read `file` if it is named like a table of who is in each image: `labels.csv` or CelebA's identity list.
@@ -86,7 +111,7 @@ class IdentityResolver:
         disputed = []
         for row in rows:
             image, who = row.value(FILE_COLUMNS), row.value(PERSON_COLUMNS)
-            if image in identities and _normalise_name(identities[image]) != _normalise_name(who):
+            if image in identities and normalise_name(identities[image]) != normalise_name(who):
                 disputed.append(row.line)
             identities[image] = who
         if disputed:
@@ -103,49 +128,51 @@ class IdentityResolver:
         `paths`. An original without a name takes that of its duplicate. Warnings go into the data set's
         statistics.
         """
-        has_tables = bool(self._tables or self._celeba)
+        has_tables = self.source is PeopleSource.TABLE
         every = [*paths, *(path for path, _ in copies)]
         identities = self._by_tables(every) if has_tables else _by_names_of_files(every)
         named = identities[: len(paths)]
         for (_, number), who in zip(copies, identities[len(paths) :], strict=True):
             named[number] = named[number] or who
-        if not has_tables:
-            if len(set(named) - {""}) < 2 or 2 * named.count("") >= len(named):
-                named = _by_numbering(paths)
-            if people := set(named) - {""}:
-                self._census.remarks.append(
-                    f"{len(people):,} people, one for each folder ({LABELS_NAME} would override this)"
-                )
-        missing = named.count("")
-        if missing:
-            who = (
-                "no people are named"
-                if missing == len(named)
-                else f"{missing:,} of {len(named):,} images have no person named"
-            )
-            self._census.remarks.append(
-                f"{who}: photographs of one person may be both trained on and held out "
-                f"(a {LABELS_NAME} with the columns file and identity names people)"
-            )
+        if not has_tables and (len(set(named) - {""}) < 2 or 2 * named.count("") >= len(named)):
+            named = _by_numbering(paths)
+        self._census.remarks += people_remarks(named, self.source)
         return tuple(named)
 
     def _by_tables(self, paths: Sequence[str]) -> list[str]:
-        by_path = dict(self._celeba)
-        for table in self._tables:
-            by_path.update(table.paths())
-        identities = [by_path.get(path) or by_path.get(path.rpartition("/")[2]) or None for path in paths]
-        for table in (TableValues(folder="", values=self._celeba), *self._tables):
-            if None in identities:
-                fill_gaps(table, paths, identities)
+        identities = match_tables([TableValues(folder="", values=self._celeba), *self._tables], paths)
         spellings: dict[str, str] = {}
-        return [spellings.setdefault(_normalise_name(who), who) if who else "" for who in identities]
+        return [spellings.setdefault(normalise_name(who), who) if who else "" for who in identities]
+
+
+def people_remarks(identities: Sequence[str], source: PeopleSource) -> list[str]:
+    """Return the notes for the user on how the people were identified, and on images that have no person."""
+    remarks = []
+    if source is not PeopleSource.TABLE and (people := set(identities) - {""}):
+        remarks.append(f"{len(people):,} people, one for each folder ({LABELS_NAME} would override this)")
+    if missing := identities.count(""):
+        who = (
+            "no people are named"
+            if missing == len(identities)
+            else f"{missing:,} of {len(identities):,} images have no person named"
+        )
+        remarks.append(
+            f"{who}: photographs of one person may be both trained on and held out "
+            f"(a {LABELS_NAME} with the columns file and identity names people)"
+        )
+    return remarks
+
+
+def folder_of(name: str) -> PurePosixPath:
+    """Return the folder that directly contains a data set's file. Archives from Windows may use backslashes."""
+    return PurePosixPath(name.replace("\\", "/")).parent
 
 
 def _is_header(columns: Columns) -> bool:
     return not (columns.isdisjoint(FILE_COLUMNS) or columns.isdisjoint(PERSON_COLUMNS))
 
 
-def _normalise_name(name: str) -> str:
+def normalise_name(name: str) -> str:
     """Normalise the case, spacing and Unicode form of a person's name.
 
     Otherwise one person could count as two, and end up in both the training and the held-out set.
@@ -174,7 +201,7 @@ def _by_numbering(paths: Sequence[str]) -> list[str]:
     places = [PurePosixPath(path) for path in paths]
     people = {place.parent.name for place in places}
     above = {
-        tuple(filter(_may_be_person, folder.parent.parts)) for folder in {place.parent for place in places}
+        tuple(filter(may_be_person, folder.parent.parts)) for folder in {place.parent for place in places}
     }
     nobody = [""] * len(paths)
     if len(people) < 2 or len(above) > 1 or any(not name or NO_PERSON.fullmatch(name) for name in people):
@@ -187,6 +214,6 @@ def _by_numbering(paths: Sequence[str]) -> list[str]:
     return [place.parent.name for place in places] if is_numbered_anew else nobody
 
 
-def _may_be_person(folder: str) -> bool:
+def may_be_person(folder: str) -> bool:
     """Return whether a folder's name could be that of a person. `vggface2_train`, for example, could not."""
     return not any(map(NO_PERSON.fullmatch, re.split(f"[{NAME_ENDS}]", folder)))

@@ -37,6 +37,19 @@ class TableValues(Generic[Value]):
         return ((self.folder + file, value) for file, value in self.values.items())
 
 
+def match_tables(tables: Sequence[TableValues[Value]], paths: Sequence[str]) -> list[Value | None]:
+    """Return the label that the tables give each image in `paths`, or None if they give it none.
+
+    A row with the image's exact path comes first, and of several such rows the one in the last table.
+    """
+    by_path = {path: value for table in tables for path, value in table.paths()}
+    found = [by_path.get(path, by_path.get(_file_name(path))) for path in paths]
+    for table in tables:
+        if None in found:
+            fill_gaps(table, paths, found)
+    return found
+
+
 def fill_gaps(table: TableValues[Value], paths: Sequence[str], found: list[Value | None]) -> None:
     """Fill in missing labels from table rows whose file path matches an image's path only approximately.
 

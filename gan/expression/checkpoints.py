@@ -15,7 +15,7 @@ import torch
 
 from ..errors import CheckpointError, ConfigError
 from ..model.checkpoints import read_model, write_model
-from ..model.config import read_fields
+from ..model.json_fields import read_fields
 from .classes import CLASSES
 from .config import ClassifierConfig, ExpressionConfig, from_json, to_json
 from .network import ExpressionClassifier

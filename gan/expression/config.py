@@ -9,7 +9,8 @@ from enum import StrEnum
 from typing import Final
 
 from ..errors import ConfigError
-from ..model.config import MAX_BATCH, read_fields
+from ..model.config import MAX_BATCH
+from ..model.json_fields import read_fields
 
 MIN_CROP: Final = 16
 MAX_RESOLUTION: Final = 128

@@ -168,7 +168,9 @@ def _split(faces: FaceSet, loaded: LoadedGenerator, options: EvaluationOptions) 
         raise DatasetError(
             f"the faces have another size than the generator's: {faces.resolution} pixels instead of {side}"
         )
-    training, held_out = split_by_identity(faces, holdout_share=options.holdout_share)
+    training, held_out = split_by_identity(
+        faces.named_by(loaded.config.people), holdout_share=options.holdout_share
+    )
     least = min(len(training), len(held_out), options.count)
     if least < LEAST_IMAGES:
         raise DatasetError(

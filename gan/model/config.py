@@ -12,9 +12,11 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any, get_type_hints
+from typing import TYPE_CHECKING, Any
 
+from ..data.identities import PeopleRule
 from ..errors import ConfigError
+from .json_fields import read_fields
 
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance
@@ -293,6 +295,8 @@ class TrainingConfig:
 
     This is allowed only in runs that train without a discriminator (`adapt=True`).
     """
+    people: PeopleRule = PeopleRule.TABLES_OR_GUESS
+    """How the people in the data set are identified, which decides who is held out of training."""
 
     def __post_init__(self) -> None:
         self._check_start()
@@ -396,7 +400,10 @@ def _check_resolution(resolution: int, doublings: int) -> None:
 
 def to_json(config: TrainingConfig) -> str:
     """Serialise a configuration as one line of JSON with sorted keys."""
-    return json.dumps(dataclasses.asdict(config), sort_keys=True)
+    fields = dataclasses.asdict(config)
+    if config.people is PeopleRule.TABLES_OR_GUESS:
+        del fields["people"]  # earlier releases refuse a generator whose configuration has this field
+    return json.dumps(fields, sort_keys=True)
 
 
 def from_json(text: str) -> TrainingConfig:
@@ -458,41 +465,3 @@ def _read_value(text: str) -> object:
         return json.loads(text)
     except (ValueError, RecursionError):
         return text
-
-
-def read_fields(kind: type, loaded: object) -> dict[str, Any]:
-    """Validate decoded JSON against the dataclass `kind`, and return the arguments for its constructor.
-
-    Raises:
-        ConfigError: a field is unknown, missing, or of another type.
-    """
-    if not isinstance(loaded, Mapping):
-        raise ConfigError(f"{kind.__name__} must be an object, not {type(loaded).__name__}")
-    hints = get_type_hints(kind)
-    optional = {item.name for item in dataclasses.fields(kind) if item.default is not dataclasses.MISSING}
-    unknown = sorted(set(loaded) - set(hints))
-    missing = sorted(set(hints) - set(loaded) - optional)
-    if unknown or missing:
-        raise ConfigError(f"wrong fields in {kind.__name__}: unknown {unknown!s:.300}, missing {missing}")
-    return {name: _value(name, hints[name], loaded[name]) for name in hints if name in loaded}
-
-
-def _value(name: str, hint: object, value: object) -> object:
-    if isinstance(hint, type) and dataclasses.is_dataclass(hint):
-        return hint(**read_fields(hint, value))
-    if isinstance(hint, type) and issubclass(hint, StrEnum):
-        try:
-            return hint(str(value))
-        except ValueError as error:
-            raise ConfigError(f"{name} must be one of {', '.join(hint)}, not {value!r:.80}") from error
-    if hint in (bool, int, str):
-        if type(value) is not hint:
-            raise ConfigError(f"{name} must be of type {hint.__name__}, not {value!r:.80}")
-        return value
-    if hint is float:
-        if isinstance(value, bool) or not isinstance(value, int | float):
-            raise ConfigError(f"{name} must be a number, not {value!r:.80}")
-        return float(value)
-    if not isinstance(value, list) or not all(type(item) is int for item in value):
-        raise ConfigError(f"{name} must be a list of integers, not {value!r:.80}")
-    return tuple(value)

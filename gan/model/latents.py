@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Sequence
+from itertools import pairwise
 
 import numpy as np
 from numpy.typing import NDArray
@@ -16,6 +17,8 @@ from ...consensus.latent_vectors import OFFSET, SCALE, SEED_BYTES, UNIFORMS_PER_
 from ..errors import ConfigError
 
 SEED_TEXT_TAG = "facechain/seed-text/v1"
+LEAST_DISTINCT_BYTES = 20
+"""A seed with fewer different bytes has a pattern. Fewer than one in a million random seeds do."""
 
 
 def latent_batch(seed: bytes, indices: Sequence[int], dimension: int) -> NDArray[np.float32]:
@@ -44,6 +47,16 @@ def parse_seed(text: str) -> bytes:
         except ValueError:
             pass
     return tagged_hash(SEED_TEXT_TAG, text.encode())
+
+
+def looks_random(text: str) -> bool:
+    """Return whether a seed, as the user wrote it, could be 32 random bytes: 64 hex digits without a plain pattern.
+
+    This cannot recognise the hash of a guessable text, or a seed that is known from elsewhere.
+    """
+    seed = parse_seed(text)
+    steps = {(after - before) % 256 for before, after in pairwise(seed)}
+    return seed.hex() == text.lower() and min(len(set(seed)), len(steps)) >= LEAST_DISTINCT_BYTES
 
 
 def derive_seed(seed: bytes, purpose: str) -> int:

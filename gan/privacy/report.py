@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import numpy as np
@@ -44,6 +44,7 @@ from ..provenance_records import (
     read_stages,
     write_stages,
 )
+from ..training.dp.person_guarantee import PEOPLE, PersonGuarantee, person_guarantee
 from ..training.runs import DATASET_FILE
 from .attack_metrics import FALSE_POSITIVE_RATES, Attack, max_true_positive_rate
 from .face_verification import verify_faces
@@ -61,7 +62,7 @@ PLANTED = 200
 Each face is tested twice: unchanged and mirrored.
 """
 
-STATED = ("dp_epsilon", "dp_delta", "dp_unit", DRAWS, NOT_COVERED)
+STATED = ("dp_epsilon", "dp_delta", "dp_unit", DRAWS, NOT_COVERED, PEOPLE)
 """The details of the privacy guarantee that are copied from a run's training record into its privacy report.
 
 Only these few are copied, because a provenance record on the chain has limited room.
@@ -101,6 +102,8 @@ class PrivacyReport:
     """One line for each measurement that was skipped, with the reason."""
     sheet: Path
     stage: Path
+    person: PersonGuarantee = field(default_factory=PersonGuarantee)
+    """What the guarantee means for a whole person."""
 
     @property
     def statement(self) -> str:
@@ -126,6 +129,8 @@ class PrivacyReport:
             "statement": self.statement,
             "guarantee": dict(self.guarantee),
             "warning": epsilon_warning(self.guarantee),
+            **self.person.facts,
+            "warnings": list(self.person.warnings),
             "bounds": [{"fpr": rate, "tpr_at_most": tpr} for rate, tpr in self.bounds.items()],
             "attacks": [attack.to_json() for attack in self.attacks],
             "leaks": sorted({attack.name for attack in self.attacks if attack.succeeds}),
@@ -168,15 +173,16 @@ def report_on(
         PrivacyError: `faces` is not the generator's data set, or has too few people for the attacks.
     """
     about = data_of_run(folder)
-    _check_split(folder, about, faces)
+    loaded = load_generator(folder / GENERATOR_FILE)
+    named = faces.named_by(loaded.config.people)
+    _check_split(folder, about, named)
     if faces.digest != about["digest"]:
         raise PrivacyError(
             f"{faces.source} is not the data this generator was trained on: its digest is {faces.digest}, "
             f"not {about['digest']}"
         )
     share = float(about["heldout_share"])
-    training, held_out = split_by_identity(faces, holdout_share=share)
-    loaded = load_generator(folder / GENERATOR_FILE)
+    training, held_out = split_by_identity(named, holdout_share=share)
     on_step("generate")
     renderer = Renderer(loaded, seed=REPORT_SEED, device=device)
     generated = np.stack([pixels for _, pixels in renderer.render(range(options.generated))])
@@ -215,6 +221,7 @@ def report_on(
         missing=(*uncalibrated, *missing, *more, *unverified),
         sheet=sheet,
         stage=write_stages(folder, extend(kept, record)),
+        person=person_guarantee(guarantee, faces, training),
     )
 
 

@@ -24,8 +24,8 @@ def pick_held_out_faces(run: Path, open_faces: Callable[[int], FaceSet]) -> Pixe
     Raises:
         ReportError: the run was trained on other data, or held nobody out.
     """
-    side = load_generator(run / GENERATOR_FILE).config.generator.resolution
-    faces = open_faces(side)
+    config = load_generator(run / GENERATOR_FILE).config
+    faces = open_faces(config.generator.resolution).named_by(config.people)
     known = read_document(run / DATASET_FILE) or {}
     if known.get("digest", faces.digest) != faces.digest:
         raise ReportError(f"the run {run} was trained on other data than {faces.source}")

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from ..data.identities import PeopleRule
 from ..errors import ConfigError
 from ..json_files import DOCUMENT_BYTES_MAX, read_bounded, read_document
 from ..model.config import TrainingConfig, from_json, override
@@ -30,6 +31,7 @@ class ResumedSettings:
             "--images": config.total_images,
             "--seed": config.seed,
             "--holdout-share": self.holdout_share,
+            "--folders-are-people": config.people is PeopleRule.TABLES_OR_FOLDERS,
             "--from": config.start_sha256 or "random weights",
             "--dp-epsilon": config.privacy.epsilon,
             "--dp-delta": config.privacy.delta,

@@ -18,8 +18,9 @@ import hashlib
 import io
 import json
 import math
+import shutil
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import numpy as np
@@ -30,12 +31,15 @@ from ...consensus.enums_and_permissions import StageType
 from ...media.files.atomic_write import write_atomically
 from ..data.dataset_comparison import FILES, describe_split_fault, differences
 from ..data.datasets import RESIZER, FaceSet, Pixels, split_by_identity
+from ..data.identities import PeopleRule, PeopleSource
+from ..data.person_folders import check_folders_are_people
 from ..device import Device
 from ..errors import ConfigError, PrivacyError
 from ..faces.generation import quantize
 from ..faces.sheets import sample_grid
 from ..json_files import canonical_json, read_document
 from ..model.checkpoints import (
+    CHECKPOINTS,
     GENERATOR_FILE,
     NAME_DIGITS,
     STATE_FILE,
@@ -46,13 +50,20 @@ from ..model.checkpoints import (
     save_state,
     state_to_resume,
 )
-from ..model.config import TrainingConfig, to_json
+from ..model.config import PrivacyUnit, TrainingConfig, to_json
 from ..model.latents import latent_batch
 from ..model.networks import parameter_count
 from ..plots import loss_curves
 from ..provenance_records import StageRecord, make_details, write_stages
 from .collapse import GRACE_IMAGES, CollapseWatch, variety
 from .distributed import ALONE, ProcessGroup
+from .dp.person_guarantee import (
+    PersonGuarantee,
+    guess_warnings,
+    person_guarantee,
+    private_people_rule,
+    with_people_source,
+)
 from .dp.secret_noise import SecretFolder
 from .feature_fine_tuning import AdaptingTrainer
 from .loop import Tick, train
@@ -60,6 +71,7 @@ from .moment_matching import MatchingTrainer
 from .starting_weights import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - part of this folder's layout
 from .starting_weights import StartingWeights
 from .step import Trainer
+from .tensorboard_log import FOLDER as EVENTS
 from .tensorboard_log import EventLog
 
 CONFIG_FILE = "config.json"
@@ -73,6 +85,13 @@ VARIETY_IMAGES = 1_000
 SAMPLE_SEED = hashlib.sha256(b"facechain/samples").digest()
 DEFAULT_CHECKPOINT_IMAGES = 50_000
 DEFAULT_HOLDOUT_SHARE = 0.125
+ATTEMPT_OUTPUTS = (
+    f"{EVENTS}/events.out.tfevents.*",
+    f"{SAMPLES}/[0-9]*.png",
+    f"{CHECKPOINTS}/[0-9]*",
+    LOSSES_FILE,
+)
+"""What a run that is killed before its first complete checkpoint can leave, besides files that are rewritten."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -122,9 +141,15 @@ class TrainingRun:
             start.check_public(faces.digest)
         self.folder = folder
         self.group = group
-        self._faces = faces
+        config = replace(config, people=self._people_rule(config, faces, resume=resume))
+        self._as_read, self._faces = faces, faces.named_by(config.people)
+        is_declared = self._faces.people_source is PeopleSource.FOLDERS
+        if not resume and (is_declared or config.privacy.unit is PrivacyUnit.IDENTITY):
+            check_folders_are_people(self._faces)
+        self.has_discarded_attempt = False
+        """Whether this run removed the output of an earlier attempt, which its privacy budget does not count."""
         self.holdout_share = holdout_share
-        self.training, self.held_out = split_by_identity(faces, holdout_share=holdout_share)
+        self.training, self.held_out = split_by_identity(self._faces, holdout_share=holdout_share)
         self.training_images = len(self.training)
         self.heldout_images = len(self.held_out)
         self.trainer = self._make_trainer(config, device, compiled=compiled)
@@ -135,6 +160,26 @@ class TrainingRun:
         self._prepare(newest)
         self._rates: list[tuple[int, float]] = []
         self._events = EventLog(folder, images_seen=self.trainer.images_seen) if group.leads else None
+
+    def _people_rule(self, config: TrainingConfig, faces: FaceSet, *, resume: bool) -> PeopleRule:
+        """Return how this run identifies people. A resumed run keeps its rule, and with it its held-out people."""
+        if config.people is not PeopleRule.TABLES_OR_GUESS:
+            return config.people
+        if resume:
+            return PeopleRule((read_document(self.folder / CONFIG_FILE) or {}).get("people", config.people))
+        return private_people_rule(faces, config.privacy.unit) if config.privacy.active else config.people
+
+    def privacy_facts(self) -> dict[str, object]:
+        """Return the run's differential privacy guarantee so far, as its training record states it."""
+        return with_people_source(self.trainer.privacy_facts(), self._faces.people_source)
+
+    def people_warnings(self) -> tuple[str, ...]:
+        """Return the warnings about people that were guessed from folder names, if the run is private."""
+        return guess_warnings(self.config.privacy.unit, self._as_read, self.training)
+
+    def person_guarantee(self) -> PersonGuarantee:
+        """Return what the run's differential privacy guarantee so far means for a whole person."""
+        return person_guarantee(self.privacy_facts(), self._as_read, self.training)
 
     def _make_trainer(self, config: TrainingConfig, device: Device, *, compiled: bool) -> Trainer:
         if not config.privacy.active:
@@ -177,6 +222,8 @@ class TrainingRun:
         if newest is None:
             if not self.group.leads:
                 return
+            if self.config.privacy.active:
+                self._discard_attempt()
             (self.folder / SAMPLES).mkdir(parents=True, exist_ok=True)
             (self.folder / STATS_FILE).write_text("")
             (self.folder / CONFIG_FILE).write_text(to_json(self.config) + "\n")
@@ -189,6 +236,17 @@ class TrainingRun:
             return
         rows = [row for row in read_stats(self.folder) if row["images_seen"] <= self.trainer.images_seen]
         (self.folder / STATS_FILE).write_text("".join(json.dumps(row) + "\n" for row in rows))
+
+    def _discard_attempt(self) -> None:
+        """Remove what an earlier attempt wrote into the folder. It had other noise, so this run's ε omits it."""
+        if not (self.folder / STATS_FILE).exists():
+            return
+        self.has_discarded_attempt = True
+        for path in [path for pattern in ATTEMPT_OUTPUTS for path in self.folder.glob(pattern)]:
+            if path.is_dir():
+                shutil.rmtree(path)
+            else:
+                path.unlink()
 
     def _check_data(self) -> None:
         """Raise `ConfigError` if the data set differs from the one with which the run was started."""
@@ -348,7 +406,7 @@ class TrainingRun:
                     "config_sha256": hashlib.sha256(to_json(self.config).encode()).hexdigest(),
                     "generator_parameters": parameter_count(self.trainer.generator),
                     "discriminator_parameters": parameter_count(self.trainer.discriminator),
-                    **self.trainer.privacy_facts(),
+                    **self.privacy_facts(),
                 }
             ),
         )

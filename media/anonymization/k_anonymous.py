@@ -5,7 +5,7 @@ generated only from its members' mean attributes, such as age. It has no real pi
 folder names a person or an image.
 
 Source: the grouping is MDAV (Domingo-Ferrer and Torra 2005, doi:10.1007/s10618-005-0007-5), one group at a
-time.
+time. MDAV takes quadratic time, so a large set is first divided into blocks of similar people.
 """
 
 from __future__ import annotations
@@ -31,6 +31,11 @@ if TYPE_CHECKING:
     from .painter import FacePainter
 
 GROUPS_FILE: Final = "groups.csv"
+WARNING_FILE: Final = "warning.txt"
+BLOCK_POINTS: Final = 4096
+"""Most people that are grouped at once, unless k is large. Larger blocks give tighter groups but take longer."""
+BLOCK_GROUPS: Final = 16
+"""A block may always have this many groups, however large k is."""
 CHUNK: Final = 64
 """Number of face images whose attributes, such as age, are estimated in one call."""
 
@@ -52,6 +57,7 @@ def release_k_anonymous(
     k: int,
     marker: Marker | None = None,
     painter: FacePainter | None = None,
+    warning: str | None = None,
 ) -> tuple[Group, ...]:
     """Write one synthetic face for each group of k to 2k - 1 similar people, and a table of the groups' sizes.
 
@@ -62,6 +68,7 @@ def release_k_anonymous(
         k: the minimum number of different people in a group.
         marker: signs each face as generated.
         painter: the model that generates the faces; by default, the one that comes with facechain.
+        warning: a doubt about who is a person. It is written into the folder, for those who receive it.
 
     Raises:
         ConfigError: an image has no person's name, or there are fewer than k people.
@@ -79,6 +86,8 @@ def release_k_anonymous(
     members = group_points(scaled(means), k)
     members = [members[number] for number in rng.permutation(len(members))]  # MDAV begins with the outliers
     folder.mkdir(parents=True, exist_ok=True)
+    if warning:
+        write_file(folder / WARNING_FILE, f"Warning: {warning}.\n".encode(), replace=False)
     groups = []
     for number, group in enumerate(members):
         file = io.BytesIO()
@@ -98,13 +107,40 @@ def group_points(points: Array, k: int) -> list[Array]:
 
     N must be at least k. The last group takes the remainder, so it has k to 2k - 1 points.
     """
-    left, groups = np.arange(len(points)), []
+    return [
+        block[group]
+        for block in _blocks(points, np.arange(len(points)), k)
+        for group in _group_block(points[block], k)
+    ]
+
+
+def _blocks(points: Array, chosen: Array, k: int) -> list[Array]:
+    """Halve the points with the indices `chosen` along their principal axis, until each part is small enough.
+
+    Every part but the last has a multiple of k points.
+    """
+    if len(chosen) <= max(BLOCK_POINTS, BLOCK_GROUPS * k):
+        return [chosen]
+    centred = points[chosen] - points[chosen].mean(axis=0, dtype=np.float64)
+    axis = np.linalg.eigh(centred.T @ centred).eigenvectors[:, -1]
+    half = len(chosen) // (2 * k) * k
+    ordered = chosen[np.argpartition(centred @ axis, half)]
+    return [*_blocks(points, ordered[:half], k), *_blocks(points, ordered[half:], k)]
+
+
+def _group_block(points: Array, k: int) -> list[Array]:
+    """Repeatedly group the point that is farthest from the mean with its nearest neighbours (MDAV)."""
+    rest, left, groups = points.astype(np.float64), np.arange(len(points)), []
+    norms, total = np.square(rest).sum(axis=1), rest.sum(axis=0)
     while len(left) >= 2 * k:
-        rest = points[left]
-        outlier = rest[np.square(rest - rest.mean(axis=0)).sum(axis=1).argmax()]
-        order = np.argpartition(np.square(rest - outlier).sum(axis=1), k)
-        groups.append(left[order[:k]])
-        left = left[order[k:]]
+        # |x - y|² = |x|² - 2 x·y + |y|², and the last term is the same for all x.
+        outlier = rest[(norms - rest @ (2 * total / len(left))).argmax()]
+        nearest = np.argpartition(norms - rest @ (2 * outlier), k)[:k]
+        groups.append(left[nearest])
+        total -= rest[nearest].sum(axis=0)
+        is_left = np.ones(len(left), bool)
+        is_left[nearest] = False
+        rest, norms, left = (array.compress(is_left, axis=0) for array in (rest, norms, left))
     return [*groups, left]
 
 

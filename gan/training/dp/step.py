@@ -77,7 +77,7 @@ def records_of(faces: FaceSet, unit: PrivacyUnit) -> list[Indices]:
     if unnamed:
         raise PrivacyError(
             f"a guarantee per person needs the person of every image, but {unnamed} images have none",
-            hint="add their identities to labels.csv",
+            hint="add their identities to labels.csv, or give each person a folder and add --folders-are-people",
         )
     people: dict[str, list[int]] = {}
     for number, who in enumerate(faces.identities):

@@ -25,6 +25,21 @@ def test_neighbours_are_grouped():
     assert sorted(sorted(group) for group in group_points(points, 2)) == [[0, 2], [1, 4], [3, 5]]
 
 
+@pytest.mark.parametrize("k", [3, 10, 70])
+def test_groups_of_a_set_that_is_divided_into_blocks_are_complete_and_about_as_tight(k, monkeypatch):
+    points = np.random.default_rng(0).normal(size=(2_501, 4))
+
+    def spread(groups):
+        return sum(np.square(points[group] - points[group].mean(axis=0)).sum() for group in groups)
+
+    whole = group_points(points, k)
+    monkeypatch.setattr("facechain.media.anonymization.k_anonymous.BLOCK_POINTS", 700)
+    groups = group_points(points, k)
+    assert sorted(np.concatenate(groups)) == list(range(len(points)))
+    assert sorted(map(len, groups)) == [k] * (len(points) // k - 1) + [k + len(points) % k]
+    assert spread(whole) != spread(groups) < 1.15 * spread(whole)
+
+
 def test_a_person_with_many_images_counts_once_and_nobody_is_named(tmp_path):
     images = np.concatenate([FACES.images, *[FACES.images[:3]] * 5])
     groups = release_k_anonymous(images, FACES.identities + ("person_0",) * 15, tmp_path, k=3)

@@ -1,0 +1,48 @@
+"""Check decoded JSON against the fields of a configuration's dataclass."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Mapping
+from enum import StrEnum
+from typing import Any, get_type_hints
+
+from ..errors import ConfigError
+
+
+def read_fields(kind: type, loaded: object) -> dict[str, Any]:
+    """Validate decoded JSON against the dataclass `kind`, and return the arguments for its constructor.
+
+    Raises:
+        ConfigError: a field is unknown, missing, or of another type.
+    """
+    if not isinstance(loaded, Mapping):
+        raise ConfigError(f"{kind.__name__} must be an object, not {type(loaded).__name__}")
+    hints = get_type_hints(kind)
+    optional = {item.name for item in dataclasses.fields(kind) if item.default is not dataclasses.MISSING}
+    unknown = sorted(set(loaded) - set(hints))
+    missing = sorted(set(hints) - set(loaded) - optional)
+    if unknown or missing:
+        raise ConfigError(f"wrong fields in {kind.__name__}: unknown {unknown!s:.300}, missing {missing}")
+    return {name: _value(name, hints[name], loaded[name]) for name in hints if name in loaded}
+
+
+def _value(name: str, hint: object, value: object) -> object:
+    if isinstance(hint, type) and dataclasses.is_dataclass(hint):
+        return hint(**read_fields(hint, value))
+    if isinstance(hint, type) and issubclass(hint, StrEnum):
+        try:
+            return hint(str(value))
+        except ValueError as error:
+            raise ConfigError(f"{name} must be one of {', '.join(hint)}, not {value!r:.80}") from error
+    if hint in (bool, int, str):
+        if type(value) is not hint:
+            raise ConfigError(f"{name} must be of type {hint.__name__}, not {value!r:.80}")
+        return value
+    if hint is float:
+        if isinstance(value, bool) or not isinstance(value, int | float):
+            raise ConfigError(f"{name} must be a number, not {value!r:.80}")
+        return float(value)
+    if not isinstance(value, list) or not all(type(item) is int for item in value):
+        raise ConfigError(f"{name} must be a list of integers, not {value!r:.80}")
+    return tuple(value)

@@ -1,0 +1,96 @@
+"""Decide who counts as a person in a differentially private run, and say what its guarantee means for one."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from ....consensus.audit.privacy_claims import NOT_COVERED, epsilon_warning
+from ...data.datasets import FaceSet
+from ...data.identities import PeopleRule, PeopleSource
+from ...data.person_folders import GUESS_WARNING
+from ...model.config import PrivacyUnit
+
+PEOPLE: Final = "dp_people"
+"""The detail of a training record that says how people were identified, if the guarantee is per person."""
+
+SEVERAL_FOLDERS: Final = "a person with several folders, because people were guessed from folder names"
+GUESS_UNUSED: Final = (
+    "a private run does not guess people from folder names, because one more file could change the guess for all "
+    "images. Photographs of one person may be both trained on and held out. If each folder is a person, start "
+    "again with --folders-are-people"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PersonGuarantee:
+    """What the operator of a private run should know about the protection of whole people.
+
+    The figures describe one real person without noise, so they are shown but never recorded.
+    """
+
+    facts: Mapping[str, object] = field(default_factory=dict)
+    """`dp_person_images`, the most training images of one person, and `dp_person_epsilon`, that person's ε."""
+    warnings: tuple[str, ...] = ()
+
+
+def private_people_rule(faces: FaceSet, unit: PrivacyUnit) -> PeopleRule:
+    """Return how a new private run identifies people, unless the user has declared that folders are people.
+
+    Whether an image is held out must not depend on other images, but the guess from folder names does. It is
+    kept only for a guarantee per person. Such a run needs a person for every image, so if the guess changes,
+    the run is refused instead of getting another split.
+    """
+    is_guess_needed = unit is PrivacyUnit.IDENTITY and faces.people_source is PeopleSource.GUESS
+    return PeopleRule.TABLES_OR_GUESS if is_guess_needed else PeopleRule.TABLES
+
+
+def with_people_source(guarantee: Mapping[str, object], source: PeopleSource) -> dict[str, object]:
+    """Return a run's `dp_` details. If its guarantee is per person, add how the people were identified."""
+    details = dict(guarantee)
+    if details.get("dp_unit") == PrivacyUnit.IDENTITY:
+        details[PEOPLE] = str(source)
+        if source is PeopleSource.GUESS:
+            details[NOT_COVERED] = f"{details[NOT_COVERED]}, and {SEVERAL_FOLDERS}"
+    return details
+
+
+def guess_warnings(unit: PrivacyUnit, faces: FaceSet, training: FaceSet) -> tuple[str, ...]:
+    """Warn if a guarantee per person rests on a guess from folder names, or if one per image has ignored it.
+
+    `faces` is the whole data set as it was read, and `training` the part that the run trains on.
+    """
+    if unit is PrivacyUnit.IDENTITY:
+        return (GUESS_WARNING,) if training.people_source is PeopleSource.GUESS else ()
+    is_guess = faces.people_source is PeopleSource.GUESS and any(faces.identities)
+    return (GUESS_UNUSED,) if unit is PrivacyUnit.IMAGE and is_guess and not any(training.identities) else ()
+
+
+def person_guarantee(guarantee: Mapping[str, object], faces: FaceSet, training: FaceSet) -> PersonGuarantee:
+    """Work out what a run with the `dp_` details `guarantee` promises to a person. It may be nothing.
+
+    `faces` is the whole data set as it was read, and `training` the part that the run trained on.
+    """
+    unit = PrivacyUnit(str(guarantee.get("dp_unit", PrivacyUnit.NONE)))
+    warnings = guess_warnings(unit, faces, training)
+    if unit is not PrivacyUnit.IMAGE:
+        return PersonGuarantee(warnings=warnings)
+    named, trained = training if any(training.identities) else faces, set(training.names)
+    people = Counter(
+        who for name, who in zip(named.names, named.identities, strict=True) if who and name in trained
+    )
+    images = max(people.values(), default=0)
+    if images < 2 or epsilon_warning({name: str(value) for name, value in guarantee.items()}):
+        return PersonGuarantee(warnings=warnings)
+    from .group_privacy import group_epsilon
+
+    epsilon = group_epsilon(guarantee, images=images)
+    sentence = (
+        f"ε = {guarantee['dp_epsilon']} holds per image. For the person with the most training images ({images:,}), "
+        f"ε is up to {epsilon:,} at the same δ. To protect whole people, train with --dp-unit identity"
+    )
+    return PersonGuarantee(
+        facts={"dp_person_images": images, "dp_person_epsilon": epsilon}, warnings=(*warnings, sentence)
+    )

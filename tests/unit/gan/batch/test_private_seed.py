@@ -1,0 +1,39 @@
+"""Anyone can test guesses of a private batch's seed, so a seed that is not random gets a warning."""
+
+import hashlib
+import json
+
+import pytest
+from click.testing import CliRunner
+
+from facechain.cli import producer
+from facechain.gan.model.latents import looks_random
+
+RANDOM = hashlib.sha256(b"stands for 32 random bytes").hexdigest()
+
+
+@pytest.mark.parametrize(
+    "seed",
+    ["2026", "correct horse battery staple", "0" * 60 + "2026", "deadbeef" * 8, bytes(range(32)).hex()],
+)
+def test_numbers_texts_and_patterns_are_not_random(seed):
+    assert not looks_random(seed)
+
+
+@pytest.mark.parametrize(
+    "options, is_warned",
+    [
+        (("--private", "--seed", "2026"), True),
+        (("--encrypt", "--seed", "2026"), True),
+        (("--private", "--seed", RANDOM.upper()), False),
+        (("--private",), False),
+        (("--seed", "2026"), False),
+    ],
+)
+def test_a_private_batch_warns_unless_its_seed_is_random(options, is_warned, run_folder, tmp_path):
+    places = ("--checkpoint", run_folder, "--out", tmp_path / "batch", "--store", tmp_path / "store")
+    arguments = (*places, "--count", 2, "--clusters", 1, "--no-submit", "--json", *options)
+    result = CliRunner().invoke(producer.produce, list(map(str, arguments)))
+    assert result.exit_code == 0, (result.output, result.exception)
+    assert ("warning: this --seed can be guessed" in result.stderr) == is_warned
+    assert len(json.loads(result.stdout)["warnings"]) == is_warned

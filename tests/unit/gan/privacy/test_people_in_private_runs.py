@@ -1,0 +1,167 @@
+"""Which images a private run trains on, whom it takes for a person, and what it says about both."""
+
+import json
+import shutil
+from dataclasses import replace
+
+import pytest
+from click.testing import CliRunner
+
+from facechain.cli import producer
+from facechain.gan.batch.build_release_filter import open_reference_filter
+from facechain.gan.data.datasets import open_dataset, split_by_identity
+from facechain.gan.data.identities import PeopleRule
+from facechain.gan.errors import DatasetError, PrivacyError
+from facechain.gan.model.checkpoints import load_generator
+from facechain.gan.model.config import PrivacyConfig, PrivacyUnit, to_json
+from facechain.gan.model.presets import TINY
+from facechain.gan.provenance_records import read_stages
+from facechain.gan.report.held_out_faces import pick_held_out_faces
+from facechain.gan.training import runs
+from facechain.gan.training.dp.adjust_config import private_recipe
+from facechain.gan.training.dp.group_privacy import group_epsilon
+from facechain.gan.training.runs import TrainingRun
+from support.faces import made_faces, png, write_folder
+
+FACES = made_faces(people=110, per_person=3)
+EXTRA = png(made_faces(people=1, per_person=1, seed=9).images[0])
+SHARE = 0.6
+TRAIN = f"--preset tiny --images 16 --holdout-share {SHARE} --dp-epsilon 50 --dp-delta 1e-3 --set privacy.noise_multiplier=2"
+
+
+def private(unit=PrivacyUnit.IMAGE, **fields):
+    privacy = PrivacyConfig(unit=unit, epsilon=50.0, delta=1e-3, noise_multiplier=2.0)
+    return private_recipe(replace(TINY, privacy=privacy, total_images=16, **fields))
+
+
+def invoke(command, *arguments):
+    result = CliRunner().invoke(command, [*map(str, arguments), "--device", "cpu", "--json"])
+    assert result.exit_code == 0, (result.output, result.exception)
+    return json.loads(result.stdout), result.stderr
+
+
+@pytest.fixture
+def data(tmp_path):
+    """A folder for each person, and no table."""
+    root = write_folder(FACES, tmp_path / "data")
+    (root / "labels.csv").unlink()
+    return root
+
+
+@pytest.fixture
+def start(data, cpu, tmp_path):
+    def started(config, **options):
+        faces = open_dataset(data, resolution=16)
+        run = TrainingRun(
+            tmp_path / "run", config=config, faces=faces, device=cpu, holdout_share=SHARE, **options
+        )
+        opened.append(run)
+        return run
+
+    opened = []
+    yield started
+    for run in opened:
+        run.close()
+
+
+@pytest.mark.parametrize("people", [PeopleRule.TABLES_OR_GUESS, PeopleRule.TABLES_OR_FOLDERS])
+def test_one_more_file_moves_no_other_image_into_or_out_of_training(people, data, start):
+    before = set(start(private(people=people)).training.names)
+    (data / "extra.png").write_bytes(EXTRA)
+    assert set(start(private(people=people)).training.names) - {"extra.png"} == before
+
+
+def test_one_more_spelling_of_a_name_moves_no_other_image(data, start):
+    table = write_folder(FACES, data) / "labels.csv"
+    before = set(start(private()).training.names)
+    for number, image in enumerate(made_faces(people=10, per_person=1, seed=9).images):
+        (data / f"0 {number}.png").write_bytes(png(image))
+        table.write_text(f"{table.read_text()}0 {number}.png,PERSON_{number}\n")
+    assert set(start(private()).training.names) & set(FACES.names) == before
+
+
+def test_a_guarantee_per_person_is_refused_if_one_more_file_changes_the_guess(data, start):
+    (data / "extra.png").write_bytes(EXTRA)
+    with pytest.raises(PrivacyError, match="needs the person of every image"):
+        start(private(PrivacyUnit.IDENTITY))
+
+
+def test_a_guarantee_per_person_is_refused_for_dated_folders(data, start):
+    for day in (1, 2):
+        (data / f"000{day}").rename(data / f"2026-05-0{day}")
+    with pytest.raises(DatasetError, match="2026-05-01 is named after a date"):
+        start(private(PrivacyUnit.IDENTITY))
+
+
+@pytest.mark.parametrize("is_of_earlier_release", [False, True])
+def test_a_resumed_run_keeps_its_split(is_of_earlier_release, data, start, monkeypatch):
+    with monkeypatch.context() as patch:
+        if is_of_earlier_release:
+            patch.setattr(runs, "private_people_rule", lambda *_: PeopleRule.TABLES_OR_GUESS)
+        first = start(private())
+    first.run(stop=lambda: first.trainer.step == 1)
+    assert ("people" in json.loads(to_json(first.config))) != is_of_earlier_release
+    by_guess = split_by_identity(open_dataset(data, resolution=16), holdout_share=SHARE)[0]
+    assert (first.training.names == by_guess.names) == is_of_earlier_release
+    second = start(private(), resume=True)
+    assert second.training.names == first.training.names
+    assert second.run().finished
+
+
+def test_a_guarantee_per_image_states_the_epsilon_of_a_person_and_later_steps_use_its_split(data, tmp_path):
+    out = tmp_path / "run"
+    result, messages = invoke(producer.train, "--data", data, "--out", out, *TRAIN.split())
+    assert result["dp_person_images"] == 3
+    assert result["dp_person_epsilon"] == group_epsilon(result, images=3) > 2 * result["dp_epsilon"]
+    assert [messages.count(warning) for warning in result["warnings"]] == [1, 1]
+    assert "--dp-unit identity" in messages
+    assert "dp_person" not in (out / "stage.json").read_text()
+
+    report, _ = invoke(producer.privacy_report, out, "--data", data, "--generated", 8, "--no-verifier")
+    assert report["warnings"] == result["warnings"]
+    assert report["attacks"][0]["members"] == result["dp_records"]
+    options = ("--checkpoint", out, "--reference", data, "--holdout-share", SHARE, "--false-match-rate", 1e-4)
+    places = ("--out", tmp_path / "batch", "--store", tmp_path / "store", "--no-submit")
+    invoke(producer.produce, "--count", 1, "--clusters", 1, *options, *places)
+    people = load_generator(out / "generator.safetensors").config.people
+    on_worker = open_reference_filter(
+        data, resolution=16, holdout_share=SHARE, false_match_rate=1e-4, people=people
+    )
+    assert on_worker.facts()["references"] == result["dp_records"]
+    assert f'["references","{result["dp_records"]}"]' in (tmp_path / "batch" / "batch.json").read_text()
+    faces = open_dataset(data, resolution=16)
+    held_out = split_by_identity(faces.named_by(people), holdout_share=SHARE)[1]
+    assert (pick_held_out_faces(out, lambda _: faces)[0] == held_out.images[0]).all()
+
+
+@pytest.mark.parametrize("declaration", [(), ("--folders-are-people",)])
+def test_a_guarantee_per_person_records_whether_it_rests_on_a_guess(declaration, data, tmp_path):
+    options = ("--out", tmp_path / "run", *TRAIN.split(), "--dp-unit", "identity", *declaration)
+    result, messages = invoke(producer.train, "--data", data, *options)
+    record = dict(read_stages(tmp_path / "run" / "stage.json")[1].details)
+    assert record["dp_people"] == ("folders, as declared" if declaration else "guessed from folder names")
+    for text in (record["dp_not_covered"], messages, " ".join(result["warnings"])):
+        assert ("guessed from folder names" in text) == (not declaration)
+
+
+def test_a_run_with_a_new_noise_key_removes_what_the_killed_attempt_wrote(start, tmp_path):
+    out = tmp_path / "run"
+    first = start(private())
+    first.run(stop=lambda: first.trainer.step == 1)
+    first.close()
+    assert not first.has_discarded_attempt
+    next(out.glob("checkpoints/*/train_state.pt")).unlink()  # the last file that a checkpoint needs
+    for name in ("generator.safetensors", "stage.json"):
+        (out / name).unlink()
+    shutil.copytree(out, tmp_path / "attempt")
+    (out / "samples" / "notes.txt").write_text("mine")
+    assert start(private()).has_discarded_attempt
+    kept = {
+        path.name
+        for path in out.rglob("*")
+        if path.is_file()
+        and (earlier := tmp_path / "attempt" / path.relative_to(out)).exists()
+        and earlier.read_bytes() == path.read_bytes()
+    }
+    assert kept == {"config.json", "dataset.json"}
+    assert (out / "samples" / "notes.txt").exists()
