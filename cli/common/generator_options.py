@@ -139,13 +139,14 @@ def load_faces(
 ) -> "FaceSet":
     """Load a data set of faces. Unless `quiet`, show a progress bar and report which images were skipped.
 
-    `people` is the rule by which a training run identifies people, if the faces are needed as that run sees them.
+    `people` is a training run's rule for identifying people. If it declares folders to be people, none are guessed.
     """
     from ...gan.data.datasets import open_dataset
+    from ...gan.data.identities import PeopleRule
 
     with progress_bar(None, "decode", quiet=quiet) as advance:
         faces = open_dataset(path, resolution=resolution, progress=lambda _: advance(1))
-    if people is not None:
+    if people is PeopleRule.TABLES_OR_FOLDERS:
         faces = faces.named_by(people)
     if not quiet:
         report_ingest_statistics(faces.source, faces.census)

@@ -397,6 +397,7 @@ def _release_filter(reference: _FilterOptions, loaded: "LoadedGenerator") -> "Re
         holdout_share=reference.holdout_share,
         false_match_rate=reference.false_match_rate,
         kind=reference.filter_kind,
+        people=loaded.config.people,
     )
 
 

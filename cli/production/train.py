@@ -27,7 +27,6 @@ from .privacy_report import dp_options, made_private, with_privacy
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from ...gan.data.datasets import FaceSet
     from ...gan.model.config import TrainingConfig
     from ...gan.training.distributed import ProcessGroup
     from ...gan.training.loop import Tick
@@ -176,7 +175,7 @@ def train(
         run = TrainingRun(
             out,
             config=config,
-            faces=_load(data, config, quiet=not group.leads),
+            faces=load_faces(data, config.generator.resolution, people=config.people, quiet=not group.leads),
             device=where,
             holdout_share=holdout_share,
             resume=resume,
@@ -186,14 +185,6 @@ def train(
         )
         finished = _finish(run, checkpoint_images, evaluate, as_json=as_json)
     return exit_code_of(finished=finished, quiet=not group.leads)
-
-
-def _load(data: Path, config: "TrainingConfig", *, quiet: bool) -> "FaceSet":
-    """Load the data set. A guess at its people is kept, because a run that ignores it still warns about it."""
-    from ...gan.data.identities import PeopleRule
-
-    declared = config.people if config.people is PeopleRule.TABLES_OR_FOLDERS else None
-    return load_faces(data, config.generator.resolution, people=declared, quiet=quiet)
 
 
 @contextmanager

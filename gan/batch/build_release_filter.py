@@ -10,7 +10,7 @@ from pathlib import Path
 from threadpoolctl import threadpool_limits
 
 from ..data.datasets import FaceSet, open_dataset, split_by_identity
-from ..data.identities import PeopleRule
+from ..data.identities import PeopleRule, PeopleSource
 from .face_recognition_filter import FaceFilter
 from .release_filter import ReferenceFilter
 
@@ -26,22 +26,34 @@ def open_reference_filter(
     kind: str = "pixels",
     people: PeopleRule = PeopleRule.TABLES_OR_GUESS,
 ) -> ReferenceFilter:
-    """Read the real faces at `path`, and build a filter that rejects generated images resembling the training ones.
-
-    `people` is the rule in the generator's configuration, which tells its training faces from the held-out ones.
-    """
-    faces = open_dataset(path, resolution=resolution).named_by(people)
-    return calibrate_filter(faces, holdout_share=holdout_share, false_match_rate=false_match_rate, kind=kind)
+    """Read the real faces at `path`, and build a filter that rejects generated images resembling the training ones."""
+    faces = open_dataset(path, resolution=resolution)
+    return calibrate_filter(
+        faces, holdout_share=holdout_share, false_match_rate=false_match_rate, kind=kind, people=people
+    )
 
 
 def calibrate_filter(
-    faces: FaceSet, *, holdout_share: float, false_match_rate: float, kind: str = "pixels"
+    faces: FaceSet,
+    *,
+    holdout_share: float,
+    false_match_rate: float,
+    kind: str = "pixels",
+    people: PeopleRule = PeopleRule.TABLES_OR_GUESS,
 ) -> ReferenceFilter:
     """Build and calibrate a release filter, which rejects generated images that resemble a training face.
 
-    `kind` says what the filter compares: "pixels", or "face" for face recognition features. One thread is
-    used, because parallel sums would differ in the last bits.
+    `kind` says what the filter compares: "pixels", or "face" for face recognition features. `people` is the rule
+    in the generator's configuration, which tells its training faces from the held-out ones. One thread is used,
+    because parallel sums would differ in the last bits.
     """
-    training, held_out = split_by_identity(faces, holdout_share=holdout_share)
+    # A run that ignored the guess held out single images. The calibration needs whole people, so it uses the
+    # guess, and the filter then covers all faces, since any of them may have been trained on.
+    is_split_by_image = people is PeopleRule.TABLES and faces.people_source is PeopleSource.GUESS
+    named = faces if is_split_by_image else faces.named_by(people)
+    training, held_out = split_by_identity(named, holdout_share=holdout_share)
     with threadpool_limits(limits=1):
-        return FILTERS[kind](training, held_out, false_match_rate=false_match_rate)
+        release_filter = FILTERS[kind](training, held_out, false_match_rate=false_match_rate)
+        if is_split_by_image:
+            release_filter.add_references(held_out.images)
+    return release_filter

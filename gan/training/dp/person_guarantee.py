@@ -19,7 +19,8 @@ PEOPLE: Final = "dp_people"
 SEVERAL_FOLDERS: Final = "a person with several folders, because people were guessed from folder names"
 GUESS_UNUSED: Final = (
     "a private run does not guess people from folder names, because one more file could change the guess for all "
-    "images. Photographs of one person may be both trained on and held out. If each folder is a person, start "
+    "images. Photographs of one person may be both trained on and held out, so privacy-report cannot test "
+    "whole people. If each folder is a person, start "
     "again with --folders-are-people"
 )
 

@@ -127,9 +127,9 @@ def test_a_guarantee_per_image_states_the_epsilon_of_a_person_and_later_steps_us
     on_worker = open_reference_filter(
         data, resolution=16, holdout_share=SHARE, false_match_rate=1e-4, people=people
     )
-    assert on_worker.facts()["references"] == result["dp_records"]
-    assert f'["references","{result["dp_records"]}"]' in (tmp_path / "batch" / "batch.json").read_text()
     faces = open_dataset(data, resolution=16)
+    assert not on_worker.check(faces.images).accepted.any()
+    assert f'["references","{len(faces)}"]' in (tmp_path / "batch" / "batch.json").read_text()
     held_out = split_by_identity(faces.named_by(people), holdout_share=SHARE)[1]
     assert (pick_held_out_faces(out, lambda _: faces)[0] == held_out.images[0]).all()
 
