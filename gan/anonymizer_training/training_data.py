@@ -160,7 +160,8 @@ def read_attributes(data: Path, faces: FaceSet) -> Floats:
             tables.insert(rank, TableValues(folder=file.path[: -len(name)], values=values))
         else:
             paths[file.name] = file.path
-    by_name = dict(zip(paths, match_tables(tables, list(paths.values())), strict=True))
+    labels = match_tables(tables, list(paths.values()))
+    by_name = dict(zip(paths, labels, strict=True))
     unknown = (None,) * len(COLUMNS)
     attributes = np.array([by_name.get(name) or unknown for name in faces.names], dtype=np.float32)
     if np.isnan(attributes).all(axis=0).any():

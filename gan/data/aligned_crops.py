@@ -6,8 +6,7 @@ from pathlib import Path
 
 from PIL import Image
 
-from ...media.anonymization import ALIGNED
-from ...media.anonymization.detection import CELEBA_SIZE
+from ...media.anonymization.detection.aligned_crops import CELEBA_SIZE, aligned_placement
 from ...media.anonymization.face_crop import SIDE
 from .datasets import FaceSet, Pixels, open_dataset
 from .decode_image import fit
@@ -42,5 +41,4 @@ def open_people(path: Path, *, folders_are_people: bool = False) -> FaceSet:
 def _cut(image: Image.Image, resolution: int | None) -> Pixels:
     if image.size != CELEBA_SIZE:
         return fit(image, resolution)
-    pixels = fit(image, None)
-    return ALIGNED.find(pixels)[0].placement.cut(pixels, resolution or SIDE)
+    return aligned_placement(*image.size).cut(fit(image, None), SIDE)

@@ -87,7 +87,10 @@ def _sampled_epsilon(*, images: int, noise: float, rate: float, steps: int, delt
 
 def _normal_masses(edges: Floats) -> Floats:
     """Return the standard normal probability between neighbouring edges, accurately in both tails."""
-    return np.where(edges[..., 1:] < 0, np.diff(special.ndtr(edges)), -np.diff(special.ndtr(-edges)))
+    masses: Floats = np.where(
+        edges[..., 1:] < 0, np.diff(special.ndtr(edges)), -np.diff(special.ndtr(-edges))
+    )
+    return masses
 
 
 def _composed_epsilon(

@@ -29,10 +29,14 @@ class AlignedCrop:
                 expected="an aligned face crop, square or of 178 x 218 pixels",
                 got=f"{width} x {height}; use a detector for photographs",
             )
-        left, top, side = (0, 0, width) if width == height else CELEBA_CROP
-        step = side / SIDE
-        placement = Placement(origin=complex(left, top) + (step - 1) / 2 * (1 + 1j), step=step)
-        return [Face(box=(0, 0, width, height), placement=placement)]
+        return [Face(box=(0, 0, width, height), placement=aligned_placement(width, height))]
+
+
+def aligned_placement(width: int, height: int) -> Placement:
+    """Return where the anonymizer's crop lies in an aligned face image that is square or has CelebA's size."""
+    left, top, side = (0, 0, width) if width == height else CELEBA_CROP
+    step = side / SIDE
+    return Placement(origin=complex(left, top) + (step - 1) / 2 * (1 + 1j), step=step)
 
 
 ALIGNED: Final[Detector] = AlignedCrop()
