@@ -23,7 +23,7 @@ from facechain.node.api.base import result_signing
 from facechain.node.api.base.result_signing import ResultSigner
 from facechain.node.settings.config import load_config
 from support.api import register, serve
-from support.commands import output, report
+from support.commands import failure, output, report
 from support.marking import chain, signer_files
 
 KEY = NodeKey.from_seed(bytes(32))
@@ -90,10 +90,14 @@ def test_no_member_can_be_changed_added_or_left_out(tmp_path, capsys, has_certif
         {"certificates": [] if has_certificate else [chain().certificates.decode()]},
         {"detector": content["detector"] | {"url": "https://other.example"}},
         {"detection": content["detection"] | {"result": "marked"}},
-        *({key: 5} for key in content),
+        *({key: 5} for key in content if key != "format"),
     ]
     files = [json.dumps(content | change).encode() for change in changes]
-    files += [json.dumps({key: content[key] for key in content if key != gone}).encode() for gone in content]
+    files += [
+        json.dumps({key: content[key] for key in content if key != gone}).encode()
+        for gone in content
+        if gone != "format"
+    ]
     for file in (*files, data[:-9], b'{"time": "earlier", ' + data[1:]):
         saved.write_bytes(file)
         assert not output(capsys, "verify", str(saved), code=2)["signature_valid"]
@@ -162,9 +166,15 @@ def test_the_node_key_signs_from_the_end_of_a_certificate_until_its_renewal(tmp_
     assert not verify_result(signed_by(signer)).certificates
     assert "signed with the node key" in caplog.text
     renewed = make_trial_chain("Example GmbH", days=300)
-    for path, data in zip(signer.files, (renewed.certificates, renewed.key), strict=True):
+    for path, data in zip(signer_files(tmp_path).values(), (renewed.certificates, renewed.key), strict=True):
         path.write_bytes(data)
     assert verify_result(signed_by(signer)).distrust(roots=renewed.root) is None
+
+
+def test_another_json_file_is_a_wrong_argument(tmp_path, capsys):
+    (tmp_path / "other.json").write_text('{"result": "marked"}')
+    code, line = failure(capsys, "verify", str(tmp_path / "other.json"))
+    assert (code, "is not a signed detection result" in line) == (3, True)
 
 
 def test_a_certificate_without_its_key_is_refused(tmp_path):

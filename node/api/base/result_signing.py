@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import datetime as dt
 import logging
+import threading
 from dataclasses import dataclass, field
-from pathlib import Path
+from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -13,12 +14,12 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from ....consensus.base.signing import NodeKey
 from ....media.errors import CertificateError
-from ....media.marks.certificates import read_certificates, read_key
-from ....media.marks.marker_from_certificate import FILE_BYTES_MAX, read_pem
+from ....media.marks.signatures.certificate_files import FILE_BYTES_MAX, CertificateFiles
 from ....media.verdict.signed_result import CertifiedKey, Detector, is_valid_at, sign_result
-from ...keys.private_files import UnsafePermissions, read_private_file
+from ...keys.private_files import read_private_file
 
 if TYPE_CHECKING:
+    from ....media.marks.certificates import Certificates
     from ....media.verdict.results import Detection
     from ...settings.config import NodeConfig
 
@@ -32,8 +33,8 @@ class ResultSigner:
     key: NodeKey = field(default_factory=lambda: NodeKey(Ed25519PrivateKey.generate()))
     url: str | None = None
     """The detector's public address. It is never taken from a request, in which a visitor could name any."""
-    files: tuple[Path, Path] | None = None
-    """The PEM files of a certificate chain and its private key, which sign instead of `key`."""
+    _files: CertificateFiles | None = field(default=None, init=False, repr=False)
+    _lock: threading.Lock = field(default_factory=threading.Lock, init=False, repr=False)
     _certified: CertifiedKey | None = field(default=None, init=False, repr=False)
 
     @classmethod
@@ -46,10 +47,12 @@ class ResultSigner:
         chain, secret = config.detector_certificate, config.detector_certificate_key
         if (chain is None) != (secret is None):
             raise CertificateError("set both detector_certificate and detector_certificate_key, or neither")
-        signer = cls(
-            key=key, url=config.detector_url or None, files=(chain, secret) if chain and secret else None
-        )
-        signer._certified = None if signer.files is None else _load(*signer.files)
+        signer = cls(key=key, url=config.detector_url or None)
+        if chain is not None:
+            signer._files = CertificateFiles(
+                chain, secret, partial(read_private_file, max_bytes=FILE_BYTES_MAX)
+            )
+            signer._certified = _certified_key(*signer._files.read())
         return signer
 
     def sign(
@@ -63,22 +66,17 @@ class ResultSigner:
         return sign_result(detection, file_hash, detector=detector, time=now, signer=self._current(now))
 
     def _current(self, now: dt.datetime) -> NodeKey | CertifiedKey:
-        """Return the key to sign with. An expired certificate is read again; until it is renewed, the node key signs."""
-        known = self._certified
-        if self.files is None or (known is not None and is_valid_at(known.chain, now)):
-            return known or self.key
-        try:
-            self._certified = _load(*self.files)
-        except (CertificateError, UnsafePermissions, OSError) as error:
-            self._certified = None
-            if known is not None:
-                _log.warning("detection results are signed with the node key from now on: %s", error)
-        return self._certified or self.key
+        """Return the key to sign with. Renewed files take effect at once; after an expiry, the node key signs."""
+        with self._lock:
+            if self._files is not None and (renewed := self._files.read_if_renewed()) is not None:
+                self._certified = _certified_key(*renewed)
+            if self._certified is not None and not is_valid_at(self._certified.chain, now):
+                _log.warning(
+                    "detector_certificate is not valid now; results are signed with the node key until it is renewed"
+                )
+                self._certified = None
+            return self._certified or self.key
 
 
-def _load(chain: Path, key: Path) -> CertifiedKey:
-    certificates = read_certificates(read_pem(chain), str(chain))
-    if not is_valid_at(certificates.chain, dt.datetime.now(dt.UTC)):
-        raise CertificateError(f"{chain} has a certificate that is not valid today", hint="renew the chain")
-    secret = read_key(read_private_file(key, max_bytes=FILE_BYTES_MAX), certificates, str(key))
-    return CertifiedKey(key=load_pem_private_key(secret, None), chain=certificates.chain)
+def _certified_key(certificates: Certificates, key: bytes | None) -> CertifiedKey:
+    return CertifiedKey(key=load_pem_private_key(key or b"", None), chain=certificates.chain)

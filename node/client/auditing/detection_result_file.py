@@ -57,6 +57,11 @@ def check_result_file(
         raise UsageError(
             f"{path} has more than {FILE_BYTES_MAX:,} bytes, which no signed detection result has"
         )
+    if b"facechain-detection-" not in data.replace(b"\0", b""):
+        raise UsageError(
+            f"{path} is not a signed detection result or a proof file",
+            advice="download one from a node's page /detect, or save the answer of POST /v1/detect",
+        )
     try:
         signed = verify_result(data)
     except InvalidResultError as error:
