@@ -12,9 +12,10 @@ from ..common.certificate_options import mark_signer_options, open_marker
 from ..common.failed_files import raise_failures
 from ..common.generator_options import folders_are_people_option
 from ..common.options import data_dir_option, examples, json_option
-from ..common.output import emit, say, say_left_out
+from ..common.output import emit, say
 from ..common.submitting import bars
 from ..errors import UsageError
+from .review import review_options, run_and_review
 
 if TYPE_CHECKING:
     from ...gan.data.datasets import FaceSet
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
     short_help="Replace the faces in photographs with synthetic ones.",
     epilog=examples(
         "facechain anonymize photos/ --out public/",
+        "facechain anonymize photos/ --out public/ --review",
         "facechain anonymize photos.zip --out public/ --detector yunet.onnx --mark",
         "facechain anonymize portraits/ --out public/ --stand-ins generated/",
         "facechain anonymize crops/ --out public/ --aligned --no-steering",
@@ -81,6 +83,7 @@ if TYPE_CHECKING:
     help="20 to 1,000 generated portraits; each large face is taken from a random one that fits. "
     "You declare that they show no real person.",
 )
+@review_options
 @click.option("--mark", is_flag=True, help="Sign each result with a C2PA manifest (needs the extra 'c2pa').")
 @mark_signer_options
 @data_dir_option
@@ -96,6 +99,8 @@ def anonymize(
     folders_are_people: bool,
     weights: Path | None,
     stand_ins: Path | None,
+    review: bool,
+    decisions: Path | None,
     mark: bool,
     mark_signer: MarkSigner,
     data_dir: DataDir,
@@ -104,20 +109,17 @@ def anonymize(
     """Write copies of photographs with synthetic faces in place of the real ones, and without metadata.
 
     A face that cannot be replaced convincingly is covered with grey, and the output says why. Faces can be missed: check
-    the contact sheet before you publish. Hair, body, clothes and the place stay recognisable.
+    and correct the results with --review before you publish. Hair, body, clothes and the place stay recognisable.
 
     `facechain submit --batch` registers the folder of results privately. The command is also spelled `anonymise`.
     """
-    from ...media.anonymization import ALIGNED, anonymize_files, open_detector
+    from ...media.anonymization import ALIGNED, open_detector
     from ...media.anonymization.painter import FacePainter
+    from ...media.anonymization.photograph_job import Anonymizer
     from ...media.marks.manifest_builder import Origin
 
-    if k is not None and (not aligned or no_steering or len(photos) > 1):
-        raise UsageError(
-            "--k needs --aligned and one folder or zip archive, and cannot go with --no-steering"
-        )
-    if folders_are_people and k is None:
-        raise UsageError("--folders-are-people is used only with --k")
+    fits_k = aligned and not (no_steering or review or decisions) and len(photos) == 1
+    _check_k(k, fits_k=fits_k, folders_are_people=folders_are_people)
     if not mark and (mark_signer.certificate or mark_signer.sign_command or mark_signer.time_stamp):
         raise UsageError("a certificate or a time stamp is used only for marks", advice="add --mark")
     if stand_ins and aligned:
@@ -125,30 +127,25 @@ def anonymize(
     painter = FacePainter(weights)
     with open_marker(mark_signer, Origin(), data_dir) if mark else nullcontext() as marker:
         if k is not None:
-            _release(
-                _read_people(photos[0], folders_are_people=folders_are_people),
-                out,
-                k=k,
-                marker=marker,
-                painter=painter,
-                as_json=as_json,
-            )
+            people = _read_people(photos[0], folders_are_people=folders_are_people)
+            _release(people, out, k=k, marker=marker, painter=painter, as_json=as_json)
             return
         finder = ALIGNED if aligned else open_detector(detector)
         portraits = None if stand_ins is None else _read_stand_ins(stand_ins, finder)
-        with bars() as progress:
-            report = anonymize_files(
-                photos,
-                out,
-                finder,
-                steer=not no_steering,
-                marker=marker,
-                painter=painter,
-                stand_ins=portraits,
-                on_progress=progress,
-                on_left_out=say_left_out,
-            )
+        anonymizer = Anonymizer(
+            detector=finder, painter=painter, stand_ins=portraits, marker=marker, steer=not no_steering
+        )
+        report = run_and_review(photos, out, anonymizer, data_dir, decisions, opens_page=review)
     _print(report, as_json=as_json)
+
+
+def _check_k(k: int | None, *, fits_k: bool, folders_are_people: bool) -> None:
+    if k is not None and not fits_k:
+        raise UsageError(
+            "--k needs --aligned and one folder or zip archive, and cannot go with --no-steering, --review or --decisions"
+        )
+    if folders_are_people and k is None:
+        raise UsageError("--folders-are-people is used only with --k")
 
 
 def _read_stand_ins(path: Path, detector: Detector) -> StandIns:
@@ -218,8 +215,18 @@ def _print(report: AnonymizationReport, *, as_json: bool) -> None:
         say(
             f"warning: no face was found in {_counted(len(report.without_face), 'image')}; only metadata was removed"
         )
-    if report.files:
-        say(f"Open {report.contact_sheet} and look for missed faces before you publish. {LIMITS}")
+    if rewritten := sum(file.is_rewritten for file in report.files):
+        say(
+            f"note: {_counted(rewritten, 'earlier result')} changed. Replace any copy that you have published. If "
+            "you had registered one with other pixels, submit it again and retract the earlier registration."
+        )
+    checked = sum(file.is_checked for file in report.files)
+    if checked:
+        say(f"A person has checked {checked:,} of {_counted(len(report.files), 'image')}.")
+    if checked < len(report.files):
+        say(
+            f"Look for missed faces before you publish: add --review, or open {report.contact_sheet}. {LIMITS}"
+        )
     raise_failures((item.source, item.error) for item in report.failed)
 
 
@@ -236,6 +243,10 @@ def _file_json(file: AnonymizedFile) -> dict[str, Any]:
             }
             for face in file.faces
         ],
+        "boxes": file.boxes,
+        "kept": file.kept,
+        "checked": file.is_checked,
+        "rewritten": file.is_rewritten,
         "marked": file.is_marked,
         "from_earlier_run": file.is_from_earlier_run,
         "notes": list(file.notes),
@@ -250,6 +261,10 @@ def _outcome(file: AnonymizedFile) -> str:
     if stand_ins := sum(face.has_stand_in for face in file.faces):
         phrases[0] += f" ({stand_ins:,} from stand-ins)"
     phrases += explain_fills(face.fill_reason for face in file.faces if not face.is_replaced)
+    if file.boxes:
+        phrases.append(f"{_counted(len(file.boxes), 'rectangle')} covered")
+    if file.kept:
+        phrases.append(f"{_counted(len(file.kept), 'real face')} kept")
     return ", ".join(phrases) or "no face found"
 
 

@@ -9,6 +9,7 @@ import io
 import json
 import threading
 from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from PIL import Image
@@ -25,7 +26,7 @@ from .decisions import PhotographDecisions
 
 if TYPE_CHECKING:
     from ...files.image_finder import FoundImage
-    from ..anonymize_folder import FolderRun
+    from ..anonymize_folder import AnonymizationReport, AnonymizedFile, FolderRun
     from ..record import ResultEntry
     from .result_state import ResultState
 
@@ -47,21 +48,20 @@ class ReviewSession:
         """Begin the review of a run that has a review folder, and whose results are finished."""
         if run.review is None:
             raise ValueError("a review needs a review folder")
-        self._run, self._review, self._lock = run, run.review, threading.Lock()
+        self._run, self.folder, self._lock = run, run.review, threading.Lock()
         self._images: dict[str, FoundImage] = {}
         for image in run.images:
             if not run.folder.is_taken_by_another(image):
                 self._images.setdefault(image.output_name, image)
         self._doubts = {name: self._doubts_about(name, entry) for name, entry in run.folder.entries.items()}
         self.names = sorted(self._doubts, key=self._urgency)
-        """The names of the results: unchecked ones first, and among them those with no face, then doubtful ones."""
-        self.rewritten: dict[str, tuple[str, ...]] = {}
-        """The names of the results that this review has changed, each with the messages about it."""
+        """The names of the results: unchecked ones first, and among them those with no face, then the most doubtful."""
+        self._files: dict[Path, AnonymizedFile] = {}
 
-    @property
-    def unchecked(self) -> list[str]:
-        """The names of the results that no person has checked."""
-        return [name for name in self.names if not self._run.folder.entries[name].is_checked]
+    def updated(self, report: AnonymizationReport) -> AnonymizationReport:
+        """Return the report of the run with the changes of this review."""
+        files = (_merged(file, self._files.get(file.result)) for file in report.files)
+        return replace(report, files=tuple(files))
 
     def overview(self) -> list[dict[str, Any]]:
         """Return the name of each photograph, whether it is checked, and why it needs attention, as JSON values."""
@@ -118,15 +118,15 @@ class ReviewSession:
             if done is None or done.state is None:
                 raise run.folder.taken_error(image)
             if decisions is not None:
-                self._review.decide(name, done.state.decisions)
-            run.store(image, job, done)
+                self.folder.decide(name, done.state.decisions)
+            file = run.store(image, job, done)
+            self._files[file.result] = _merged(self._files.get(file.result, file), file)
             if done.entry != job.earlier[1]:
                 run.folder.save_listings()
             if done.data is not None:
                 file_hash = sha256(done.data).hex()
-                self.rewritten[name] = tuple(dict.fromkeys((*self.rewritten.get(name, ()), *done.notes)))
             self._doubts[name] = _doubts(done.state)
-            version = _version(file_hash, self._review.decisions(name), job.photograph)
+            version = _version(file_hash, self.folder.decisions(name), job.photograph)
             return self._view(name, done.state, file_hash) | {"version": version}
 
     def _view(self, name: str, state: ResultState, file_hash: str) -> dict[str, Any]:
@@ -138,7 +138,7 @@ class ReviewSession:
             "result": file_hash,
             "cover": self._run.anonymizer.cover,
             "areas": list(map(_area_json, state.areas)),
-            "notes": [*edited, *entry.warnings, *self.rewritten.get(name, ())],
+            "notes": [*edited, *entry.warnings, *self._files[self._run.folder.path / name].notes],
         }
 
     def _image(self, name: str) -> FoundImage:
@@ -160,16 +160,28 @@ class ReviewSession:
         }
 
     def _doubts_about(self, name: str, entry: ResultEntry) -> int:
-        states = self._review.states(name)
+        states = self.folder.states(name)
         return (
             _doubts(states[0])
             if states
             else entry.fill_reasons.count(FillReason.UNCERTAIN) + len(entry.warnings)
         )
 
-    def _urgency(self, name: str) -> tuple[bool, bool, bool, str]:
+    def _urgency(self, name: str) -> tuple[bool, bool, int, str]:
         summary = self._summary(name)
-        return summary["checked"], not summary["has_no_face"], not summary["doubts"], name
+        return summary["checked"], not summary["has_no_face"], -summary["doubts"], name
+
+
+def _merged(earlier: AnonymizedFile, later: AnonymizedFile | None) -> AnonymizedFile:
+    """Describe a result after two steps of one run, of which the later may have changed nothing."""
+    if later is None:
+        return earlier
+    return replace(
+        later,
+        notes=tuple(dict.fromkeys((*earlier.notes, *later.notes))),
+        is_from_earlier_run=earlier.is_from_earlier_run and later.is_from_earlier_run,
+        is_rewritten=earlier.is_rewritten or (earlier.is_from_earlier_run and later.is_rewritten),
+    )
 
 
 def _doubts(state: ResultState) -> int:

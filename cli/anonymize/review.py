@@ -1,0 +1,117 @@
+"""The part of `facechain anonymize` that applies decisions, opens the review page, and waits for the person."""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+import threading
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from ..common.options import Command, file_option
+from ..common.output import say, say_left_out
+from ..common.submitting import bars
+
+if TYPE_CHECKING:
+    from ...media.anonymization.anonymize_folder import AnonymizationReport, FolderRun
+    from ...media.anonymization.photograph_job import Anonymizer
+    from ...media.anonymization.review.review_folder import ReviewFolder
+    from ...media.anonymization.review.session import ReviewSession
+    from ...node.settings.data_dir import DataDir
+
+
+def review_options(command: Command) -> Command:
+    """Add `--review` and `--decisions`."""
+    command = file_option(
+        "--decisions",
+        exists=True,
+        help="JSON file that keeps, drops, redraws or covers single faces, and covers boxes such as number plates. "
+        "Results are rewritten to match it.",
+    )(command)
+    return click.option(
+        "--review",
+        is_flag=True,
+        help="Then open a page on this computer on which you check and correct each result.",
+    )(command)
+
+
+def run_and_review(
+    photos: Iterable[Path],
+    out: Path,
+    anonymizer: Anonymizer,
+    data_dir: DataDir,
+    decisions: Path | None,
+    *,
+    opens_page: bool,
+) -> AnonymizationReport:
+    """Anonymise photographs with their saved and given decisions. With `opens_page`, then let a person review them."""
+    from ...media.anonymization import ALIGNED
+    from ...media.anonymization.anonymize_folder import open_run
+
+    # A data set of aligned crops may have millions of files, and has no search to save.
+    is_wanted = anonymizer.detector is not ALIGNED or anonymizer.marker is not None
+    private = _review_folder(
+        data_dir, out, decisions, is_needed=opens_page or bool(decisions), is_wanted=is_wanted
+    )
+    with open_run(photos, out, anonymizer, private, say_left_out) as run:
+        with bars() as progress:
+            report = run.finish_all(progress)
+        return _review(run, report) if opens_page and report.files else report
+
+
+def _review_folder(
+    data_dir: DataDir, out: Path, decisions: Path | None, *, is_needed: bool, is_wanted: bool
+) -> ReviewFolder | None:
+    """Return the private folder, in the data directory, for the review of the results in `out`.
+
+    Unless it `is_needed`, return None if it cannot be used, or if it neither exists nor `is_wanted`.
+    """
+    from ...media.anonymization.review.review_folder import ReviewFolder, review_folder_for
+    from ...media.errors import ConfigError
+    from ...node.settings.data_dir import PRIVATE_MODE
+
+    folder = ReviewFolder(review_folder_for(out, data_dir.root / "reviews"), decisions)
+    if is_needed or is_wanted or os.access(folder.path, os.F_OK):
+        with suppress(*(() if is_needed else (ConfigError, OSError))):
+            folder.check_outside(out)
+            data_dir.root.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
+            folder.path.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
+            return folder if is_needed or os.access(folder.path, os.W_OK) else None
+    return None
+
+
+def _review(run: FolderRun, report: AnonymizationReport) -> AnonymizationReport:
+    """Serve the review page until the person finishes or the command is stopped. Return the updated `report`."""
+    import asyncio
+
+    from ...media.anonymization.review.session import ReviewSession
+
+    for item in report.failed:
+        say(f"warning: {item.source} failed: {item.error}")
+    session = ReviewSession(run)
+    asyncio.run(_serve(session))
+    return session.updated(report)
+
+
+async def _serve(session: ReviewSession) -> None:
+    import asyncio
+    import webbrowser
+
+    from .review_server import ReviewServer
+
+    server = ReviewServer(session)
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        asyncio.get_running_loop().add_signal_handler(number, server.finished.set)
+    async with server.listening():
+        say(f"Review the results at {server.url}")
+        say("Anyone who has this address can see the originals. Ctrl-C ends the review.")
+        say(f"Each decision is saved at once, in {session.folder.path}")
+        has_desktop = sys.platform == "darwin" or {"DISPLAY", "WAYLAND_DISPLAY"} & os.environ.keys()
+        if has_desktop and sys.stderr.isatty():
+            threading.Thread(target=webbrowser.open, args=(server.launch_url,), daemon=True).start()
+        await server.finished.wait()

@@ -1,0 +1,304 @@
+// The review page: the lists of photographs and faces, the keys, and the decisions.
+// File names come from anywhere, so text enters the page only through textContent.
+
+import { ask, getPhotograph, putDecisions } from "./server.js";
+import { Viewer } from "./viewer.js";
+
+const THUMBNAIL = 128;
+const LABELS = { replaced: "new face", covered: "covered", suggested: "not covered", kept: "real, kept", dropped: "no face" };
+const ARROWS = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] };
+const KEYS = {
+  arrowleft: "previous", arrowright: "next", arrowup: "previousArea", arrowdown: "nextArea", enter: "check", u: "uncheck",
+  k: "keep", d: "drop", delete: "drop", backspace: "drop", r: "replace", b: "blur", m: "mosaic", f: "fill", a: "coverAll",
+  x: "box", z: "undo", escape: "deselect", "+": "zoomIn", "=": "zoomIn", "-": "zoomOut", 0: "fit", 1: "actual",
+  " ": "scan", o: "original", s: "both", h: "frames", "?": "help",
+};
+const REPEATED = new Set(["previous", "next", "previousArea", "nextArea", "zoomIn", "zoomOut"]);
+
+const byId = (id) => document.getElementById(id);
+const button = (command) => document.querySelector(`[data-do="${command}"]`);
+const isOn = (command) => button(command).getAttribute("aria-pressed") === "true";
+const counted = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
+const keyOf = (area) => `${area.kind} ${area.box}`;
+const selectedArea = () => view?.areas.find((area) => keyOf(area) === selectedKey) ?? null;
+const suggestions = () => view?.areas.filter((area) => area.status === "suggested") ?? [];
+
+let photographs = [];
+let number = 0; // the photograph that was asked for last
+let view = null; // the photograph that is shown; null while it loads
+let selectedKey = null;
+let ranks = new Map(); // each area's place in the list, which stays the same while its photograph is shown
+let undoStack = [];
+let queue = Promise.resolve();
+let waiting = 0;
+
+const viewer = new Viewer([...document.querySelectorAll("svg")], {
+  onBox(box) {
+    if (!view) return;
+    change({ kind: "box", box }, (shown) => ({ action: shown.cover }));
+    selectedKey = keyOf({ kind: "box", box });
+  },
+  onSelect: (area) => select(area),
+  onZoom: (zoom) => (byId("zoom").textContent = `${Math.round(100 * zoom)}%`),
+});
+
+// A crowd has hundreds of thumbnails, so each is painted only when it scrolls into view.
+const thumbnails = new IntersectionObserver(
+  (changes) => changes.forEach(({ isIntersecting, target }) => isIntersecting && target.paint()),
+  { root: byId("areas"), rootMargin: "200px" },
+);
+
+function element(tag, ...children) {
+  const made = document.createElement(tag);
+  made.append(...children);
+  return made;
+}
+
+// Requests run one after another, so that a quick typist loses no decision. A failure cancels those that wait.
+function enqueue(task) {
+  waiting += 1;
+  const run = queue.then(task);
+  queue = run;
+  run.catch((error) => (byId("problem").textContent = error.message)).finally(() => {
+    waiting -= 1;
+    if (!waiting) queue = Promise.resolve();
+    showStatus();
+  });
+  showStatus();
+}
+
+function go(target) {
+  if (target < 0 || target >= photographs.length) return;
+  number = target;
+  enqueue(() => number === target && open(target));
+}
+
+async function open(target) {
+  [number, selectedKey, ranks, undoStack] = [target, null, new Map(), []];
+  byId("problem").textContent = "";
+  location.replace(`#${target + 1}`);
+  viewer.endDraft(false);
+  show(null);
+  byId("name").textContent = byId("name").title = photographs[target].name;
+  for (const [at, row] of [...byId("photographs").children].entries()) row.firstChild.ariaCurrent = at === target;
+  byId("photographs").children[target].scrollIntoView({ block: "nearest" });
+  show(await getPhotograph(target));
+  viewer.fit();
+  byId("areas").scrollTop = 0;
+  const following = nextUnchecked(target) ?? target + 1;
+  if (following < photographs.length) getPhotograph(following).catch(() => {}); // loads its images in advance
+}
+
+function nextUnchecked(after) {
+  const others = photographs.map((_, step) => (after + step) % photographs.length).slice(1);
+  return others.find((at) => !photographs[at].checked);
+}
+
+function decisionsOf({ areas }) {
+  const decided = (isBox) => areas.filter((area) => area.decision && (area.kind === "box") === isBox).map((area) => area.decision);
+  return { faces: decided(false), boxes: decided(true) };
+}
+
+async function save(decisions) {
+  byId("problem").textContent = "";
+  try {
+    show(await putDecisions(view, decisions));
+  } catch (error) {
+    if (error.isOutdated) await open(view.number);
+    throw new Error(`Not saved: ${error.message}`);
+  }
+}
+
+// Decide about areas of the photograph that is shown now. `choose` returns the decision for one of them.
+function change(areas, choose) {
+  const meant = view?.number;
+  enqueue(async () => {
+    if (!view || view.number !== meant) return;
+    const before = decisionsOf(view);
+    const decisions = structuredClone(before);
+    for (const area of [areas].flat()) {
+      const list = area.kind === "box" ? "boxes" : "faces";
+      const now = view.areas.find((other) => keyOf(other) === keyOf(area));
+      const others = decisions[list].filter(({ box }) => `${box}` !== `${area.box}`);
+      decisions[list] = [...others, { box: area.box, ...choose(view, now) }];
+    }
+    await save(decisions);
+    undoStack.push(before);
+  });
+}
+
+function decide(action) {
+  const [kind, box] = selectedKey?.split(" ") ?? [];
+  if (!view || !kind) return;
+  change({ kind, box: box.split(",").map(Number) }, (_, now) => {
+    const wasTried = now?.status === "replaced" || now?.reason;
+    return action === "replace" ? { action, draw: (now?.decision?.draw ?? 0) + (wasTried ? 1 : 0) } : { action };
+  });
+}
+
+// A check counts only for what the person has seen, so the key does nothing while a result loads or is rewritten.
+function check(checked) {
+  if (!view || waiting) return;
+  enqueue(async () => {
+    await save({ ...decisionsOf(view), checked });
+    const following = nextUnchecked(view.number);
+    if (view.checked && following !== undefined && number === view.number) await open(following);
+  });
+}
+
+function select(area, zooms = false) {
+  selectedKey = area && keyOf(area);
+  if (area && zooms) viewer.zoomTo(area.frame);
+  showSelection();
+  byId("areas").querySelector('[aria-current="true"]')?.scrollIntoView({ block: "nearest" });
+}
+
+function step(by) {
+  const areas = view?.areas ?? [];
+  const at = areas.indexOf(selectedArea());
+  if (areas.length) select(areas.at(at < 0 ? Math.min(by, 0) : (at + by) % areas.length), true);
+}
+
+function toggle(command) {
+  button(command).setAttribute("aria-pressed", !isOn(command));
+  if (command === "original") button("both").setAttribute("aria-pressed", false);
+  if (command === "both") button("original").setAttribute("aria-pressed", false);
+  byId("original").hidden = !isOn("original") && !isOn("both");
+  byId("result").hidden = isOn("original");
+  byId("panes").classList.toggle("no-frames", !isOn("frames"));
+}
+
+function show(shown) {
+  view = shown;
+  if (view) {
+    const rank = (area) => (area.is_doubtful ? (area.status === "suggested" ? 0 : 1) - area.confidence / 2 : 2 + area.box[0]);
+    for (const area of view.areas) if (!ranks.has(keyOf(area))) ranks.set(keyOf(area), area.kind === "box" ? -1 : rank(area));
+    view.areas.sort((one, two) => ranks.get(keyOf(one)) - ranks.get(keyOf(two)));
+    const { name, checked, has_no_face, doubts, kept } = view;
+    photographs[view.number] = { name, checked, has_no_face, doubts, kept };
+    showPhotograph(view.number);
+  }
+  viewer.show(view?.width ?? 1, view?.height ?? 1, view?.images ?? []);
+  viewer.areas = view?.areas ?? [];
+  byId("notes").textContent = view?.notes.join("\n") ?? "";
+  thumbnails.disconnect();
+  byId("areas").replaceChildren(...viewer.areas.map(areaRow));
+  showSelection();
+}
+
+function thumbnail(image, [left, top, right, bottom]) {
+  const canvas = Object.assign(element("canvas"), { width: THUMBNAIL, height: THUMBNAIL });
+  const side = 1.4 * Math.max(right - left, bottom - top);
+  const corner = [(left + right - side) / 2, (top + bottom - side) / 2];
+  canvas.paint = () => canvas.getContext("2d").drawImage(image, ...corner, side, side, 0, 0, THUMBNAIL, THUMBNAIL);
+  thumbnails.observe(canvas);
+  return canvas;
+}
+
+function areaRow(area) {
+  const detail = area.status === "suggested" ? `suggestion, ${Math.round(100 * area.confidence)}%` : area.reason || area.cover;
+  const text = element("span", LABELS[area.status], element("small", detail ?? ""));
+  const row = element("button", ...view.images.map((image) => thumbnail(image, area.box)), text);
+  Object.assign(row, { className: area.status, title: area.reason, tabIndex: -1, onclick: () => select(area, true) });
+  return element("li", row);
+}
+
+function showPhotograph(at) {
+  const { name, checked, has_no_face, doubts, kept } = photographs[at];
+  const urgent = checked ? [] : [has_no_face && "no face found", doubts && `${doubts} doubtful`].filter(Boolean);
+  const remarks = [checked && "✓ checked", ...urgent, kept && `${kept} kept`].filter(Boolean);
+  const row = byId("photographs").children[at].firstChild;
+  row.replaceChildren(element("span", name), element("small", remarks.join(", ") || "not checked"));
+  Object.assign(row, { title: name, className: checked ? "checked" : urgent.length ? "urgent" : "" });
+}
+
+function showSelection() {
+  viewer.selected = selectedArea();
+  viewer.draw();
+  viewer.areas.forEach((area, at) => (byId("areas").children[at].firstChild.ariaCurrent = area === viewer.selected));
+  for (const action of ["keep", "drop", "replace", "blur", "mosaic", "fill"]) button(action).disabled = !viewer.selected;
+  button("drop").firstChild.textContent = viewer.selected?.kind === "box" ? "Remove " : "No face ";
+  showStatus();
+}
+
+function hint() {
+  if (waiting) return view ? "Saving…" : "Loading…";
+  if (!view) return "";
+  if (viewer.draft) return "Arrows move the box, Shift and arrows resize it, Enter covers it, Esc cancels.";
+  if (photographs.every((item) => item.checked)) return "All photographs are checked. You can finish the review.";
+  if (view.checked) return "Checked. A change takes the mark back.";
+  if (viewer.selected?.reason) return `Covered: ${viewer.selected.reason}.`;
+  if (suggestions().length) return `${counted(suggestions().length, "suggestion")} in blue, not covered. ↓ selects the next one, and Space scans the photograph.`;
+  return "A face without a frame is real. Drag a box over it. Space scans the photograph.";
+}
+
+function showStatus() {
+  byId("status").textContent = hint();
+  byId("progress").textContent = `${photographs.filter((item) => item.checked).length} of ${photographs.length} checked`;
+  byId("panes").ariaBusy = waiting > 0;
+  button("check").disabled = !view || waiting > 0;
+  button("undo").disabled = !undoStack.length;
+  button("coverAll").disabled = !suggestions().length;
+}
+
+const COMMANDS = {
+  ...Object.fromEntries(["keep", "drop", "replace", "blur", "mosaic", "fill"].map((name) => [name, () => decide(name)])),
+  ...Object.fromEntries(["original", "both", "frames"].map((name) => [name, () => toggle(name)])),
+  previous: () => go(number - 1),
+  next: () => go(number + 1),
+  previousArea: () => step(-1),
+  nextArea: () => step(1),
+  check: () => (viewer.draft ? viewer.endDraft(true) : check(true)),
+  uncheck: () => check(false),
+  coverAll: () => suggestions().length && change(suggestions(), (shown) => ({ action: shown.cover })),
+  box: () => view && viewer.startDraft(),
+  undo: () => enqueue(() => undoStack.length && save(undoStack.at(-1)).then(() => undoStack.pop())),
+  deselect: () => (viewer.draft ? viewer.endDraft(false) : (select(null), viewer.fit())),
+  zoomIn: () => viewer.zoomBy(1.5),
+  zoomOut: () => viewer.zoomBy(1 / 1.5),
+  scan: () => viewer.scan(),
+  fit: () => viewer.fit(),
+  actual: () => viewer.zoomBy(1 / viewer.zoom),
+  help: () => byId("help").showModal(),
+  finish: () => enqueue(async () => {
+    await ask("finish", { method: "POST" });
+    document.body.className = "ended";
+    document.body.append(element("p", `The review has ended: ${byId("progress").textContent}. You can close this tab.`));
+    for (const part of document.querySelectorAll("header, nav, main, aside")) part.hidden = true;
+    show(null);
+  }),
+};
+
+function run(command) {
+  COMMANDS[command]();
+  showStatus();
+}
+
+document.addEventListener("click", (event) => {
+  const pressed = event.target.closest("button");
+  if (event.detail && !byId("help").open) document.activeElement.blur(); // so that Enter does not press it again
+  if (pressed?.dataset.do) run(pressed.dataset.do);
+});
+
+document.addEventListener("keydown", (event) => {
+  const key = event.key.toLowerCase();
+  const isShortcut = event.altKey || ((event.ctrlKey || event.metaKey) && key !== "z");
+  if (isShortcut || byId("help").open || (["enter", " "].includes(key) && event.target.closest("button") && !viewer.draft)) return;
+  const arrow = ARROWS[event.key];
+  if (arrow && viewer.draft) viewer.nudgeDraft(...arrow, event.shiftKey);
+  else if (arrow && event.shiftKey) viewer.pan(arrow[0] * 0.4, arrow[1] * 0.4);
+  else if (!KEYS[key]) return;
+  else if (!event.repeat || REPEATED.has(KEYS[key])) run(KEYS[key]);
+  event.preventDefault();
+});
+
+window.addEventListener("beforeunload", (event) => waiting > 1 && event.preventDefault());
+
+enqueue(async () => {
+  photographs = await (await ask("photographs")).json();
+  const rows = photographs.map((_, at) => element("li", Object.assign(element("button"), { tabIndex: at ? -1 : 0, onclick: () => go(at) })));
+  byId("photographs").replaceChildren(...rows);
+  photographs.forEach((_, at) => showPhotograph(at));
+  const asked = Number(location.hash.slice(1)) - 1;
+  await open(photographs[asked] ? asked : 0);
+});

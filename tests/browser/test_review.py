@@ -1,0 +1,131 @@
+"""The review page and the contact sheet of `facechain anonymize` in a real browser."""
+
+import json
+
+import numpy as np
+import pytest
+from playwright.async_api import expect
+
+from facechain.media.anonymization.detection import FaceSearch
+from support.browser import browse
+from support.photographs import drawn_faces, file_of, opened, scene
+from support.review import reviewing
+
+pytestmark = pytest.mark.browser
+
+MARKUP = '<img src=x onerror=alert(1)>"#.png'
+GROUP = scene(400, 240, (40, 60, 48), (160, 60, 48), (280, 60, 48))
+DOUBTFUL = scene(300, 200, (100, 60, 48))
+DOUBTFUL[72:108, 100:136, 2] = 0
+PHOTOS = {"a-group.png": GROUP, "b-doubtful.png": DOUBTFUL, MARKUP: scene(2000, 240)}
+
+
+def network(image):
+    """Find drawn faces, but the red one only with a confidence below the threshold."""
+    has_red = ((image[..., 0] > 200) & (image[..., 1:].max(axis=2) < 30)).any()
+    return drawn_faces(image, confidence=0.4 if has_red else 0.95)
+
+
+DETECTOR = FaceSearch(network, name="drawn faces")
+
+
+async def press(page, *keys):
+    for key in keys:
+        await page.keyboard.press(key)
+    await expect(page.locator("#panes")).to_have_attribute("aria-busy", "false", timeout=60_000)
+
+
+async def on_screen(page, x, y):
+    script = """(svg, [x, y]) => { const p = new DOMPoint(x, y).matrixTransform(svg.getScreenCTM()); return [p.x, p.y] }"""
+    return await page.locator("#result svg").evaluate(script, [x, y])
+
+
+def result(root, name="a-group.png"):
+    return np.array(opened((root / "out" / name).read_bytes()))
+
+
+def entry(root, name):
+    return json.loads((root / "out" / "anonymization.json").read_text())["images"][name]
+
+
+async def decide_by_keyboard(page, root):
+    assert await page.locator("#photographs span").all_inner_texts() == [
+        "b-doubtful.png",
+        MARKUP,
+        "a-group.png",
+    ]
+    await expect(page.locator("#result rect.suggested")).to_have_count(1)
+    await press(page, "a")
+    assert not np.array_equal(result(root, "b-doubtful.png")[84, 118], DOUBTFUL[84, 118])
+    await press(page, "Enter")
+
+    corners = []
+    for key in ("Space", "Space", "Space"):
+        await press(page, key)
+        corners.append(float((await page.locator("#result svg").get_attribute("viewBox")).split()[0]))
+    assert corners[0] == 0 < corners[1] < corners[2]
+    await press(page, "x", "ArrowLeft", "Shift+ArrowRight", "Enter")
+    await press(page, "Enter")
+    assert (len(entry(root, MARKUP)["boxes"]), entry(root, MARKUP)["checked"]) == (1, True)
+
+    first = result(root)
+    await press(page, "ArrowDown", "r", "ArrowDown", "d", "z", "ArrowDown", "k")
+    assert not np.array_equal(result(root)[:, :120], first[:, :120])
+    assert np.array_equal(result(root)[:, 120:240], first[:, 120:240])
+    assert np.array_equal(result(root)[:, 240:], GROUP[:, 240:])
+
+
+async def draw_a_box_while_zoomed(page, root):
+    await page.get_by_role("button", name="Side by side").click()
+    await press(page, "Escape")
+    await page.mouse.move(*await on_screen(page, 200, 180))
+    zoom = await page.locator("#zoom").inner_text()
+    await page.mouse.wheel(0, -300)
+    await expect(page.locator("#zoom")).not_to_have_text(zoom)
+    await page.mouse.move(*await on_screen(page, 230.5, 200.5))
+    await page.mouse.down()
+    await page.mouse.move(*await on_screen(page, 170.5, 160.5))
+    await page.mouse.up()
+    await page.get_by_role("button", name="Mosaic").first.click()
+    await press(page)
+    assert np.abs(np.subtract(entry(root, "a-group.png")["boxes"], [170, 160, 231, 201])).max() <= 1
+
+
+async def enlarge_on_the_sheet(page, root):
+    await page.goto((root / "out" / "contact-sheet.html").as_uri())
+    figure = page.locator("figure", has_text=MARKUP)
+    await figure.locator("a").first.click()
+    await figure.get_by_label("Full size").click()
+    boxes = [await figure.locator(part).bounding_box() for part in ("img", "svg")]
+    assert (boxes[0]["width"], boxes[0]) == (2000, boxes[1])
+    await expect(figure.locator("rect")).to_be_visible()
+    await figure.get_by_text("Close").click()
+    assert (await figure.locator("img").bounding_box())["width"] <= 480
+
+
+async def test_a_review_by_keyboard_and_mouse_is_continued_and_shown_on_the_sheet(tmp_path):
+    (tmp_path / "photos").mkdir()
+    for name, image in PHOTOS.items():
+        (tmp_path / "photos" / name).write_bytes(file_of(image, compress_level=1))
+    async with browse() as (context, seen):
+        page = await context.new_page()
+        async with reviewing(tmp_path, DETECTOR) as server:
+            await page.goto(server.url)
+            await press(page)
+            await decide_by_keyboard(page, tmp_path)
+            await draw_a_box_while_zoomed(page, tmp_path)
+            await page.get_by_role("button", name="Finish").click()
+            await server.finished.wait()
+            assert [entry(tmp_path, name)["checked"] for name in PHOTOS] == [False, True, True]
+
+        async with reviewing(tmp_path, DETECTOR) as server:
+            await page.goto(server.url)
+            await press(page)
+            await expect(page.locator("h1")).to_have_text("a-group.png")
+            await expect(page.locator("#areas")).to_contain_text("mosaic")
+            await page.mouse.click(*await on_screen(page, 298, 84))
+            await expect(page.locator('#areas [aria-current="true"]')).to_have_text("real, kept")
+            await page.get_by_role("button", name="Checked, next").click()
+            await expect(page.locator("#progress")).to_have_text("3 of 3 checked", timeout=60_000)
+        assert [item for item in seen if not item.removeprefix("blob:").startswith("http://127.0.0.1:")] == []
+        await enlarge_on_the_sheet(page, tmp_path)
