@@ -12,12 +12,14 @@ from facechain.consensus.publication import Erasure
 from facechain.media.matching.reference_thumbnail import make_reference
 from facechain.media.pixels.pixel_hashing import decode_image
 from facechain.node.client import AsyncNodeClient
+from facechain.node.client.base.http import NodeSession
 from facechain.node.wire.reference_upload import sign_references
 from support.chain import STRANGER, SUBMITTER
-from support.commands import output
+from support.commands import failure, output
 from support.file_requests import Authors, ask, offer, on_disk, shows
 from support.live import TOKEN, live_node
 from support.pictures import describe, make_picture
+from support.submitting import produced
 
 SECRET, OTHER = make_picture(1), make_picture(2)
 
@@ -154,3 +156,32 @@ def test_numbers_in_names_stay_private_and_what_is_public_already_is_named(tmp_p
     (warning,) = submit(capsys, late, choice)["warnings"]
     assert warning.startswith("already public")
     assert "late.png" in warning
+
+
+def test_a_produced_batch_cannot_be_unpublished_because_its_seed_would_be_public(tmp_path, keeper, capsys):
+    batch = str(produced(tmp_path / "batch"))
+    _, error = failure(capsys, "submit", "--batch", batch, "--key", "sam", "--unpublished")
+    assert "whose seed would be public" in error
+
+
+@pytest.mark.parametrize("options", [("--unpublished", "--no-objects"), ("--private",)])
+def test_submit_without_objects_audit_and_detect_send_no_pixels(
+    options, tmp_path, keeper, capsys, monkeypatch
+):
+    requests, send = [], NodeSession._send
+
+    def watched(client, *arguments, **more):
+        requests.append(repr((arguments, more)))
+        return send(client, *arguments, **more)
+
+    monkeypatch.setattr(NodeSession, "_send", watched)
+    file, copy = tmp_path / "image.png", tmp_path / "copy.jpg"
+    file.write_bytes(SECRET.data)
+    opened(SECRET).save(copy, quality=90)
+    submit(capsys, file, *options)
+    for command in ("audit", "detect"):
+        for image in (file, copy):
+            run([command, str(image)])
+    assert any(SECRET.pixel_hash.hex() in request for request in requests)
+    signs_of_pixels = ("/v1/detect", "/v1/references", "IHDR", "JFIF")
+    assert [request for request in requests if any(sign in request for sign in signs_of_pixels)] == []

@@ -32,6 +32,23 @@ def test_every_case_names_a_test_that_is_there() -> None:
     assert missing == []
 
 
+@pytest.mark.parametrize("page", ["privacy.md", "private.md", "trust.md"])
+def test_every_guarantee_about_privacy_and_trust_names_a_test_that_is_there(page: str) -> None:
+    """Each section of these pages ends with a comment that lists its guarantees, each with its tests."""
+    text = (ROOT / "docs" / page).read_text(encoding="utf-8")
+    sections = [
+        section.strip().partition("\n") for section in re.split(r"^##+ ", text, flags=re.MULTILINE)[1:]
+    ]
+    assert [title for title, _, body in sections if body and "<!-- tests" not in body] == []
+    lists = re.findall(r"<!-- tests\n(.*?)\n-->", text, re.DOTALL)
+    lines = [line for guarantees in lists for line in guarantees.splitlines()]
+    assert len(lines) >= 20
+    assert [line for line in lines if not re.fullmatch(r"\S.*:|  [\w/]+\.py::test_\w+", line)] == []
+    assert not any(re.search(r":$(?!\n  )", guarantees, re.MULTILINE) for guarantees in lists)
+    named = [line.strip().split("::") for line in lines if line.startswith("  ")]
+    assert [(file, test) for file, test in named if not holds(TESTS / file, test)] == []
+
+
 def test_the_page_names_every_family_of_tests() -> None:
     folders = {path.parent.relative_to(TESTS).parts[0] for path in TESTS.glob("*/**/*.py")}
     assert len(folders) >= 10
