@@ -61,6 +61,16 @@ class MarkError(ExplainedError):
     """A mark of an image's origin, such as a C2PA manifest or a watermark, cannot be added or read."""
 
 
+class WatermarkImpossibleError(MarkError):
+    """An image cannot carry a watermark: it is too small, too elongated, too transparent or too noisy."""
+
+
+class AlreadyWatermarkedError(MarkError):
+    """An image already has a watermark, which a new one must not replace. `code` is the 8 bytes that it carries."""
+
+    code: bytes = b""
+
+
 class SigningError(MarkError):
     """Signing a manifest failed in the signing command, the time stamp authority or the C2PA library."""
 

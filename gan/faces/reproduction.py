@@ -8,10 +8,16 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+import numpy as np
+from PIL import Image
+
 from ...media.errors import MarkError
 from ...media.pixels.pixel_hashing import decode_image, pixel_hash
-from ...media.watermark.interface import embed_in
+from ...media.watermark.embedding import check_size
+from ...media.watermark.embedding_v1 import embed_v1
+from ...media.watermark.interface import BuiltInWatermarks, embed_in
 from ...media.watermark.registration_code import watermark_code
+from ...media.watermark.strength import WatermarkStrength
 from ...media.watermark.trustmark import LEAST_SIDE
 from ...media.watermark.trustmark_reader import TrustMarkReader
 from ..device import open_device
@@ -75,10 +81,15 @@ def _generator(model: bytes, checkpoint: Path | None) -> LoadedGenerator:
 def _watermarked(image: Any, code: bytes, reader: TrustMarkReader) -> Iterator[Any]:
     """Yield watermarked copies of `image`, one for each kind of watermark that it may have been registered with.
 
-    The kinds are facechain's own and, if its models are available, TrustMark. `code` is the payload to embed.
+    The kinds are facechain's own, at each strength and as release 4f1e3ac embedded it, and TrustMark if its
+    models are available. `code` is the payload to embed.
     """
+    for strength in WatermarkStrength:
+        with suppress(MarkError):
+            yield embed_in(image, code, BuiltInWatermarks(strength=strength))
     with suppress(MarkError):
-        yield embed_in(image, code)
+        check_size(image.shape[1], image.shape[0])
+        yield np.asarray(embed_v1(Image.fromarray(image), code))
     trustmarks = reader.open() if min(image.shape[:2]) >= LEAST_SIDE else None
     if trustmarks is not None:
         with suppress(MarkError):

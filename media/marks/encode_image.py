@@ -20,6 +20,7 @@ from ..reencoding.edit_helpers import encoded
 from ..reencoding.edit_result import EditedFile
 from ..reencoding.png import encode_png
 from ..watermark.embedding import check_readable, embed_unchecked
+from ..watermark.strength import WatermarkStrength
 
 FORMATS: Final = MappingProxyType({"png": PNG, "jpeg": JPEG, "jpg": JPEG, "webp": WEBP})
 DEFAULT_QUALITIES: Final = MappingProxyType({JPEG: 75, WEBP: 80})
@@ -119,18 +120,23 @@ def _image_of_array(given: object) -> Image.Image:
 
 
 def write_new_file(
-    image: Image.Image, encoding: Encoding, code: bytes | None
+    image: Image.Image,
+    encoding: Encoding,
+    code: bytes | None,
+    *,
+    strength: WatermarkStrength = WatermarkStrength.NORMAL,
+    replaces: bytes | None = None,
 ) -> tuple[EditedFile, Image.Image]:
     """Encode an RGB image as a file, and return the file together with the image that it decodes to.
 
     If `code` is given, those bytes are embedded as a watermark. The watermark is read back from the file, and
-    the encoder's quality is raised if it did not survive.
+    the encoder's quality is raised if it did not survive. `strength` and `replaces` are as in `embedding.embed`.
 
     Raises:
         MarkError: the image cannot carry a watermark, or already has one.
     """
     if code is not None:
-        image, info = embed_unchecked(image, code), image.info
+        image, info = embed_unchecked(image, code, strength=strength, replaces=replaces), image.info
         image.info = info
     higher = [quality for quality in RAISED_QUALITIES if quality > (encoding.quality or QUALITIES[-1])]
     notes: tuple[str, ...] = ()

@@ -15,7 +15,7 @@ from typing import Any, Final
 import numpy as np
 from PIL import Image
 
-from ..errors import MarkError
+from ..errors import MarkError, WatermarkImpossibleError
 from ..formats.identification import Format
 from ..pixels.full_depth_frame import OPAQUE, RGBA, STRIP_PIXELS, Samples, flatten
 from ..pixels.pixel_hashing import Pixels, decode_as_displayed, decode_image
@@ -23,6 +23,7 @@ from ..pixels.scaling import reduced
 from ..reencoding.edit_helpers import Survival, encoded
 from ..reencoding.edit_result import EditedFile
 from ..reencoding.reencode import WRITERS, reencode
+from .embedding import without_watermark
 from .interface import BUILT_IN_WATERMARKS, Watermarks
 
 SAVING: Final[Mapping[Format, Mapping[str, Any]]] = MappingProxyType({item: {} for item in WRITERS})
@@ -59,20 +60,23 @@ def watermark_file(data: bytes, code: bytes, watermarks: Watermarks = BUILT_IN_W
     return add_watermark(data, code, watermarks).data
 
 
-def add_watermark(data: bytes, code: bytes, watermarks: Watermarks = BUILT_IN_WATERMARKS) -> EditedFile:
+def add_watermark(
+    data: bytes, code: bytes, watermarks: Watermarks = BUILT_IN_WATERMARKS, *, replaces: bytes | None = None
+) -> EditedFile:
     """Return a watermarked copy of an image file, with notes on what the copy could not preserve.
 
     The function verifies that `code` can be read back from the copy. The caller must already have checked the
-    file with `decode_image`.
+    file with `decode_image`. `replaces` is the code of a built-in watermark that is cancelled first.
 
     Raises:
-        MarkError: the image cannot carry a watermark, or already has one.
+        WatermarkImpossibleError: the image cannot carry a watermark.
+        MarkError: the image already has another watermark, or cannot be re-encoded.
     """
-    edit = _Watermarking(code, watermarks)
+    edit = _Watermarking(code, watermarks, replaces)
     written = reencode(data, edit)
     shown = decode_as_displayed(written.data)
     if shown is None or watermarks.read(shown) != code:
-        raise MarkError(
+        raise WatermarkImpossibleError(
             "the watermark could not be read from the re-encoded file", hint="mark it without a watermark"
         )
     if not edit.frames_without:
@@ -84,14 +88,18 @@ def add_watermark(data: bytes, code: bytes, watermarks: Watermarks = BUILT_IN_WA
 class _Watermarking:
     """Adds a watermark to the frames of one image file. `reencode` calls it for each frame that it rewrites."""
 
-    def __init__(self, code: bytes, watermarks: Watermarks) -> None:
+    def __init__(self, code: bytes, watermarks: Watermarks, replaces: bytes | None) -> None:
         self._code = code
+        self._replaces = replaces
         self._watermarks = watermarks
         self._change: Samples | None = None
         self.frames_without = 0
 
     def apply(self, samples: Samples) -> Samples:
         """Watermark a frame. The previous frame's pattern is tried first, because a new pattern would flicker."""
+        if self._replaces is not None:
+            flat = _pixels_of(samples)
+            samples = _changed(samples, _difference(without_watermark(flat, self._replaces), flat))
         if self._change is not None and self._change.shape[:2] == samples.shape[:2]:
             marked = _changed(samples, self._change)
             if self._is_sturdy(_pixels_of(marked)):
@@ -113,9 +121,7 @@ class _Watermarking:
 
     def _embed(self, samples: Samples) -> Samples:
         flat = _pixels_of(samples)
-        change = np.subtract(
-            _array_of(self._watermarks.embed(flat, self._code)), _array_of(flat), dtype=np.int16
-        )
+        change = _difference(self._watermarks.embed(flat, self._code), flat)
         marked = _changed(samples, change)
         if samples.shape[2] == RGBA:
             for gain in GAINS:
@@ -125,7 +131,7 @@ class _Watermarking:
                 if survival is Survival.STURDY:
                     break
             if survival is Survival.LOST:
-                raise MarkError(
+                raise WatermarkImpossibleError(
                     "too little of the image is opaque to carry a watermark",
                     hint="mark it without a watermark",
                 )
@@ -148,6 +154,10 @@ def _pixels_of(samples: Samples) -> Pixels:
 
 def _array_of(pixels: Pixels) -> Samples:
     return np.frombuffer(pixels.rgb, np.uint8).reshape(pixels.height, pixels.width, 3)
+
+
+def _difference(after: Pixels, before: Pixels) -> Samples:
+    return np.subtract(_array_of(after), _array_of(before), dtype=np.int16)
 
 
 def _changed(samples: Samples, change: Samples) -> Samples:

@@ -1,55 +1,60 @@
 """Embeds facechain's watermark, choosing its strength so that it is barely visible but survives JPEG copies.
 
-`wave_pattern` defines the pattern, and `reading` detects it. The same image and code give the same pixels, apart
-from floating-point differences between machines.
+`wave_pattern` defines the pattern, `visibility` its amplitude at each point, and `reading` detects it. The
+same image, code and strength give the same pixels, apart from floating-point differences between machines.
 """
 
 from __future__ import annotations
 
 import io
 import math
-from dataclasses import dataclass
-from itertools import takewhile
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from types import MappingProxyType
 from typing import Final
 
+import cv2
 import numpy as np
 from numpy.typing import NDArray
-from PIL import Image, ImageChops
+from PIL import Image
 
-from ..errors import MarkError
+from ..errors import AlreadyWatermarkedError, WatermarkImpossibleError
 from ..pixels.pixel_hashing import Pixels
-from ..pixels.scaling import strips_of
+from ..pixels.scaling import reduced, strips_of
+from .cancellation import cancelling_change
+from .embedding_v1 import (  # noqa: F401 - released under this module's path
+    FLAT_SHARES,
+    FLAT_TRIAL_PIXELS,
+    FLAT_TRIALS,
+    LONGEST_PUSH,
+    MARGIN,
+    SIMILARITY_FLOOR,
+    SMALL_STRENGTH,
+    STRENGTHS,
+    STRONGEST,
+    TRIAL_ERRORS,
+    TRIAL_QUALITY,
+    Numbers,
+)
 from .error_correction import encode, nearest_words, word_of
-from .flat_regions import flatness_of
-from .high_pass import FLAT, LumaPlane, fold, grey_of, normalized_detail, working_copy
-from .reading import local_amplitudes, pilot_correlation, read_upright
-from .wave_pattern import SMALL_SIDE, SMALL_TILE, TILE, WAVES, Carriers, carriers_of, signs_of
+from .high_pass import LumaPlane, faint_detail, fold, grey_of, unfold, working_copy
+from .reading import local_amplitudes, read_unmoved
+from .strength import WatermarkStrength
+from .visibility import hidden_amplitude, limited
+from .wave_pattern import DATA, SMALL_SIDE, SMALL_TILE, TILE, Carriers, carriers_of, signs_of
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _JpegTrial:
-    """A robustness test: a JPEG copy of the marked image, and limits on how much of the watermark it may lose.
-
-    The limits are stricter than reading needs, so that other kinds of copy stay readable too.
-    """
+class _Trial:
+    """A test copy of a watermarked image. The watermark is made stronger until it can be read from the copy."""
 
     quality: int
+    """The copy's JPEG quality."""
     reduction: int = 1
-    margin: float = 0.0
-    """The fraction of the test JPEG copy that is ignored on each side, to imitate cropping."""
-    errors: float = 0.22
-    """The maximum fraction of the watermark's bits that may be wrong in the test copy, before error correction."""
-    agreement: float = 6.0
-    """How clearly the watermark's synchronisation pattern must stand out in the test copy, in standard deviations.
-
-    The watermark reader uses this fixed pattern to locate the watermark. A test with a cropped copy demands a
-    higher value, because the reader must then search for the position.
-    """
-    amplitude: float = 0.0
-    """The minimum mean strength that the watermark's wave pattern must keep in the test copy.
-
-    A weaker pattern would be drowned out by the surrounding text in a screenshot of a page.
-    """
+    is_cropped: bool = False
+    """Whether the watermark must be readable from a quarter of the copy."""
+    gain_max: float = math.inf
+    """The watermark is amplified for this copy only up to this factor. Beyond it, hiding the watermark matters more."""
 
 
 LEAST_SIDE: Final = 256
@@ -58,300 +63,193 @@ LEAST_SIDE: Final = 256
 ASPECT_RATIO_MAX: Final = 8
 """The largest aspect ratio that can be watermarked. Beyond it, the pattern does not fit into the shorter side."""
 
-STRENGTHS: Final = ((46.0, 0.0095), (42.0, 0.015))
-"""How much a watermark may distort an image: a normal limit, and a looser one that allows a stronger watermark.
-
-Each is (lowest PSNR in dB, greatest loss of SSIM). The looser limit is used if the normal watermark would not
-survive a JPEG copy. At 39 dB, smooth skin looks mottled.
-"""
-SMALL_STRENGTH: Final = (42.0, 0.022)
-"""The distortion budget (lowest PSNR in dB, greatest loss of SSIM) for small images, which need a stronger mark."""
-
-TRIAL_QUALITY: Final = 30
-"""The quality of the test JPEG copy that shows whether a watermark is strong enough."""
-TRIAL_ERRORS: Final = 0.25
-"""The maximum fraction of watermark bits that may be wrong in a test JPEG copy. About 0.3 can be corrected."""
-
-FLAT_SHARES: Final = (1.0, 0.85, 0.7, 0.55)
-"""The factors by which the watermark may be weakened in flat regions, such as skies, where it is most visible.
-
-The smallest factor with which the watermark still survives the test JPEG copies is used. Each factor scales
-the watermark's base strength, without the extra that it normally gets next to lines and edges. So even 1.0
-weakens it slightly.
-"""
-FLAT_TRIALS: Final = (
-    _JpegTrial(quality=75, margin=0.2, agreement=7.0, amplitude=0.0026),
-    _JpegTrial(quality=30),
-    _JpegTrial(quality=75, reduction=2),
+BASE_GAINS: Final = MappingProxyType(
+    {WatermarkStrength.FAINT: 0.65, WatermarkStrength.NORMAL: 1.0, WatermarkStrength.STRONG: 1.7}
 )
-FLAT_TRIAL_PIXELS: Final = 2**20
-"""The largest size, in pixels, at which a watermark that was weakened in flat regions is tested against JPEG.
+"""The factor by which each strength multiplies the amplitude of a watermark that is hard to see."""
+GAIN_STEP: Final = 1.25
+GAIN_MAX: Final = 6.0
+"""The watermark is amplified at most by this factor. An image that needs more cannot carry a watermark."""
 
-Larger images are scaled down for the test. That makes it stricter, because JPEG harms the watermark more in a
-smaller image.
-"""
+CHANGE_MAX: Final = 1.95
+"""The largest standard deviation of a normal watermark, in grey levels: a PSNR of 42 dB after rounding."""
 
-STRONGEST: Final = 30.0
-"""The watermark gets stronger with an image's local contrast, but only up to this contrast.
+ESSENTIAL_TRIAL: Final = _Trial(quality=75)
+"""The one test copy for which a watermark may exceed `CHANGE_MAX`."""
+TRIALS: Final = (
+    ESSENTIAL_TRIAL,
+    _Trial(quality=75, is_cropped=True, gain_max=1.6),
+    _Trial(quality=70, reduction=2, gain_max=2.0),
+    _Trial(quality=30, gain_max=1.6),
+)
+TRIAL_SIDE: Final = 1024
+"""The limits on the watermark's gain suit a square of this side. A smaller image may get more, as JPEG harms it more."""
+TRIAL_PIXELS_MAX: Final = 2**21
+LEAST_CLARITY: Final = 0.85
+"""The signal-to-noise ratio that a watermark's bits must have in a test copy. About 0.65 can still be decoded."""
 
-More contrast does not hide a watermark any better.
-"""
-SIMILARITY_FLOOR: Final = 58.5
-"""The constant C2 of the structural similarity (SSIM): (0.03 * 255)^2."""
+CANCELLATIONS_MAX: Final = 4
+"""How often a replaced watermark is searched for and cancelled, since an image can show it in several places."""
 
-MARGIN: Final = 0.1
-"""The watermark is also optimised for a copy of the image with this fraction cropped off each side."""
-LONGEST_PUSH: Final = 3.0
-"""The most that embedding may add to one wave of the watermark pattern, as a multiple of the target amplitude.
-
-Each wave carries a bit in its sign, and embedding pushes all waves towards one target amplitude. If the
-image's own content opposes a wave too strongly, that wave's bit may stay wrong. Error correction then repairs
-it.
-"""
-
-Numbers = NDArray[np.float32]
+DITHER: Final = (
+    np.array([(0, 8, 2, 10), (12, 4, 14, 6), (3, 11, 1, 9), (15, 7, 13, 5)], np.float32) + 0.5
+) / 16
+"""Bayer's thresholds for rounding. Without them, a change of less than a grey level would show as patches."""
 
 
-def embed(pixels: Pixels, code: bytes) -> Pixels:
+def embed(
+    pixels: Pixels,
+    code: bytes,
+    *,
+    strength: WatermarkStrength = WatermarkStrength.NORMAL,
+    replaces: bytes | None = None,
+) -> Pixels:
     """Return the image with the 8-byte `code` embedded, after verifying that it can be read back.
 
+    `replaces` is the code of a watermark that the image may already have, and that is cancelled first.
+
     Raises:
-        MarkError: the image is too small or too elongated, already has a watermark, or is too densely
-            textured.
+        WatermarkImpossibleError: the image is too small, too elongated or too noisy.
+        AlreadyWatermarkedError: the image has a watermark other than `replaces`.
     """
-    marked = _add(pixels, _choose_mark(grey_of(pixels), code))
+    marked = _marked(pixels, code, strength, replaces)
     check_readable(grey_of(marked), code)
     return marked
 
 
-def embed_unchecked(image: Image.Image, code: bytes) -> Image.Image:
+def embed_unchecked(
+    image: Image.Image,
+    code: bytes,
+    *,
+    strength: WatermarkStrength = WatermarkStrength.NORMAL,
+    replaces: bytes | None = None,
+) -> Image.Image:
     """Embed a watermark in a Pillow RGB image without verifying it. The caller reads it back from the final file."""
-    return _with_change(image, _change(_choose_mark(image.convert("L"), code), image.size))
+    pixels = Pixels(width=image.width, height=image.height, rgb=image.tobytes(), media_type="")
+    return Image.frombytes("RGB", image.size, _marked(pixels, code, strength, replaces).rgb)
 
 
-def _choose_mark(grey: Image.Image, code: bytes) -> LumaPlane:
-    check_size(*grey.size)
-    host = _HostImage.of(grey, code)
-    strengths = (SMALL_STRENGTH,) if host.tile == SMALL_TILE else STRENGTHS
-    for ratio, loss in strengths:
-        mark = host.mark(ratio, loss)
-        if (ratio, loss) == strengths[-1] or host.errors(mark) <= TRIAL_ERRORS:
+def without_watermark(pixels: Pixels, code: bytes) -> Pixels:
+    """Return the image with the watermark `code` cancelled, to make room for a new one. Other watermarks stay."""
+    for _ in range(CANCELLATIONS_MAX):
+        change = cancelling_change(grey_of(pixels), code)
+        if change is None:
             break
-    return _weakened(grey, host, ratio, loss, mark)
+        pixels = _add(pixels, change)
+    return pixels
 
 
 def check_readable(grey: Image.Image, code: bytes) -> None:
-    """Raise MarkError unless the watermark in a grey image decodes to `code`."""
-    found = read_upright(normalized_detail(working_copy(grey))[0])
+    """Raise WatermarkImpossibleError unless the watermark in a grey image decodes to `code`."""
+    found = read_unmoved(grey)
     if found is None or found.code != code:
-        raise MarkError(
-            "a watermark could not be read back from this image, because of its texture or edges",
+        raise WatermarkImpossibleError(
+            "a watermark could not be read back from this image at any strength, because of its texture or edges",
             hint="mark it without a watermark",
         )
 
 
 def check_size(width: int, height: int) -> None:
-    """Raise MarkError if an image is too small or too elongated to carry a watermark."""
+    """Raise WatermarkImpossibleError if an image is too small or too elongated to carry a watermark."""
     if min(width, height) < LEAST_SIDE or max(width, height) > ASPECT_RATIO_MAX * min(width, height):
-        raise MarkError(
+        raise WatermarkImpossibleError(
             f"the image cannot carry a watermark: it is {width} x {height}, but needs at least {LEAST_SIDE} "
             f"pixels a side and may be at most {ASPECT_RATIO_MAX} times as long as wide",
             hint="mark it without a watermark",
         )
 
 
-def _weakened(grey: Image.Image, host: _HostImage, ratio: float, loss: float, mark: LumaPlane) -> LumaPlane:
-    """Return a version of the watermark pattern that is fainter in flat regions, where it would be most visible.
+def _marked(pixels: Pixels, code: bytes, strength: WatermarkStrength, replaces: bytes | None) -> Pixels:
+    """Add the weakest watermark of this strength that survives the test copies."""
+    check_size(pixels.width, pixels.height)
+    if replaces is not None:
+        pixels = without_watermark(pixels, replaces)
+    grey = grey_of(pixels)
+    _check_unmarked(grey)
+    light = working_copy(grey)
+    tile = SMALL_TILE if pixels.width * pixels.height < SMALL_SIDE**2 else TILE
+    carriers = _closest_carriers(fold(faint_detail(light), tile), code)
+    amplitude, waves = hidden_amplitude(light), unfold(carriers, tile, light.shape)
+    small = reduced(pixels, TRIAL_PIXELS_MAX)
+    base, gain, trials = BASE_GAINS[strength], 1.0, list(TRIALS)
+    allowance = math.sqrt(max(1, TRIAL_SIDE / math.sqrt(pixels.width * pixels.height)))
+    change_max = base * CHANGE_MAX
+    while True:
+        change = limited(amplitude * np.float32(base * gain), change_max) * waves
+        marked = _add(small, change)
+        grey, gain = grey_of(marked), gain * GAIN_STEP
+        trials = [
+            trial
+            for trial in trials
+            if gain <= min(trial.gain_max * allowance, GAIN_MAX / base)
+            and _clarity_after(trial, grey, carriers, tile, light.shape) < LEAST_CLARITY
+        ]
+        if not trials:
+            return marked if small is pixels else _add(pixels, change)
+        if ESSENTIAL_TRIAL in trials:
+            change_max = max(change_max, float(change.std()) * GAIN_STEP)
 
-    The faintest version that survives the test JPEG copies is chosen. If none does, the full-strength pattern
-    `mark` is returned. `ratio` (minimum PSNR in dB) and `loss` (maximum loss of SSIM) limit the distortion.
-    """
-    scale = math.sqrt(FLAT_TRIAL_PIXELS / (grey.width * grey.height))
-    if scale < 1:
-        size = (round(grey.width * scale), round(grey.height * scale))
-        grey = grey.resize(size, Image.Resampling.BICUBIC, reducing_gap=1.5)
-    flatness = flatness_of(host.light)
-    weaker = (host.mark(ratio, loss, flatness, share) for share in FLAT_SHARES)
-    candidates = list(takewhile(lambda item: host.may_outlast(item, FLAT_TRIALS[0]), weaker))
-    for candidate in reversed(candidates):  # the weakest first, because trials take most of the time
-        marked = ImageChops.add(grey, _change(candidate, grey.size), 1, -128)
-        if all(host.outlasts(marked, trial) for trial in FLAT_TRIALS):
-            return candidate
-    return mark
 
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _HostImage:
-    """An image that was analysed so that a watermark can be embedded in it.
-
-    The watermark is a sum of faint waves of brightness. This object holds a resized grey copy of the image,
-    its local contrast, and each wave's present amplitude and wanted sign. The complex amplitudes are stored
-    as rows of floats, with real and imaginary parts interleaved.
-    """
-
-    size: tuple[int, int]
-    light: LumaPlane
-    strength: LumaPlane
-    tile: int
-    views: Numbers
-    """How much of each wave of the watermark pattern the unmarked image already contains by chance.
-
-    One row of amplitudes is for the whole image, and one for the image with 10% cropped off each side.
-    """
-    signs: Numbers
-    """The bits to embed, as the sign (+1 or -1) that each amplitude of the watermark's waves should have.
-
-    A code has many valid encodings. This is the one that needs the least change to the image.
-    """
-
-    @classmethod
-    def of(cls, grey: Image.Image, code: bytes) -> _HostImage:
-        """Analyse a grey image in preparation for embedding the watermark `code`.
-
-        Many bit patterns represent the same code, and the one that changes the image least is chosen. Raise
-        MarkError if the image already has a watermark.
-        """
-        light = working_copy(grey)
-        detail, strength = normalized_detail(light)
-        earlier = read_upright(detail)
-        if earlier is not None:
-            raise MarkError(
-                (
-                    f"the image already has a watermark ({earlier.code.hex()}), and a second one would "
-                    "make both unreadable"
-                ),
-                hint="mark it without a watermark",
-            )
-        tile = SMALL_TILE if grey.width * grey.height < SMALL_SIDE**2 else TILE
-        views = np.stack([_carriers(detail, tile, margin) for margin in (0.0, MARGIN)])
-        amplitudes = views.mean(axis=0)
-        word = nearest_words(signs_of(amplitudes / local_amplitudes(amplitudes))[None], word_of(code))[0]
-        return cls(
-            size=grey.size,
-            light=light,
-            strength=strength,
-            tile=tile,
-            views=views.view(np.float32),
-            signs=np.sign(carriers_of(encode(word)).view(np.float32)),
+def _check_unmarked(grey: Image.Image) -> None:
+    earlier = read_unmoved(grey)
+    if earlier is not None:
+        error = AlreadyWatermarkedError(
+            f"the image already has a watermark ({earlier.code.hex()}), and a second one would make both unreadable",
+            hint="mark it without a watermark",
         )
-
-    def mark(
-        self, ratio: float, loss: float, flatness: LumaPlane | float = 0.0, share: float = 1.0
-    ) -> LumaPlane:
-        """Return the strongest watermark pattern that keeps the image's distortion within the given limits.
-
-        `ratio` is the minimum PSNR in dB, and `loss` the maximum loss of SSIM. The pattern is strongest where
-        texture hides it.
-
-        `flatness` is a map of the image that is 1 in flat regions, such as skies. In those regions, the
-        pattern's strength is `share` times its usual minimum. It is not made stronger elsewhere to
-        compensate.
-        """
-        envelope = np.sqrt(np.minimum(self.strength, STRONGEST))
-        psnr_cost = float(np.mean(envelope**2)) / (255**2 / 10 ** (ratio / 10))
-        ssim_cost = float(np.mean(envelope**2 / (2 * self.strength**2 + SIMILARITY_FLOOR))) / loss
-        envelope += flatness * (share * math.sqrt(math.sqrt(FLAT)) - envelope)
-        gain = float(np.mean(envelope / self.strength)) / 2
-        pushes = _pushes(self.views * self.signs / gain, power=2 / max(psnr_cost, ssim_cost))
-        spectrum = np.zeros((self.tile, self.tile), np.complex64)
-        spectrum[WAVES[:, 0], WAVES[:, 1]] = (pushes * self.signs).view(np.complex64)
-        pattern = np.fft.ifft2(spectrum).real * self.tile**2
-        height, width = self.light.shape
-        tiled = np.tile(pattern, (-(-height // self.tile), -(-width // self.tile)))
-        return (envelope * tiled[:height, :width]).astype(np.float32, copy=False)
-
-    def errors(self, mark: LumaPlane) -> float:
-        """Add the watermark pattern `mark`, make a JPEG copy, and return the fraction of bits read wrongly from it."""
-        image = Image.fromarray((self.light + mark).clip(0, 255).astype(np.uint8))
-        if self.size[0] < image.width:
-            image = image.resize(self.size, Image.Resampling.BICUBIC)
-        carriers = fold(self._detail_of_copy(image, TRIAL_QUALITY), self.tile)
-        return self._wrong_signs(carriers)
-
-    def may_outlast(self, mark: LumaPlane, trial: _JpegTrial) -> bool:
-        """Return whether the watermark pattern `mark` meets the error limits of `trial` without any JPEG compression.
-
-        This cheap check comes before the real JPEG test in `outlasts`. For most images the result is False,
-        so the JPEG test can be skipped.
-        """
-        carriers = _carriers(normalized_detail(self.light + mark)[0], self.tile, trial.margin)
-        return self._passes(carriers, trial)
-
-    def outlasts(self, marked: Image.Image, trial: _JpegTrial) -> bool:
-        """Make a JPEG copy of the grey image `marked`, and return whether enough of the watermark survives.
-
-        `trial` gives the copy's size and quality, and the limits to meet.
-        """
-        detail = self._detail_of_copy(marked.reduce(trial.reduction), trial.quality)
-        return self._passes(_carriers(detail, self.tile, trial.margin), trial)
-
-    def _passes(self, carriers: Carriers, trial: _JpegTrial) -> bool:
-        return (
-            self._wrong_signs(carriers) <= trial.errors
-            and pilot_correlation(carriers) >= trial.agreement
-            and float(np.mean(carriers.view(np.float32) * self.signs)) >= trial.amplitude
-        )
-
-    def _detail_of_copy(self, image: Image.Image, quality: int) -> LumaPlane:
-        file = io.BytesIO()
-        image.save(file, "JPEG", quality=quality)
-        height, width = self.light.shape
-        copy = Image.open(file).resize((width, height), Image.Resampling.BICUBIC, reducing_gap=1.5)
-        return normalized_detail(np.asarray(copy, np.float32))[0]
-
-    def _wrong_signs(self, carriers: Carriers) -> float:
-        return float(np.mean(carriers.view(np.float32) * self.signs <= 0))
+        error.code = earlier.code
+        raise error
 
 
-def _carriers(detail: LumaPlane, tile: int, margin: float) -> Carriers:
-    """Measure the amplitude of each wave of the watermark pattern in a high-pass filtered image.
+def _closest_carriers(present: Carriers, code: bytes) -> Carriers:
+    """Return the wave amplitudes that carry `code`. Of its many encodings, the image has most of this one by chance."""
+    word = nearest_words(signs_of(present / local_amplitudes(present))[None], word_of(code))[0]
+    return carriers_of(encode(word))
 
-    The fraction `margin` of each edge is ignored, to imitate a crop. The amplitudes are divided by the number
-    of pixels used.
+
+def _clarity_after(
+    trial: _Trial, grey: Image.Image, carriers: Carriers, tile: int, shape: tuple[int, ...]
+) -> float:
+    """Make a test copy of a watermarked grey image, and return the signal-to-noise ratio of the watermark's bits.
+
+    For a cropped copy, five quarters are measured, and the second worst counts.
     """
-    height, width = detail.shape
-    down, across = round(height * margin), round(width * margin)
-    inner = np.zeros_like(detail)
-    inner[down : height - down, across : width - across] = detail[
-        down : height - down, across : width - across
-    ]
-    return fold(inner, tile) / np.float32((height - 2 * down) * (width - 2 * across))
+    file = io.BytesIO()
+    grey.reduce(trial.reduction).save(file, "JPEG", quality=trial.quality)
+    copy = Image.open(file).resize((shape[1], shape[0]), Image.Resampling.BICUBIC, reducing_gap=1.5)
+    detail = faint_detail(np.asarray(copy, np.float32))
+    if not trial.is_cropped:
+        return _clarity(fold(detail, tile), carriers)
+    return sorted(_clarity(fold(quarter, tile), carriers) for quarter in _quarters(detail))[1]
 
 
-def _pushes(amplitudes: Numbers, *, power: float) -> Numbers:
-    """Decide how much to add to each wave of the watermark pattern, within a limit on the total distortion.
-
-    Waves that the image already contains need less. The additions raise all waves towards one common
-    amplitude, which is as high as the limit allows.
-
-    `amplitudes` has the current amplitudes, positive in the wanted direction, with one row for the whole
-    image and one for a crop. `power` limits the sum of the squared additions.
-    """
-    low, high = 0.0, math.sqrt(power) + float(np.abs(amplitudes).max())
-    for _ in range(20):
-        aim = (low + high) / 2
-        pushes: Numbers = (aim - amplitudes).clip(0, LONGEST_PUSH * aim).mean(axis=0)
-        low, high = (aim, high) if float((pushes**2).sum()) < power else (low, aim)
-    return pushes
+def _quarters(detail: LumaPlane) -> Iterator[LumaPlane]:
+    """Yield the four corners and the centre of an image, each padded so that it keeps its position."""
+    down, across = (length // 4 for length in detail.shape)
+    for row, column in ((0, 0), (0, 2), (2, 0), (2, 2), (1, 1)):
+        top, left = row * down, column * across
+        yield np.pad(detail[top : top + 2 * down, left : left + 2 * across], ((top, 0), (left, 0)))
 
 
-def _change(mark: LumaPlane, size: tuple[int, int]) -> Image.Image:
-    """Resize the watermark pattern to `size`, as a grey image in which 128 means no change."""
-    around_grey = Image.fromarray((mark + 128.5).clip(0, 255).astype(np.uint8))
-    return around_grey.resize(size, Image.Resampling.BICUBIC)
+def _clarity(measured: Carriers, embedded: Carriers) -> float:
+    bits = (measured / local_amplitudes(measured))[:DATA].view(np.float32) * embedded[:DATA].view(np.float32)
+    return float(bits.mean() / (bits.std() + 1e-9))
 
 
-def _add(pixels: Pixels, mark: LumaPlane) -> Pixels:
-    """Add the watermark pattern equally to R, G and B, so that only the brightness changes."""
-    change = _change(mark, (pixels.width, pixels.height))
-    marked, top = io.BytesIO(), 0
-    for strip in strips_of(pixels):
-        marked.write(_with_change(strip, change.crop((0, top, strip.width, top + strip.height))).tobytes())
+def _add(pixels: Pixels, change: LumaPlane) -> Pixels:
+    """Resize a change of brightness to the image's size, and add it equally to R, G and B."""
+    plane, scale = Image.fromarray(change), change.shape[0] / pixels.height
+    changed, top = io.BytesIO(), 0
+    for strip in strips_of(pixels, len(DITHER)):
+        box = (0, top * scale, plane.width, min(plane.height, (top + strip.height) * scale))
+        steps = _dithered(np.asarray(plane.resize(strip.size, Image.Resampling.BICUBIC, box)))
+        changed.write(cv2.add(np.asarray(strip), cv2.merge([steps] * 3), dtype=cv2.CV_8U).tobytes())
         top += strip.height
-    return Pixels(
-        width=pixels.width, height=pixels.height, rgb=marked.getvalue(), media_type=pixels.media_type
-    )
+    return replace(pixels, rgb=changed.getvalue())
 
 
-def _with_change(image: Image.Image, change: Image.Image) -> Image.Image:
-    return ImageChops.add(image, Image.merge("RGB", (change,) * 3), 1, -128)
+def _dithered(change: LumaPlane) -> NDArray[np.int16]:
+    height, width = change.shape
+    thresholds = np.tile(DITHER, (-(-height // len(DITHER)), -(-width // len(DITHER))))[:height, :width]
+    rounded: NDArray[np.int16] = np.floor(change + thresholds).astype(np.int16)
+    return rounded

@@ -1,4 +1,6 @@
-"""Searches for the watermark in an image that was cropped, rotated, stretched, mirrored or placed on a page.
+"""Searches for a faint watermark in an image that was cropped or mirrored, but hardly rotated or stretched.
+
+This search is more sensitive than `grid_search`, which allows for any angle, and needs less of the image.
 
 The watermark is a sum of waves. Some of them, the "pilots", are the same in every watermark and serve for
 synchronisation. The search tries many combinations of scale, angle, stretch and flip, called "poses", and
@@ -41,8 +43,8 @@ SCALES: Final = (0.45, 1.46, 0.012)
 
 A scale factor multiplies the frequencies of the watermark's waves.
 """
-TURN_DEGREES: Final = (-5.6, 5.61, 0.7)
-STRETCHES: Final = (-0.12, 0.121, 0.015)
+TURN_DEGREES: Final = (-2.0, 2.01, 1.0)
+STRETCHES: Final = (-0.02, 0.021, 0.04)
 
 MOVES: Final = 24
 """How many positions of the repeating watermark pattern are tried along each axis, since cropping shifts it.
@@ -196,6 +198,13 @@ def likely_poses(spectrum: Carriers) -> tuple[Poses, NDArray[np.float32]]:
         for number, pose in enumerate(poses)
     ]
     return poses[is_new], found[is_new]
+
+
+def grid_of(pose: Poses) -> NDArray[np.float32]:
+    """Return the two steps, as columns (x, y), after which the watermark pattern repeats under one guessed pose."""
+    scale, angle, stretch, _ = pose
+    turning = np.array([(math.cos(angle), math.sin(angle)), (-math.sin(angle), math.cos(angle))])
+    return (np.diag(np.exp([stretch / 2, -stretch / 2])) @ turning * TILE / scale).astype(np.float32)
 
 
 def data_at(spectrum: Carriers, poses: Poses) -> Carriers:

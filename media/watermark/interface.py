@@ -15,6 +15,7 @@ from ..pixels.pixel_hashing import Pixels
 from .embedding import LEAST_SIDE, check_size, embed
 from .reading import read_whole
 from .registration_code import WATERMARK
+from .strength import WatermarkStrength
 
 
 class Watermarks(Protocol):
@@ -42,12 +43,13 @@ class BuiltInWatermarks:
     """facechain's own watermark, which every node can read without a trained model."""
 
     field: str = WATERMARK
+    strength: WatermarkStrength = WatermarkStrength.NORMAL
 
     def check_size(self, width: int, height: int) -> None:
         check_size(width, height)
 
     def embed(self, pixels: Pixels, code: bytes) -> Pixels:
-        return embed(pixels, code)
+        return embed(pixels, code, strength=self.strength)
 
     def read(self, pixels: Pixels) -> bytes | None:
         """Return the code in an image's watermark, or None if none is found. The image must not be cropped or rotated."""

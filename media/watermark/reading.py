@@ -1,22 +1,24 @@
 """Reads facechain's watermark from an image, without the original, a key or a trained model.
 
 Most copies were only re-encoded or scaled, so the watermark is first looked for in its original position.
-Then the module `geometric_search` allows for cropping and rotation. That search is repeated at twice the
-resolution, in case the watermarked image fills only part of the input, as in a screenshot of a page.
+Then the module `grid_search` allows for cropping and rotation, and for a watermarked image that fills
+only part of the input, as in a collage or a screenshot of a page.
 """
 
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from itertools import islice
 from typing import TYPE_CHECKING, Final, TypeVar
 
 import numpy as np
 
 from ..pixels.pixel_hashing import decode_if_rotated
 from .error_correction import CHECK_BYTES, code_of, encode, nearest_words
-from .geometric_search import data_at, likely_poses, spectrum_of
-from .high_pass import SIDE, LumaPlane, fold, grey_of, normalized_detail, working_copy
+from .grid_search import placements_in
+from .high_pass import LumaPlane, faint_detail, fold, grey_of, normalized_detail, working_copy
+from .placement import View
 from .wave_pattern import DATA, PILOTS, SMALL_TILE, TILE, Carriers, signs_of
 
 if TYPE_CHECKING:
@@ -37,15 +39,28 @@ LEAST_AGREEMENT: Final = 5.2
 The value is a correlation, in standard deviations above what chance would give.
 """
 
-TRIES: Final = 3
-"""How many of the likeliest geometries (scale, rotation, stretch, flip) are decoded at each search resolution."""
+LEAST_SEARCH_AGREEMENT: Final = 5.6
+"""How clearly the synchronisation pattern must show in a search, which tries many positions and so needs more."""
 
-COPY_SIDES: Final = (SIDE, 2 * SIDE)
+SEARCH_PIXELS: Final = 2**20
+"""A large image is reduced to no fewer than this many pixels before it is searched for a watermark."""
+
+TRIES: Final = 3
+"""How many of the places at which an image seems to have a watermark are decoded. Each is decoded at most twice."""
+
+COPY_SIDES: Final = (330, 190, 620)
+"""The resolutions of the watermark search, as the side of a square with the same area, in pixels.
+
+They suit a nearly whole image, a small crop, and an image that fills only part of a page or collage.
+"""
+
+CORRECTIONS: Final = 2
+"""How often the position of a watermark that could not be decoded is corrected, before it is decoded again."""
 
 NEIGHBOURS: Final = 41
 TINY: Final = 1e-9
 
-FALSE_CLAIM_BOUND: Final = (2 + TRIES * len(COPY_SIDES)) / 2 ** (8 * CHECK_BYTES)
+FALSE_CLAIM_BOUND: Final = (2 + 2 * TRIES) / 2 ** (8 * CHECK_BYTES)
 """An upper bound on the chance of finding a watermark in an image that has none: 1 in 2,097,152.
 
 Reading makes at most 8 attempts, and in each a 24-bit checksum could match by luck.
@@ -60,6 +75,8 @@ class Found:
     """The watermark's 8-byte code."""
     errors: float
     """The fraction of the watermark's coded bits that error correction had to fix, from 0 to about 0.35."""
+    word: bytes = field(default=b"", repr=False, compare=False)
+    """All decoded bits, one per byte. They determine the watermark's pattern, which the code alone does not."""
 
 
 def read(pixels: Pixels) -> Found | None:
@@ -67,8 +84,7 @@ def read(pixels: Pixels) -> Found | None:
     if min(pixels.width, pixels.height) < READABLE_SIDE:
         return None
     grey = grey_of(pixels)
-    detail = normalized_detail(working_copy(grey))[0]
-    return read_upright(detail) or next(filter(None, map(decode, _placed_carriers(grey, detail))), None)
+    return read_unmoved(grey) or next((found for found, _ in search(grey)), None)
 
 
 def read_in_file(data: bytes, pixels: Pixels, reader: Callable[[Pixels], Result | None]) -> Result | None:
@@ -87,34 +103,41 @@ def read_whole(pixels: Pixels) -> Found | None:
 
     This is much faster than `read`, which also allows for cropping and rotation.
     """
-    return read_upright(normalized_detail(working_copy(grey_of(pixels)))[0])
+    return read_unmoved(grey_of(pixels))
+
+
+def read_unmoved(grey: Image) -> Found | None:
+    """Return the watermark of a grey Pillow image that was not cropped or rotated, or None if none is found."""
+    light = working_copy(grey)
+    return read_upright(faint_detail(light)) or read_upright(normalized_detail(light)[0])
 
 
 def read_upright(detail: LumaPlane) -> Found | None:
     """Return the watermark of an image that was not cropped or rotated, or None if none is found.
 
-    `detail` is the resized image after a high-pass filter, as the function `normalized_detail` returns it.
+    `detail` is the resized image after a high-pass filter, such as the function `faint_detail`.
     """
-    for tile in (TILE, SMALL_TILE):
-        carriers = fold(detail, tile)
-        found = decode(carriers[None]) if pilot_correlation(carriers) >= LEAST_AGREEMENT else None
+    carriers = max((fold(detail, tile) for tile in (TILE, SMALL_TILE)), key=pilot_correlation)
+    return decode(carriers[None]) if pilot_correlation(carriers) >= LEAST_AGREEMENT else None
+
+
+def search(grey: Image, tries: int = TRIES) -> Iterator[tuple[Found, View]]:
+    """Search a grey image for watermarks at any position, and yield each with the straightened image that shows it.
+
+    At most `tries` places are decoded. The same watermark may be yielded more than once.
+    """
+    factor = math.isqrt(grey.width * grey.height // SEARCH_PIXELS)
+    grey = grey.reduce(factor) if factor > 1 else grey
+    placements = (place for side in COPY_SIDES for place in placements_in(grey, side, LEAST_SEARCH_AGREEMENT))
+    for placement in islice(placements, tries):
+        view = View.of(grey, placement)
+        found = decode(view.within(placement.window, grey.size).carriers()[None])
+        if found is None:
+            for _ in range(CORRECTIONS):
+                view = view.corrected()
+            found = decode(view.carriers()[None])
         if found is not None:
-            return found
-    return None
-
-
-def _placed_carriers(grey: Image, detail: LumaPlane) -> Iterator[Carriers]:
-    """Search an image for a watermark that was cropped, scaled or rotated, and yield the raw readings to decode.
-
-    The search runs at two resolutions. Each one that finds a likely watermark yields an array of wave
-    amplitudes, with a row for each guess at how the image was transformed.
-    """
-    for side in COPY_SIDES:
-        spectrum = spectrum_of(detail if side == SIDE else normalized_detail(working_copy(grey, side))[0])
-        poses, agreement = likely_poses(spectrum)
-        likely = poses[agreement >= LEAST_AGREEMENT][:TRIES]
-        if len(likely):
-            yield data_at(spectrum, likely)
+            yield found, view
 
 
 def pilot_correlation(carriers: Carriers) -> float:
@@ -137,7 +160,8 @@ def decode(rows: Carriers) -> Found | None:
     for signs, word in zip(every, nearest_words(every), strict=True):
         code = code_of(word)
         if code is not None:
-            return Found(code=code, errors=float(np.mean(signs * encode(word) <= 0)))
+            errors = float(np.mean(signs * encode(word) <= 0))
+            return Found(code=code, errors=errors, word=word.tobytes())
     return None
 
 

@@ -52,7 +52,6 @@ def test_pictures_that_are_too_small_or_too_long_are_refused(size):
         embed(make_portrait(*size), CODE)
 
 
-def test_a_texture_in_which_it_is_lost_is_refused():
+def test_a_dense_texture_gets_a_watermark_that_is_strong_enough():
     noise = np.random.default_rng(1).integers(0, 2, (400, 400, 1), np.uint8).repeat(3, axis=2) * 255
-    with pytest.raises(MarkError, match="texture"):
-        embed(pixels_of(Image.fromarray(noise)), CODE)
+    assert read(embed(pixels_of(Image.fromarray(noise)), CODE)).code == CODE
