@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterable
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from pathlib import Path
@@ -63,8 +63,8 @@ A string is never treated as a path, because in a web service it may be untruste
 Id: TypeAlias = bytes | str
 """The id of a statement, a hash or a public key: 32 bytes, or 64 hex digits."""
 
-Images: TypeAlias = Path | Sequence[Path | bytes]
-"""A folder or zip archive of images, or a list of images given as paths or bytes."""
+Images: TypeAlias = Path | bytes | Iterable[Path | bytes]
+"""A folder or zip archive of images, or one or several images given as paths or bytes."""
 
 
 class AsyncNodeClient:
@@ -141,7 +141,7 @@ class AsyncNodeClient:
         found = await in_thread(_read, image)
         return await audit_image(self.api, found, trusted=self._trusted, keeper=keeper)
 
-    def audit_many(self, images: Path | Iterable[AuditSource]) -> AsyncGenerator[Audited, None]:
+    def audit_many(self, images: AuditSource | Iterable[AuditSource]) -> AsyncGenerator[Audited, None]:
         """Audit folders, zip archives, files, bytes and hashes, and yield one result for each image, in order.
 
         An unreadable image yields a result with an error. The next images are read in the background.
@@ -171,7 +171,7 @@ class AsyncNodeClient:
 
     def detect_many(
         self,
-        images: Path | Iterable[Path | bytes],
+        images: Path | bytes | Iterable[Path | bytes],
         *,
         roots: bytes = b"",
         tsa_roots: bytes = b"",
@@ -183,7 +183,7 @@ class AsyncNodeClient:
         `images` may include folders, zip archives, files and bytes. `on_left_out` is called for each folder
         or archive in which files were skipped, with the paths of the skipped files.
         """
-        given = [images] if isinstance(images, Path) else images
+        given = [images] if isinstance(images, Path | bytes | str) else images
         return self._detector(roots, tsa_roots, trustmarks).detect_each(given, on_left_out)
 
     def _detector(self, roots: bytes, tsa_roots: bytes, trustmarks: TrustMarkReader | None) -> MarkDetector:

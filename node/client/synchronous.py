@@ -104,7 +104,7 @@ class NodeClient:
         """Trace an image to its origin and verify the evidence locally; see `AsyncNodeClient.audit`."""
         return self._run(self._client.audit(image))
 
-    def audit_many(self, images: Path | Iterable[AuditSource]) -> Iterator[Audited]:
+    def audit_many(self, images: AuditSource | Iterable[AuditSource]) -> Iterator[Audited]:
         """Audit many images and yield one result for each; see `AsyncNodeClient.audit_many`."""
         yield from self._iterate(self._client.audit_many(images))
 
@@ -121,7 +121,7 @@ class NodeClient:
 
     def detect_many(
         self,
-        images: Path | Iterable[Path | bytes],
+        images: Path | bytes | Iterable[Path | bytes],
         *,
         roots: bytes = b"",
         tsa_roots: bytes = b"",

@@ -1,5 +1,6 @@
 """Proofs, compliance, retractions and private batches, as a program gets at them: without a command or a data directory."""
 
+import hashlib
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -145,3 +146,19 @@ def test_a_viewer_saves_the_images_of_a_private_batch(client: NodeClient, tmp_pa
     assert client.save_images(folder / saved.files[1], tmp_path / "one", key=SUBMITTER).files == [
         saved.files[1]
     ]
+
+
+def test_one_value_is_not_taken_for_a_list_of_its_characters(
+    client: NodeClient, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    for name, image in zip(("cat.png", "holiday.png"), IMAGES, strict=False):
+        Path(name).write_bytes(image)
+    assert client.submit(IMAGES[0], key=SUBMITTER, wait=1).images == 1
+    assert client.dry_run(tmp_path.glob("*.png")).images == 2
+    assert [item.name for item in client.detect_many("cat.png")] == ["cat.png"]
+    assert [item.name for item in client.detect_many(IMAGES[0])] == ["image"]
+    for one in (IMAGES[0], hashlib.sha256(IMAGES[0]).hexdigest(), Path("cat.png")):
+        assert [item.error for item in client.audit_many(one)] == [None]
+    with pytest.raises(UsageError, match=r"pathlib\.Path or bytes, not str"):
+        client.submit("cat.png", key=SUBMITTER)

@@ -40,14 +40,14 @@ class AuditInput:
 
 
 def each_input(
-    given: Path | Iterable[AuditSource], *, on_left_out: Callable[[LeftOut], object] | None = None
+    given: AuditSource | Iterable[AuditSource], *, on_left_out: Callable[[LeftOut], object] | None = None
 ) -> Iterator[AuditInput]:
     """Yield one item for each image or hash to audit, listing the images inside folders and zip archives.
 
     Call an item's `read` before taking the next item, because the zip archive that contains it may be closed
     then.
     """
-    for number, item in enumerate([given] if isinstance(given, Path) else given):
+    for number, item in enumerate([given] if isinstance(given, Path | bytes | str) else given):
         if isinstance(item, str):
             yield AuditInput(name=item.strip().lower(), read=partial(read_digest, item))
         elif isinstance(item, bytes):

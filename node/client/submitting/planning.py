@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypedDict
@@ -9,8 +10,6 @@ from typing import TYPE_CHECKING, Any, TypedDict
 from .parts_and_receipts import make_draft, records_per_part, split
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from ....consensus.params import Genesis
     from ....media.marks.generator_model import Model
     from ..batch.batch_reader import BatchFolder
@@ -73,7 +72,7 @@ class BatchPlan:
 
 
 def load_batch(
-    images: Path | Sequence[Path | bytes], on_progress: Progress, *, skip_damaged: bool
+    images: Path | bytes | Iterable[Path | bytes], on_progress: Progress, *, skip_damaged: bool
 ) -> BatchFolder:
     """Read a folder, a zip archive or a list of images as one batch, and report the progress as the step "read"."""
     from ..batch.batch_reader import read_batch, read_images
@@ -83,7 +82,8 @@ def load_batch(
 
     if isinstance(images, Path):
         return read_batch(images, on_progress=report_progress, skip_damaged=skip_damaged)
-    return read_images(images, on_progress=report_progress)
+    listed = [images] if isinstance(images, bytes | str) else list(images)
+    return read_images(listed, on_progress=report_progress)
 
 
 def draft_batch(
