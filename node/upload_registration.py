@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from ..consensus.publication import FileState
-from ..media.errors import CertificateError
+from ..media.errors import CertificateError, SigningError
 from ..media.files.temporary import temporary_folder
 from ..media.files.zip_archive import (
     ARCHIVE_STARTS,
@@ -32,7 +32,9 @@ from ..media.files.zip_archive import (
     open_zip,
 )
 from .api.base.limits import RECEIPT_WAIT_SECONDS, RETRY_AFTER_SECONDS
+from .api.base.marking_interface import MarkingStatus
 from .api.base.problems import RULE_STATUS, ApiProblem
+from .api.base.upload_decoding import UploadDecoder
 from .client.asynchronous import AsyncNodeClient
 from .client.base.asyncio_bridge import in_thread
 from .client.base.checkpoint_status import MARGIN_BLOCKS
@@ -40,9 +42,11 @@ from .client.base.errors import CheckFailedError, ClientError, NotFoundError, Us
 from .client.base.http import NodeRefused
 from .client.base.low_level_client import NodeApi
 from .client.marking.asynchronous import AsyncMarkingClient
-from .client.marking.queue import BacklogFullError, ImageQueue, keys_with_backlog, queue_folder
+from .client.marking.queue import BacklogFullError, ImageQueue, keys_with_backlog, open_queues, queue_folder
 from .client.marking.queue_delivery import Courier, QueueKey
-from .keys.private_files import UnsafePermissions, read_private_file
+from .keys.command_key import KeySigningError
+from .keys.private_files import UnsafePermissions
+from .settings.marking_certificate import CertificateWatch, certificate_files
 
 if TYPE_CHECKING:
     from ..consensus.base.signing import LedgerKey
@@ -59,6 +63,7 @@ UNPACKED_BYTES_MAX: Final = 2**28
 TIMEOUT_SECONDS: Final = 60.0
 KEY_IDLE_SECONDS: Final = 60.0
 """A signing key is dropped from memory after this long without a request, if none of its images is queued."""
+CERTIFICATE_CHECK_SECONDS: Final = 60.0
 _ADVICE_OVER_HTTP: Final = (
     ("--source-type ", "source_type="),
     ("mark it without a watermark", "add watermark=false"),
@@ -91,6 +96,8 @@ async def register(content: bytes, *, key: LedgerKey, api: str, token: str) -> d
                 )
         except ClientError as error:
             raise _problem(error, str(folder)) from error
+        except KeySigningError as error:
+            raise _signing_problem(error) from error
     return receipt.to_json()
 
 
@@ -123,21 +130,47 @@ class MarkingClients:
         self._closing = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
         self._leftovers: dict[bytes, asyncio.Task[None]] = {}
+        self._certificate = CertificateWatch(config)
+        self._asking = asyncio.Lock()
+        self._uploads = UploadDecoder()
+        """Marking has its own decoding slots, because it may wait for a signer while detection must go on."""
 
     def check_certificate(self) -> None:
         """Raise CertificateError, UnsafePermissions or OSError unless the certificate and its key can sign images."""
-        from ..media.marks.certificates import read_certificates, read_key  # noqa: PLC0415
-        from ..media.marks.marker_from_certificate import FILE_BYTES_MAX, read_pem  # noqa: PLC0415
+        certificate_files(self._config).read()
 
-        certificate, key = self._config.certificate_files
-        certificates = read_certificates(read_pem(certificate), str(certificate))
-        read_key(read_private_file(key, max_bytes=FILE_BYTES_MAX), certificates, str(key))
+    async def status(self) -> MarkingStatus:
+        """Return the size and age of the backlog of all keys, and when the signing certificate expires."""
+        async with self._asking:
+            return await in_thread(self._status)
+
+    def _status(self) -> MarkingStatus:
+        expiry = self._certificate.check()
+        try:
+            queues = [(queue.count(), queue.oldest_ms()) for _, queue in open_queues(self._config.data_dir)]
+        except (OSError, ClientError):
+            return MarkingStatus(backlog=None, backlog_age_seconds=None, certificate_expiry=expiry)
+        ages = (time.time() - oldest / 1_000 for _, oldest in queues if oldest is not None)
+        return MarkingStatus(
+            backlog=sum(count for count, _ in queues),
+            backlog_age_seconds=max((0.0, *ages)),
+            certificate_expiry=expiry,
+        )
+
+    async def _watch_certificate(self) -> None:
+        """Log the state of the certificate until the node stops, whether or not any image is marked."""
+        while not self._closing.is_set():
+            await in_thread(self._certificate.check)
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._closing.wait(), CERTIFICATE_CHECK_SECONDS)
 
     async def resume(self, api: str, token: str, references: References | None) -> None:
         """Start to deliver the marked images that were left in the queues when the node last stopped.
 
-        `api` and `token` give access to the node's own API. `references` is where it keeps thumbnails.
+        `api` and `token` give access to the node's own API. `references` is where it keeps thumbnails. From now
+        on, the log also warns if the certificate expires soon.
         """
+        self._tasks.add(asyncio.create_task(self._watch_certificate(), name="marking certificate"))
         try:
             keys = await in_thread(keys_with_backlog, self._config.data_dir)
         except (OSError, ClientError) as error:
@@ -177,7 +210,7 @@ class MarkingClients:
 
         Return the marked file once the registration is safely queued on disk.
         """
-        async with self._client_of(sender) as client:
+        async with self._uploads.turn(content), self._client_of(sender) as client:
             return await client.mark(
                 content,
                 choices.model,
@@ -208,6 +241,7 @@ class MarkingClients:
             self._closing.set()
         await self._stop_leftovers(list(self._leftovers))
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        self._uploads.close()
 
     @asynccontextmanager
     async def _client_of(self, sender: Sender) -> AsyncIterator[AsyncMarkingClient]:
@@ -220,7 +254,11 @@ class MarkingClients:
         try:
             yield opened.client
         except ClientError as error:
+            if isinstance(error.__cause__, SigningError | CertificateError):
+                raise _signing_problem(error.__cause__) from error
             raise _problem(error, str(self._config.data_dir)) from error
+        except KeySigningError as error:
+            raise _signing_problem(error) from error
         except OSError as error:
             _log.error("a marked image could not be registered: %s", error)
             raise _retry_later(503, "store-unavailable", "this node cannot write to its disk") from error
@@ -251,6 +289,8 @@ class MarkingClients:
             await in_thread(self.check_certificate)
             await stack.enter_async_context(client)
         except (ModuleNotFoundError, OSError, CertificateError, UnsafePermissions, ClientError) as error:
+            if _has_expired(error):
+                raise _signing_problem(error) from error
             _log.error("this node cannot mark images: %s", error)
             raise ApiProblem(501, "marking-unavailable", _why_unavailable(error)) from error
         await self._stop_leftovers([sender.key.public])
@@ -291,6 +331,25 @@ def _why_unavailable(error: Exception) -> str:
             "mark_certificate_key, or makes one for a trial with: facechain certificate new NAME"
         )
     return "this node cannot mark images; its log says why"
+
+
+def _has_expired(error: Exception) -> bool:
+    from ..media.marks.certificates import CertificateExpiredError  # noqa: PLC0415
+
+    return isinstance(error, CertificateExpiredError)
+
+
+def _signing_problem(error: Exception) -> ApiProblem:
+    """Log why a signature failed, and return the HTTP error. It leaves out paths and a signing command's output."""
+    from ..media.marks.signatures.time_stamps import TimeStampError  # noqa: PLC0415
+
+    _log.error("an image was not signed: %s", error)
+    if isinstance(error, TimeStampError):
+        return _retry_later(503, "time-stamp-unavailable", f"{error.message}; try again")
+    if _has_expired(error):
+        text = "this node's signing certificate has expired; its operator must renew it"
+        return _retry_later(503, "certificate-expired", text)
+    return _retry_later(503, "signing-failed", "this node could not sign; its log says why")
 
 
 def _retry_later(status: int, code: str, message: str) -> ApiProblem:

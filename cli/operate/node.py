@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ..common.keyring import Passphrases, open_key
+from ..common.keyring import Passphrases, ledger_key_info, open_key
 from ..common.options import examples, file_option, node_settings_options, passphrase_file_option
 from ..errors import RefusedError, UsageError
 from .hidden_images import picture
@@ -91,6 +91,7 @@ def start(*, config: Path | None, passphrase_file: Path | None, print_config: bo
 def _run(config: NodeConfig, passphrases: Passphrases) -> None:
     from ...node.node_logs import start_logging
     from ...node.run import run_node
+    from ...node.settings.marking_certificate import is_certificate_named
     from ...node.settings.network_shares import warn_of_share
     from ...node.upload_registration import MarkingClients, register
 
@@ -98,7 +99,7 @@ def _run(config: NodeConfig, passphrases: Passphrases) -> None:
     genesis = _genesis(config)
     keys = _keys(config, passphrases)
     marking = MarkingClients(config, genesis.network_id)
-    if config.mark_certificate or config.mark_certificate_key:
+    if is_certificate_named(config):
         marking.check_certificate()
     start_logging(config.layout.log_file, level=config.log_level, as_json=config.log_json)
     warn_of_share(config.layout.store)
@@ -139,6 +140,11 @@ def _keys(config: NodeConfig, passphrases: Passphrases) -> NodeKeys:
         )
     mining = None
     if config.mine and config.mining_key is not None:
+        if ledger_key_info(config.layout, config.mining_key).external:
+            raise RefusedError(
+                f"key {config.mining_key} signs through a command, so it cannot be a mining key",
+                advice="name a key from 'facechain key new'",
+            )
         mining = open_key(config.layout, config.mining_key, passphrases)
     return NodeKeys(
         identity=open_node_key(config.data_dir),

@@ -75,3 +75,29 @@ groups:
         annotations:
           summary: "a key signed two conflicting blocks or statements"
           action: "see the evidence with: facechain peers equivocations"
+      - alert: FacechainCertificateExpiring
+        expr: facechain_marking_certificate_expiry_seconds - time() < 30 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "the certificate with which {{ $labels.instance }} signs marked images expires within 30 days, or has expired"
+          action: "replace its files with renewed ones; the node needs no restart"
+      - alert: FacechainMarkingFails
+        expr: increase(facechain_marking_failures_total{reason=~"backlog-full|certificate-expired|marking-unavailable|signing-failed|store-unavailable|time-stamp-unavailable|unauthorized-author"}[10m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot mark images: {{ $labels.reason }}"
+          action: "docs/api.md explains that error code, and node.log has the cause"
+      - alert: FacechainMarkingBusy
+        expr: increase(facechain_marking_failures_total{reason="busy"}[10m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} gets more images than it can mark"
+          action: "mark in your own processes with the Python client; see docs/service.md"
+      - alert: FacechainMarkingBacklogOld
+        expr: facechain_marking_backlog_age_seconds > 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "an image that {{ $labels.instance }} marked has waited over an hour for its registration to be confirmed"
+          action: "facechain outbox list shows what waits, and node.log says why"

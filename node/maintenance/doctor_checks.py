@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from ...consensus.base.errors import ConsensusError
+from ...consensus.base.exit_codes import ReportedError
 from ...media.files.image_finder import join_names
 from ...media.files.permissions import how_to_close
 from ..clock_health import future_tip_advice
@@ -27,6 +28,7 @@ from ..keys.keystore import SUFFIX, Keystore
 from ..open_file_limit import RESERVED_DESCRIPTORS, raise_limit
 from ..settings.config import NodeConfig
 from ..settings.genesis_file import read_genesis
+from ..settings.marking_certificate import certificate_files, has_certificate, is_certificate_named
 from ..settings.network_shares import SHARE_ADVICE, share_type
 from ..settings.service_user import owner_of, unusable_by
 from ..settings.value_types import Endpoint
@@ -45,6 +47,7 @@ It adds the store's current size to this, because an upgrade needs room for a se
 CHECKPOINT_LAG_BLOCKS: Final = 256
 """Blocks since the last checkpoint after which a warning is given: four times the usual interval."""
 CONNECT_SECONDS: Final = 3.0
+_CERTIFICATE_ADVICE: Final = "correct the files, or the settings mark_certificate and mark_certificate_key"
 SERVICE_DATA_DIR: Final = Path("/var/lib/facechain")
 """The data directory of the systemd unit in `docker/facechain.service`."""
 _NEEDED: Final = frozenset(
@@ -90,7 +93,7 @@ def warning(name: str, found: str, cure: str) -> DoctorFinding:
 
 
 def examine_files(config: NodeConfig) -> Iterator[DoctorFinding]:
-    """Check the data directory, genesis file, disk, file limit and mining key. The node may be running."""
+    """Check the data directory, genesis file, disk, file limit, mining key and certificate. The node may be running."""
     yield from examine_owner(config)
     yield _folder(config)
     if kind := share_type(config.layout.store):
@@ -100,6 +103,8 @@ def examine_files(config: NodeConfig) -> Iterator[DoctorFinding]:
     yield _descriptors(config)
     if config.mine:
         yield _mining_key(config)
+    if has_certificate(config):
+        yield _certificate(config)
 
 
 def examine_owner(config: NodeConfig) -> Iterator[DoctorFinding]:
@@ -218,6 +223,21 @@ def _mining_key(config: NodeConfig) -> DoctorFinding:
     if not path.is_file():
         return problem("mining key", f"{path} does not exist", "list the keys with: facechain key list")
     return good("mining key", str(path))
+
+
+def _certificate(config: NodeConfig) -> DoctorFinding:
+    """Check the certificate that signs marked images. An unusable one is only a warning if nothing hints at its use."""
+    from ...media.marks.certificates import RENEW_ADVICE  # noqa: PLC0415
+
+    try:
+        certificates, _ = certificate_files(config).read()
+    except (OSError, ReportedError) as error:
+        is_needed = is_certificate_named(config) or any(config.layout.tokens.glob("*.json"))
+        found, cure = getattr(error, "message", str(error)), getattr(error, "hint", "")
+        return (problem if is_needed else warning)("certificate", found, cure or _CERTIFICATE_ADVICE)
+    if certificates.expires_soon:
+        return warning("certificate", certificates.validity, RENEW_ADVICE)
+    return good("certificate", certificates.validity)
 
 
 def _clock(config: NodeConfig, now_ms: int) -> DoctorFinding:

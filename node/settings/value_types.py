@@ -7,6 +7,7 @@ A parser raises `ValueError` for an invalid value, and `config` turns that into 
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Callable
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
@@ -218,6 +219,12 @@ def _web_address(text: str) -> str:
     return text
 
 
+def _command(text: str) -> str:
+    if text and not shlex.split(text):
+        raise ValueError(text)
+    return text
+
+
 def _bucket(text: str) -> str:
     """Validate an S3 URL, which may be empty. Credentials and options are refused, since the URL appears in logs."""
     if text and not re.fullmatch(r"s3://[A-Za-z0-9][\w.-]*(/[\w.=-]+)*/?", text, re.ASCII):
@@ -239,6 +246,7 @@ PINNED: Final = parsed("HEIGHT:HASH (64 hex digits)", PinnedBlock.parse)
 PATTERN: Final = parsed("an address, a network or a node key of 64 hex digits", PeerPattern.parse)
 ORIGIN: Final = parsed("an origin such as https://museum.example, or *", _origin)
 URL: Final = parsed("an http or https URL", _web_address)
+COMMAND: Final = parsed("a program and its arguments, quoted as in a shell", _command)
 BUCKET: Final = parsed("a URL such as s3://bucket/prefix", _bucket)
 CHAINWORK: Final = SettingType(
     expected="a hexadecimal number of at most 64 digits",

@@ -117,7 +117,7 @@ def test_the_witness_has_a_command_that_is_understood(compose: dict[str, Any]) -
 def test_alerts_and_dashboard_name_metrics_that_a_node_has(keeper: ApiThread) -> None:
     for _ in range(2):  # the first answer is counted in the second
         with urlopen(f"{keeper.url}/metrics") as answer:
-            known = set(re.findall(r"^(facechain_\w+)", answer.read().decode(), re.MULTILINE))
+            known = set(re.findall(r"^(?:# TYPE )?(facechain_\w+)", answer.read().decode(), re.MULTILINE))
     folder = DOCKER / "monitoring"
     rules = yaml.safe_load((folder / "alerts.yaml").read_text())["groups"][0]["rules"]
     panels = json.loads((folder / "dashboard.json").read_text())["panels"]

@@ -1,4 +1,4 @@
-"""Submitters, administrators and a marking node sign with keys that stay in SoftHSM."""
+"""Submitters and administrators sign with keys that stay in SoftHSM."""
 
 import pytest
 

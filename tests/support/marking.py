@@ -42,22 +42,25 @@ def issued(
     subject: str = "CN=Generator,O=Example Inc",
     *,
     key: Any = None,
+    public: Any = None,
     purposes: tuple[str, ...] = ("1.3.6.1.4.1.62558.2.1",),
     days: float = 90,
 ) -> TrialChain:
-    """Return a signer's certificate as an authority issues it, by default for C2PA claim signing alone."""
+    """Return a signer's certificate as an authority issues it, by default for C2PA claim signing alone.
+
+    With `public`, it certifies that key, whose private half is elsewhere.
+    """
     root_key, root_name = ec.generate_private_key(ec.SECP256R1()), "CN=Root,O=Example Authority"
     key, now, pem = key or ec.generate_private_key(ec.SECP256R1()), dt.datetime.now(dt.UTC), b""
     for name, holder, usage in ((subject, key, "digital_signature"), (root_name, root_key, "key_cert_sign")):
         issuer, owner = map(x509.Name.from_rfc4514_string, (root_name, name))
         serial, end = x509.random_serial_number(), now + dt.timedelta(days if holder is key else 999)
-        builder = x509.CertificateBuilder(
-            issuer, owner, holder.public_key(), serial, now - dt.timedelta(9), end
-        )
+        certified = public if public and holder is key else holder.public_key()
+        builder = x509.CertificateBuilder(issuer, owner, certified, serial, now - dt.timedelta(9), end)
         for extension in (
             x509.BasicConstraints(ca=holder is root_key, path_length=None),
             x509.KeyUsage(**{item: item == usage for item in USAGES}),
-            x509.SubjectKeyIdentifier.from_public_key(holder.public_key()),
+            x509.SubjectKeyIdentifier.from_public_key(certified),
             x509.AuthorityKeyIdentifier.from_issuer_public_key(root_key.public_key()),
             *([x509.ExtendedKeyUsage(map(x509.ObjectIdentifier, purposes))] if holder is key else []),
         ):

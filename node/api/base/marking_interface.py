@@ -40,6 +40,17 @@ class MarkChoices:
     options: MarkOptions
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MarkingStatus:
+    """The state of a node's marking service, as its metrics report it."""
+
+    backlog: int | None = 0
+    """The number of marked images whose registration is not confirmed yet; None if their queue cannot be read."""
+    backlog_age_seconds: float | None = 0.0
+    certificate_expiry: float | None = None
+    """The Unix time at which the signing certificate expires, or None if the node has none."""
+
+
 class MarkedUpload(Protocol):
     """An image that has been marked as AI-generated, and whose registration is queued on disk."""
 
@@ -84,6 +95,9 @@ class MarkingPort(Protocol):
 
         `api` and `token` give access to the node's own HTTP API. `references` is where it keeps thumbnails.
         """
+
+    async def status(self) -> MarkingStatus:
+        """Return the size and age of the backlog, and when the signing certificate expires."""
 
     async def close(self) -> None:
         """Submit the registrations that are still queued, and discard the clients' signing keys.

@@ -63,11 +63,11 @@ async def post_marked_images(request: web.Request) -> web.Response:
     The response is sent once the image's registration is saved on disk, before it reaches the chain.
     """
     context, sender = context_of(request), sender_of(request)
-    marking, choices = _marking(context), _choices(request)
-    check_media_type(request, *TAKEN)
-    await _check_may_register(context, sender)
-    body = await read_body(request, context.config.read_body_seconds)
-    async with context.uploads.turn(body):
+    with context.metrics.marking.counting():
+        marking, choices = _marking(context), _choices(request)
+        check_media_type(request, *TAKEN)
+        await _check_may_register(context, sender)
+        body = await read_body(request, context.config.read_body_seconds)
         marked = await marking.mark(body, choices, sender)
     headers = {
         "Facechain-Receipt": f"{PATH}/{marked.file_hash.hex()}",

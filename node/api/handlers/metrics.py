@@ -15,6 +15,7 @@ from ..base.image_file_storage import ObjectFolder
 from ..base.node_interface import NodePort
 from ..views.blocks import JsonObject
 from ..views.node_status import live_status, uploads_view
+from .marking_metrics import MarkingMetrics
 from .peer_metrics import equivocation_families, peer_families
 
 PREFIX = "facechain"
@@ -150,6 +151,8 @@ class Metrics:
     def __init__(self, node: NodePort, objects: ObjectFolder | None) -> None:
         self.registry = CollectorRegistry()
         self.registry.register(_NodeCollector(node, objects))
+        self.marking = MarkingMetrics()
+        self.registry.register(self.marking)
         self._requests = Counter(
             f"{PREFIX}_http_requests", "Answered requests", ("route", "status"), registry=self.registry
         )

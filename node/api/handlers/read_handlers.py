@@ -353,8 +353,11 @@ async def get_object(request: web.Request) -> web.Response:
 
 async def get_metrics(request: web.Request) -> web.Response:
     """Handle `GET /metrics`: return the Prometheus metrics."""
+    context = context_of(request)
+    if context.config.marking is not None:
+        context.metrics.marking.status = await context.config.marking.status()
     return web.Response(
-        body=context_of(request).metrics.render(),
+        body=context.metrics.render(),
         headers={"Content-Type": "text/plain; version=0.0.4; charset=utf-8"},
     )
 

@@ -272,6 +272,12 @@ class ImageQueue:
             images: int = db.execute("SELECT images FROM counter").fetchone()[0]
         return images
 
+    def oldest_ms(self) -> int | None:
+        """Return the Unix time in milliseconds at which the oldest image was queued; None if the queue is empty."""
+        with self.transaction(writes=False) as db:
+            row = db.execute("SELECT time_ms FROM images ORDER BY id LIMIT 1").fetchone()
+        return None if row is None else int(row[0])
+
     def newest(self) -> int:
         """Return the id of the image that was added last; 0 if the queue is empty."""
         with self.transaction(writes=False) as db:
