@@ -137,10 +137,12 @@ def privacy_report(
     of the nearest training faces to RUN/operator-only. That sheet shows real people, so do not share it.
     """
     from ...gan.device import open_device
+    from ...gan.model.checkpoints import GENERATOR_FILE, load_generator
     from ...gan.privacy.report import ReportOptions, data_of_run, report_on
 
     about = data_of_run(run)
-    faces = load_faces(data, int(about["resolution"]))
+    people = load_generator(run / GENERATOR_FILE).config.people
+    faces = load_faces(data, int(about["resolution"]), people=people)
     options = ReportOptions(
         generated=generated, probes=probes, false_match_rate=false_match_rate, verifier=verifier
     )

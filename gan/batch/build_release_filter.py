@@ -55,5 +55,5 @@ def calibrate_filter(
     with threadpool_limits(limits=1):
         release_filter = FILTERS[kind](training, held_out, false_match_rate=false_match_rate)
         if is_split_by_image:
-            release_filter.add_references(held_out.images)
+            release_filter.add_references(held_out)
     return release_filter

@@ -153,11 +153,15 @@ class ReferenceFilter:
     def name(self) -> str:
         return "top-1-similarity"
 
-    def add_references(self, images: Pixels) -> None:
-        """Also reject what resembles these faces, at the threshold that is already calibrated."""
-        added = [self._embedder.embed(view) for view in (images, images[:, :, ::-1])]
+    def add_references(self, faces: FaceSet) -> None:
+        """Also reject what resembles these faces, at the threshold that is already calibrated.
+
+        They must show other people than the faces that the filter has.
+        """
+        added = [self._embedder.embed(view) for view in (faces.images, faces.images[:, :, ::-1])]
         self._references = np.concatenate([self._references, *added])
-        self._count += len(images)
+        self._count += len(faces)
+        self._identities += len(set(faces.identities) - {""})
 
     def check(self, images: Pixels) -> FilterDecision:
         return FilterDecision(accepted=self._nearest(images) < self.calibration.threshold)

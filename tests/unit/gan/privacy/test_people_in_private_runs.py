@@ -23,9 +23,9 @@ from facechain.gan.training.dp.group_privacy import group_epsilon
 from facechain.gan.training.runs import TrainingRun
 from support.faces import made_faces, png, write_folder
 
-FACES = made_faces(people=110, per_person=3)
+FACES = made_faces(people=44, per_person=3)
 EXTRA = png(made_faces(people=1, per_person=1, seed=9).images[0])
-SHARE = 0.6
+SHARE = 0.5
 TRAIN = f"--preset tiny --images 16 --holdout-share {SHARE} --dp-epsilon 50 --dp-delta 1e-3 --set privacy.noise_multiplier=2"
 
 
@@ -108,7 +108,9 @@ def test_a_resumed_run_keeps_its_split(is_of_earlier_release, data, start, monke
     assert second.run().finished
 
 
-def test_a_guarantee_per_image_states_the_epsilon_of_a_person_and_later_steps_use_its_split(data, tmp_path):
+def test_a_guarantee_per_image_states_the_epsilon_of_a_person_and_later_steps_use_its_split(tmp_path):
+    data = write_folder(made_faces(people=75, per_person=3), tmp_path / "data")  # enough pairs for the filter
+    (data / "labels.csv").unlink()
     out = tmp_path / "run"
     result, messages = invoke(producer.train, "--data", data, "--out", out, *TRAIN.split())
     assert result["dp_person_images"] == 3
