@@ -86,8 +86,8 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         mark_certificate_key = "/key.pem"
         mark_time_stamp = "https://tsa.example/stamp"
         detector_url = "https://node.example"
-        detector_certificate = "chain.pem"
-        detector_certificate_key = "key.pem"
+        detector_certificate = "/chain.pem"
+        detector_certificate_key = "/key.pem"
         allow = ["10.0.0.0/8"]
         deny = ["{HASH}"]
         wire_version = 1
@@ -129,6 +129,9 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         mark_certificate=Path("/chain.pem"),
         mark_certificate_key=Path("/key.pem"),
         mark_time_stamp="https://tsa.example/stamp",
+        detector_url="https://node.example",
+        detector_certificate=Path("/chain.pem"),
+        detector_certificate_key=Path("/key.pem"),
         allow=(PeerPattern(network=IPv4Network("10.0.0.0/8")),),
         deny=(PeerPattern(node_key=bytes.fromhex(HASH)),),
         wire_version=1,
