@@ -991,7 +991,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "DIAGONAL_SIDE": "media.anonymization.detection.views:DIAGONAL_SIDE",
         "LARGE_PIXELS": "media.anonymization.detection.search:LARGE_PIXELS",
         "DIAGONAL": "media.anonymization.detection.search:DIAGONAL",
-        "CLEAR": "media.anonymization.detection.search:CLEAR",
+        "CLEAR": "media.anonymization.detection.candidates:CLEAR",
         "TILTS_RADIANS": "media.anonymization.detection.search:TILTS_RADIANS",
         "CORRECTIONS_MAX": "media.anonymization.detection.search:CORRECTIONS_MAX",
         "CHECK_MARGIN": "media.anonymization.detection.search:CHECK_MARGIN",

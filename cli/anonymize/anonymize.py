@@ -15,6 +15,7 @@ from ..common.options import data_dir_option, examples, json_option
 from ..common.output import emit, say
 from ..common.submitting import bars
 from ..errors import UsageError
+from .face_options import FaceOptions, face_options
 from .review import review_options, run_and_review
 
 if TYPE_CHECKING:
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     epilog=examples(
         "facechain anonymize photos/ --out public/",
         "facechain anonymize photos/ --out public/ --review",
+        "facechain anonymize photos/ --out public/ --no-replace --cover blur --sensitivity high",
         "facechain anonymize photos.zip --out public/ --detector yunet.onnx --mark",
         "facechain anonymize portraits/ --out public/ --stand-ins generated/",
         "facechain anonymize crops/ --out public/ --aligned --no-steering",
@@ -49,16 +51,7 @@ if TYPE_CHECKING:
 @click.option(
     "--out", type=click.Path(path_type=Path, file_okay=False), required=True, help="Folder for the results."
 )
-@click.option(
-    "--detector",
-    type=click.Path(path_type=Path, exists=True, dir_okay=False),
-    help="The file of the face detector YuNet.  [default: downloaded from huggingface.co]",
-)
-@click.option(
-    "--aligned",
-    is_flag=True,
-    help="Each image is one face crop in CelebA's framing. No detector runs, so a face elsewhere stays as it is.",
-)
+@face_options
 @click.option(
     "--no-steering",
     is_flag=True,
@@ -83,6 +76,11 @@ if TYPE_CHECKING:
     help="20 to 1,000 generated portraits; each large face is taken from a random one that fits. "
     "You declare that they show no real person.",
 )
+@click.option(
+    "--keep-credit",
+    is_flag=True,
+    help="Keep author, credit, copyright and resolution. Place and date still go.",
+)
 @review_options
 @click.option("--mark", is_flag=True, help="Sign each result with a C2PA manifest (needs the extra 'c2pa').")
 @mark_signer_options
@@ -92,13 +90,13 @@ def anonymize(
     *,
     photos: tuple[Path, ...],
     out: Path,
-    detector: Path | None,
-    aligned: bool,
+    faces: FaceOptions,
     no_steering: bool,
     k: int | None,
     folders_are_people: bool,
     weights: Path | None,
     stand_ins: Path | None,
+    keep_credit: bool,
     review: bool,
     decisions: Path | None,
     mark: bool,
@@ -108,21 +106,21 @@ def anonymize(
 ) -> None:
     """Write copies of photographs with synthetic faces in place of the real ones, and without metadata.
 
-    A face that cannot be replaced convincingly is covered with grey, and the output says why. Faces can be missed: check
+    A face that cannot be replaced convincingly is covered, and the output says why. Faces can be missed: check
     and correct the results with --review before you publish. Hair, body, clothes and the place stay recognisable.
 
     `facechain submit --batch` registers the folder of results privately. The command is also spelled `anonymise`.
     """
-    from ...media.anonymization import ALIGNED, open_detector
+    from ...media.anonymization.covers import Cover
     from ...media.anonymization.painter import FacePainter
     from ...media.anonymization.photograph_job import Anonymizer
     from ...media.marks.manifest_builder import Origin
 
-    fits_k = aligned and not (no_steering or review or decisions) and len(photos) == 1
-    _check_k(k, fits_k=fits_k, folders_are_people=folders_are_people)
+    fits_k = faces.aligned and not (no_steering or faces.no_replace or keep_credit or review or decisions)
+    _check_k(k, fits_k=fits_k and len(photos) == 1, folders_are_people=folders_are_people)
     if not mark and (mark_signer.certificate or mark_signer.sign_command or mark_signer.time_stamp):
         raise UsageError("a certificate or a time stamp is used only for marks", advice="add --mark")
-    if stand_ins and aligned:
+    if stand_ins and faces.aligned:
         raise UsageError("--stand-ins needs the face detector", advice="leave out --aligned")
     painter = FacePainter(weights)
     with open_marker(mark_signer, Origin(), data_dir) if mark else nullcontext() as marker:
@@ -130,10 +128,17 @@ def anonymize(
             people = _read_people(photos[0], folders_are_people=folders_are_people)
             _release(people, out, k=k, marker=marker, painter=painter, as_json=as_json)
             return
-        finder = ALIGNED if aligned else open_detector(detector)
+        finder = faces.open_detector()
         portraits = None if stand_ins is None else _read_stand_ins(stand_ins, finder)
         anonymizer = Anonymizer(
-            detector=finder, painter=painter, stand_ins=portraits, marker=marker, steer=not no_steering
+            detector=finder,
+            painter=painter,
+            stand_ins=portraits,
+            marker=marker,
+            steer=not no_steering,
+            cover=Cover(faces.cover),
+            replace=not faces.no_replace,
+            keep_credit=keep_credit,
         )
         report = run_and_review(photos, out, anonymizer, data_dir, decisions, opens_page=review)
     _print(report, as_json=as_json)
@@ -142,7 +147,8 @@ def anonymize(
 def _check_k(k: int | None, *, fits_k: bool, folders_are_people: bool) -> None:
     if k is not None and not fits_k:
         raise UsageError(
-            "--k needs --aligned and one folder or zip archive, and cannot go with --no-steering, --review or --decisions"
+            "--k needs --aligned and one folder or zip archive, and cannot go with --no-steering, --no-replace, "
+            "--keep-credit, --review or --decisions"
         )
     if folders_are_people and k is None:
         raise UsageError("--folders-are-people is used only with --k")
@@ -211,6 +217,8 @@ def _print(report: AnonymizationReport, *, as_json: bool) -> None:
     for file in report.files:
         for note in file.notes:
             say(f"note: {file.result}: {note}")
+        for warning in () if file.is_checked else file.warnings:
+            say(f"warning: {file.result}: {warning}")
     if report.without_face:
         say(
             f"warning: no face was found in {_counted(len(report.without_face), 'image')}; only metadata was removed"
@@ -250,6 +258,7 @@ def _file_json(file: AnonymizedFile) -> dict[str, Any]:
         "marked": file.is_marked,
         "from_earlier_run": file.is_from_earlier_run,
         "notes": list(file.notes),
+        "warnings": list(file.warnings),
     }
 
 

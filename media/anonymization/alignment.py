@@ -82,7 +82,7 @@ class Placement:
         """Return the placement of a crop that has `margin` more pixels on each side."""
         return Placement(origin=self.origin - self.step * margin * (1 + 1j), step=self.step)
 
-    def enlarged(self, factor: int) -> Placement:
+    def enlarged(self, factor: float) -> Placement:
         """Return the placement of a crop that shows the same area with `factor` times as many pixels along each side."""
         step = self.step / factor
         return Placement(origin=self.origin + (step - self.step) / 2 * (1 + 1j), step=step)
@@ -133,6 +133,11 @@ def enclosing(points: Array, image: Array) -> Box:
 def clipped(box: Box, image: Array) -> Box:
     """Return the part of the rectangle `box` that lies within `image`. It has at least one pixel."""
     return enclosing(np.array([complex(*box[:2]), complex(*box[2:]) - (1 + 1j)]), image)
+
+
+def union(one: Box, other: Box) -> Box:
+    """Return the smallest rectangle around two others."""
+    return min(one[0], other[0]), min(one[1], other[1]), max(one[2], other[2]), max(one[3], other[3])
 
 
 def within(image: Array, box: Box) -> Array:

@@ -11,10 +11,13 @@ import numpy as np
 
 from ...consensus.base.hashing import sha256
 from ..errors import ConfigError
+from ..formats.identification import GIF
 from ..pixels.full_depth_frame import OPAQUE, flatten
 from .alignment import Array, Box, clipped
 from .covers import Cover
-from .detection import Detector, Face, FaceSearch, Findings
+from .detection import AlignedCrop, Detector, Face, FaceSearch, Findings
+from .detection.panorama import find_sphere, search_panorama
+from .kept_metadata import Projection
 from .painter import FacePainter, shipped_painter
 from .replacement import Action, CoveredFace, Treatment, apply_treatments
 from .strip_metadata import BareImage, read_bare
@@ -22,6 +25,7 @@ from .strip_metadata import BareImage, read_bare
 if TYPE_CHECKING:
     from .stand_ins.portraits import StandIns
 
+CREDIT_LOST: Final = "A GIF cannot keep a credit."
 SEEDS: Final = 2**53
 """The seed of a new face is below this number, so that JSON and JavaScript represent it exactly."""
 
@@ -141,7 +145,7 @@ def treat_image(
         width=width,
         height=height,
         faces=tuple(sorted(filter(None, outcomes), key=lambda face: face.box)),
-        notes=image.notes,
+        notes=image.notes + ((CREDIT_LOST,) if keep_credit and image.format is GIF else ()),
         treatments=tuple(treatments),
         outcomes=outcomes,
     )
@@ -151,13 +155,13 @@ def find_faces(image: BareImage, detector: Detector) -> Findings:
     """Return the faces in an image, and the doubtful detections that a person should look at.
 
     A face can be drawn with transparency alone. An image with an alpha channel is therefore also searched as
-    it appears on a white and on a black background.
+    it appears on a white and on a black background. A panorama is also searched as a viewer shows it.
     """
-    found = _search(image.rgb, detector)
+    found = _search(image.rgb, detector, image.projection)
     if image.alpha is not None:
         on_white = flatten(np.dstack((image.rgb, image.alpha)))
         for shown in (on_white, on_white - (OPAQUE - image.alpha[..., None])):
-            found = found.merged(_search(shown, detector))
+            found = found.merged(_search(shown, detector, image.projection))
     return found
 
 
@@ -171,9 +175,10 @@ def face_in_box(image: BareImage, box: Box, detector: Detector) -> Face:
     )
 
 
-def _search(rgb: Array, detector: Detector) -> Findings:
-    return (
-        detector.search(rgb)
-        if isinstance(detector, FaceSearch)
-        else Findings(faces=tuple(detector.find(rgb)))
-    )
+def _search(rgb: Array, detector: Detector, projection: Projection | None) -> Findings:
+    if not isinstance(detector, FaceSearch | AlignedCrop):
+        return Findings(faces=tuple(detector.find(rgb)))
+    found = detector.search(rgb)
+    if isinstance(detector, FaceSearch) and (sphere := find_sphere(rgb, projection)):
+        return search_panorama(rgb, sphere, detector, found)
+    return found

@@ -77,11 +77,11 @@ class ResultEntry:
     replaced: tuple[Box, ...]
     """The boxes of the faces that were replaced with synthetic ones."""
     filled: tuple[Box, ...]
-    """The bounding boxes of the faces that were covered with grey instead of replaced with synthetic ones."""
+    """The bounding boxes of the faces that were covered instead of replaced with synthetic ones."""
     from_stand_ins: tuple[Box, ...] = ()
     """The bounding boxes of those replaced faces for which a ready-made synthetic portrait (a stand-in) was used."""
     fill_reasons: tuple[str, ...] = ()
-    """Why each face in `filled` was covered with grey instead of replaced. Empty if no reasons were recorded."""
+    """Why each face in `filled` was covered instead of replaced. Empty if no reasons were recorded."""
     boxes: tuple[Box, ...] = ()
     """The rectangles that were covered because a person or a program asked for it, such as over a name tag."""
     kept: tuple[Box, ...] = ()
@@ -107,7 +107,7 @@ class ResultEntry:
 
     @property
     def fills(self) -> list[tuple[Box, str | None]]:
-        """A (bounding box, reason) pair for each face that was covered with grey. An unrecorded reason is None."""
+        """A (bounding box, reason) pair for each face that was covered. An unrecorded reason is None."""
         return [
             (box, reason or None)
             for box, reason in zip(self.filled, chain(self.fill_reasons, repeat("")), strict=False)

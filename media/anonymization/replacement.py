@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Final
 import cv2
 import numpy as np
 
-from .alignment import Array, Box, Placement, clipped, within
+from .alignment import Array, Box, Placement, clipped, union, within
 from .covers import FILL as FILL  # noqa: PLC0414 - released under this path
 from .covers import Cover, CoverArea
 from .detection import Face
@@ -119,7 +119,7 @@ class _Patch:
         outside = (~mask).astype(np.uint8)
         distance = padded.spread(cv2.distanceTransform(outside, cv2.DIST_L2, cv2.DIST_MASK_PRECISE), box)
         weight = np.clip(1 - (distance - RIM) / FEATHER, 0, 1)
-        fallback = CoverArea.of(image, _union(face.box, _erased_box(box, weight)), cover, is_oval=True)
+        fallback = CoverArea.of(image, union(face.box, _erased_box(box, weight)), cover, is_oval=True)
         return cls(aligned=placement, placement=padded, box=box, weight=weight, fallback=fallback)
 
 
@@ -322,10 +322,6 @@ def _erase(image: Array, patches: Iterable[_Patch], areas: Iterable[CoverArea]) 
         erased = patch.weight == 1
         within(image, patch.box)[erased] = within(kept, patch.box)[erased] = 0
     return kept
-
-
-def _union(one: Box, other: Box) -> Box:
-    return min(one[0], other[0]), min(one[1], other[1]), max(one[2], other[2]), max(one[3], other[3])
 
 
 def _surroundings(image: Array, kept: Array, placement: Placement) -> Array:

@@ -1,25 +1,27 @@
 """Decodes an image to its visible pixels, and writes a new file that contains only those.
 
-Nothing but pixels passes from the old file to the new one, so no kind of metadata, thumbnail or trailer can
-be overlooked. Orientation and colour profile are applied to the pixels instead.
+Only pixels and the few values of `kept_metadata` pass from the old file to the new one, so no kind of
+metadata, thumbnail or trailer can be overlooked. Orientation and colour profile are applied to the pixels.
 """
 
 from __future__ import annotations
 
 import io
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 import numpy as np
 from PIL import Image, ImageCms
 
 from ..formats.identification import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format
+from ..marks.xmp_writer import PLACES, put_packet
 from ..pixels.frames import decoding, open_checked, read_frames, stored_orientation
 from ..pixels.full_depth_frame import OPAQUE, RGBA, turned
 from ..pixels.limits import ImageRejected, check_container
 from ..pixels.open_image import GREY_16, turn_upright
 from ..pixels.pixel_hashing import is_lossy
 from .alignment import Array
+from .kept_metadata import Credit, Projection, read_kept_metadata, xmp_packet
 
 QUALITY: Final = 92
 GREY_MODES: Final = ("1", "L", "LA")
@@ -46,9 +48,12 @@ class BareImage:
     is_grey: bool
     is_lossy: bool
     notes: tuple[str, ...]
+    credit: Credit = field(default_factory=Credit)
+    projection: Projection | None = None
+    """How the image maps a sphere, if the file says that it is a panorama."""
 
     def encode(self, *, keep_credit: bool = False) -> bytes:
-        """Encode the pixels in the format of the original file."""
+        """Encode the pixels in the format of the original file, with a panorama's projection and optionally the credit."""
         image = Image.fromarray(self.rgb)
         if self.is_grey:
             image = image.convert("L")
@@ -57,12 +62,19 @@ class BareImage:
         options = (
             {"lossless": True} if self.format is WEBP and not self.is_lossy else _OPTIONS.get(self.format, {})
         )
+        credit = self.credit if keep_credit else Credit()
+        packet = xmp_packet(credit, self.projection)
+        options = (
+            options
+            | credit.save_options()
+            | ({"xmp": packet} if packet and self.format not in PLACES else {})
+        )
         file = io.BytesIO()
         with decoding():
             (image.convert("RGBA") if image.mode == "LA" and self.format not in {PNG, TIFF} else image).save(
                 file, self.format.decoder, **options
             )
-        return file.getvalue()
+        return put_packet(file.getvalue(), packet) if packet and self.format in PLACES else file.getvalue()
 
 
 def read_bare(data: bytes) -> BareImage:
@@ -82,6 +94,7 @@ def read_bare(data: bytes) -> BareImage:
                 got="made of several frames or pages",
             )
         header = open_checked(data)
+        credit, projection = read_kept_metadata(data, header)
     notes: tuple[str, ...] = ()
     if samples.dtype != np.uint8:
         samples, notes = (samples >> 8).astype(np.uint8), (REDUCED,)
@@ -96,7 +109,14 @@ def read_bare(data: bytes) -> BareImage:
         alpha = samples[..., 3].copy()
         rgb[alpha == 0] = OPAQUE  # fully transparent pixels often still hold what an editor erased
     return BareImage(
-        rgb=rgb, alpha=alpha, format=found, is_grey=is_grey, is_lossy=is_lossy(data), notes=notes
+        rgb=rgb,
+        alpha=alpha,
+        format=found,
+        is_grey=is_grey,
+        is_lossy=is_lossy(data),
+        notes=notes,
+        credit=credit,
+        projection=projection,
     )
 
 

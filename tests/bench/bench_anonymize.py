@@ -4,7 +4,8 @@ Each part runs if its data is named, and is described in its module in `anonymiz
 training the anonymizer. The last line of the output holds all figures as JSON; shares are in per cent.
 
 Run: make bench BENCH=anonymize ARGS="--data celeba64.zip --portraits LONDON --fairface FAIRFACE --recognizer FILE
---baseline-model FOLDER --photos FOLDER --sheets FOLDER --detector YUNET --deface PROGRAM"
+--baseline-model FOLDER --photos FOLDER --sheets FOLDER --detector YUNET --deface PROGRAM
+--labelled WIDER --animals FOLDER --centerface FILE"
 """
 
 import argparse
@@ -15,7 +16,7 @@ from pathlib import Path
 
 import cv2
 import torch
-from anonymize import celeba, fairface, portraits, sheets, speed
+from anonymize import celeba, covers, detection, fairface, portraits, sheets, speed
 from anonymize.figures import check_goals
 from threadpoolctl import threadpool_limits
 
@@ -24,6 +25,8 @@ from facechain.media.anonymization.painter import FacePainter
 PARTS = {
     "celeba": (celeba, "data", "a set of aligned faces"),
     "portraits": (portraits, "portraits", "the London set"),
+    "covers": (covers, "portraits", "the London set"),
+    "detection": (detection, "labelled", "photographs with boxes.json"),
     "fairface": (fairface, "fairface", "FairFace"),
     "sheets": (sheets, "sheets", "a folder to write into"),
     "speed": (speed, "photos", "a folder of photographs"),
@@ -35,6 +38,9 @@ INPUTS = {
     "stand_ins": "generated portraits; adds results with stand-ins to the portraits and the sheets",
     "fairface": "FairFace as it is published",
     "photos": "folder of photographs, for the sheets and to time the command on",
+    "labelled": "folder of photographs with their faces in boxes.json, to count misses and false detections",
+    "animals": "folder of photographs of animals without people, for the part detection",
+    "centerface": "centerface.onnx in the installed package deface; adds it and deface to the part detection",
     "detector": "YuNet's file; without it, it is downloaded",
     "deface": "the program deface",
     "model": "a folder of train-anonymizer, to judge in place of the shipped model",

@@ -31,7 +31,7 @@ def test_the_command_uses_stand_ins_and_needs_twenty(photo, tmp_path, capsys: Ca
     painter = Frontal()
     describe = Frontal.describe
     monkeypatch.setattr(FacePainter, "describe", lambda _, crops, **__: describe(painter, crops))
-    monkeypatch.setattr(anonymization, "open_detector", lambda _: ALIGNED, raising=False)
+    monkeypatch.setattr(anonymization, "open_detector", lambda *_, **__: ALIGNED, raising=False)
     portraits = write_portraits(tmp_path / "generated")
     arguments = ["anonymize", str(photo), "--stand-ins", str(portraits), "--out"]
     assert run([*arguments, str(tmp_path / "out")]) == 0

@@ -2,6 +2,6 @@
 
 from .aligned_crops import ALIGNED, AlignedCrop
 from .faces import Detector, Face, Findings
-from .search import FaceSearch
+from .search import FaceSearch, Sensitivity
 
-__all__ = ("ALIGNED", "AlignedCrop", "Detector", "Face", "FaceSearch", "Findings")
+__all__ = ("ALIGNED", "AlignedCrop", "Detector", "Face", "FaceSearch", "Findings", "Sensitivity")

@@ -8,15 +8,18 @@ from typing import Final
 from ...pixels.limits import ImageRejected
 from ..alignment import Array, Placement
 from ..face_crop import SIDE
-from .faces import Detector, Face
+from .faces import Detector, Face, Findings
+from .framing import fits_framing
 
 CELEBA_SIZE: Final = (178, 218)
 CELEBA_CROP: Final = (15, 35, 148)
 """The square (left, top, side) that is cut out as the face from a 178 x 218 image of the CelebA data set."""
 
+FRAMING_WARNING: Final = "The crop does not seem to have CelebA's framing, so parts of the real face may remain. Use the face detector for it."
+
 
 class AlignedCrop:
-    """A `Detector` that treats each image as one face crop in CelebA's framing, without examining its pixels."""
+    """A `Detector` that treats each image as one face crop in CelebA's framing."""
 
     name = "none (aligned crops)"
 
@@ -30,6 +33,12 @@ class AlignedCrop:
                 got=f"{width} x {height}; use a detector for photographs",
             )
         return [Face(box=(0, 0, width, height), placement=aligned_placement(width, height))]
+
+    def search(self, image: Array) -> Findings:
+        """Return the image as one face, with a warning if its eyes and mouth are not where the framing has them."""
+        faces = tuple(self.find(image))
+        fits = fits_framing(aligned_placement(*image.shape[1::-1]).cut(image, SIDE))
+        return Findings(faces=faces, warnings=() if fits else (FRAMING_WARNING,))
 
 
 def aligned_placement(width: int, height: int) -> Placement:

@@ -4,13 +4,18 @@ from __future__ import annotations
 
 import cmath
 import math
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from itertools import product
 from typing import Final
 
 import numpy as np
 
 from ..alignment import Array, Placement
 
+CLEAR: Final = 0.9
+"""The face detector reaches this confidence only for upright faces, so such a detection shows which way is up."""
 SURE: Final = 0.88
 """A detection below this confidence is checked a second time, on an upright crop."""
 CONFIRMED: Final = 0.7
@@ -96,12 +101,48 @@ class Candidate:
             ((points.real < -1) | (points.real > width) | (points.imag < -1) | (points.imag > height)).any()
         )
 
-    def may_be_face(self) -> bool:
+    def may_be_face(self, threshold: float) -> bool:
         """Return whether this detection is confident enough to be hidden, even if a second check does not confirm it.
 
-        The threshold is higher in rotated copies of the image, because they give many more false detections.
+        `threshold` is for upright copies of the image. Rotated ones give many more false detections.
         """
-        return self.confidence >= (FILLED if cmath.phase(self.view.step) == 0 else FILLED_IF_TURNED)
+        return self.confidence >= (threshold if cmath.phase(self.view.step) == 0 else FILLED_IF_TURNED)
+
+
+class CandidateIndex:
+    """A set of detections in which those near a place are found quickly, however large the crowd.
+
+    Detections are filed by their size, rounded up to a power of two, in a grid with cells of that size.
+    """
+
+    def __init__(self, candidates: Iterable[Candidate] = ()) -> None:
+        self._grids: dict[int, dict[tuple[int, int], list[Candidate]]] = {}
+        for candidate in candidates:
+            self.add(candidate)
+
+    def add(self, candidate: Candidate) -> None:
+        side = 1 << max(int(candidate.height), 1).bit_length()
+        column, row = _cell(candidate, side)
+        grid = self._grids.setdefault(side, defaultdict(list))
+        for right, down in product((-1, 0, 1), repeat=2):
+            grid[column + right, row + down].append(candidate)
+
+    def near(self, candidate: Candidate) -> Iterator[Candidate]:
+        """Yield at least each detection that is less than its own height away from the centre of `candidate`."""
+        for side, grid in self._grids.items():
+            yield from grid.get(_cell(candidate, side), ())
+
+    def has_same(self, candidate: Candidate) -> bool:
+        """Return whether one of the detections has about the size and place of `candidate`."""
+        return any(map(candidate.is_same, self.near(candidate)))
+
+    def explains(self, candidate: Candidate) -> bool:
+        """Return whether `candidate` shows the same face as one of the detections, or a part of it."""
+        return any(candidate.is_same(other) or candidate.is_part_of(other) for other in self.near(candidate))
+
+
+def _cell(candidate: Candidate, side: int) -> tuple[int, int]:
+    return int(candidate.centre.real // side), int(candidate.centre.imag // side)
 
 
 def box_corners(row: Array, view: Placement) -> Array:

@@ -12,14 +12,28 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from enum import StrEnum
 from itertools import product
 from typing import Final
+
+import cv2
 
 from ..alignment import LANDMARKS, Array, Box, Placement, enclosing
 from ..face_crop import SIDE
 from ..fill_reasons import FillReason
 from ..quality import Network
-from .candidates import BOX_HEIGHT, CONFIRMED, FILLED, SCALE_MIN, SURE, Candidate, box_corners
+from .animal_check import Subject, judge_subject
+from .candidates import (
+    BOX_HEIGHT,
+    CLEAR,
+    CONFIRMED,
+    FILLED,
+    SCALE_MIN,
+    SURE,
+    Candidate,
+    CandidateIndex,
+    box_corners,
+)
 from .faces import Face, Findings
 from .views import TILE, diagonal_copies, scaled_copies, tile_starts, touches_tile_edge, turned_tile
 
@@ -27,10 +41,25 @@ LARGE_PIXELS: Final = 4_000_000
 DIAGONAL: Final = 0.6
 """In a copy of the image that is rotated by 45 degrees, detections below this confidence are ignored."""
 
-CLEAR: Final = 0.9
-"""The face detector reaches this confidence only for upright faces, so such a detection shows which way is up."""
 TILTS_RADIANS: Final = (0.0, math.radians(40), math.radians(-40))
 CORRECTIONS_MAX: Final = 2
+FILLED_IF_SENSITIVE: Final = 0.4
+"""With high sensitivity, the lowest confidence at which an unconfirmed upright face is covered.
+
+Below `ANIMAL_HEIGHT`, where a needless cover does little harm, every upright detection is covered.
+"""
+
+ANIMAL_HEIGHT: Final = 40
+"""A doubtful detection of at least this many pixels is checked for being an animal or an object."""
+ANIMAL_HEIGHT_AMONG_PEOPLE: Final = 96
+"""The same limit in an image with a clear face or a crowd, where most doubtful detections are half-hidden people."""
+CROWD: Final = 4
+SECOND_ZOOMS: Final = (2 / 3, 1, 5 / 3)
+"""The sizes, relative to an aligned crop, at which the detector looks again at a possible animal."""
+ANIMAL_WARNING: Final = (
+    "A possible face was taken for an animal or an object, and stays. Check that it is no person."
+)
+
 CHECK_MARGIN: Final = 16
 """Margin in pixels around the aligned crop on which a doubtful detection is checked again."""
 
@@ -45,52 +74,75 @@ FILL_MARGIN: Final = 0.1
 """How far the rectangle that hides a face extends beyond the face on each side, as a fraction of its size."""
 
 
+class Sensitivity(StrEnum):
+    """How hard a search tries not to miss a face."""
+
+    NORMAL = "normal"
+    HIGH = "high"
+    """Also search an enlarged copy, and cover weaker detections and possible animals. Slower, and covers more non-faces."""
+
+
 class FaceSearch:
     """Finds faces of any size and tilt, by running a detector of upright faces on scaled and rotated copies.
 
     With `checks_results`, the same detector also checks each synthetic face that replaces a real one. It must
-    then be able to recognise synthetic faces.
+    then be able to recognise synthetic faces. `second_network` is another detector, which adds upright faces.
     """
 
-    def __init__(self, network: Network, *, name: str, checks_results: bool = False) -> None:
+    def __init__(
+        self,
+        network: Network,
+        *,
+        name: str,
+        checks_results: bool = False,
+        sensitivity: Sensitivity = Sensitivity.NORMAL,
+        second_network: Network | None = None,
+    ) -> None:
         self.network = network
         self.name = name
         self.checks_results = checks_results
+        self.sensitivity = Sensitivity(sensitivity)
+        self.second_network = second_network
 
     def find(self, image: Array) -> Sequence[Face]:
         """Return the faces of an RGB image, each once."""
         return list(self.search(image).faces)
 
-    def search(self, image: Array) -> Findings:
+    def search(self, image: Array, *, upright_only: bool = False) -> Findings:
         """Return the faces of an RGB image, each once, and the detections that are too doubtful to count as faces."""
-        kept: list[Candidate] = []
-
-        def is_new(candidate: Candidate) -> bool:
-            return not any(candidate.is_same(other) or candidate.is_part_of(other) for other in kept)
-
-        doubtful = []
-        candidates = sorted(
-            self._candidates(image), key=lambda item: (item.is_at_tile_edge, -item.confidence)
-        )
+        candidates = self._upright_candidates(image)
+        crowd = sum(item.confidence >= CONFIRMED and item.view.scale == 1 for item in candidates)
+        is_upright = any(item.confidence >= CLEAR for item in candidates)
+        if not upright_only:
+            candidates += self._turned_candidates(image, is_upright=is_upright)
+        candidates += self._extra_candidates(image)
+        candidates.sort(key=lambda item: (item.is_at_tile_edge, -item.confidence))
+        height_min = ANIMAL_HEIGHT_AMONG_PEOPLE if is_upright or crowd >= CROWD else ANIMAL_HEIGHT
+        cut_off = CandidateIndex(item for item in candidates if item.is_beyond_edge(image))
+        faces, set_aside, listed, animals = [], [], CandidateIndex(), CandidateIndex()
+        for candidate, is_confirmed in self._credible(image, candidates, listed):
+            if animals.has_same(candidate):
+                continue
+            subject = Subject.PERSON
+            if candidate.height >= height_min:
+                subject = judge_subject(image, candidate, self._second_opinions(image, candidate))
+            face = _face(image, candidate, cut_off, is_confirmed=is_confirmed and subject is Subject.PERSON)
+            if subject is Subject.ANIMAL and self.sensitivity is Sensitivity.NORMAL:
+                animals.add(candidate)  # not `listed`, so that it hides no smaller face within it
+                set_aside.append(face)
+            else:
+                listed.add(candidate)
+                faces.append(face)
+        weak = []
         for candidate in candidates:
-            if is_new(candidate):
-                checked = self._check(image, candidate)
-                if checked is None:
-                    doubtful.append(candidate)
-                elif is_new(checked):
-                    kept.append(checked)
-        cut_off = [item for item in candidates if item.is_beyond_edge(image)]
-        faces = [_face(image, candidate, cut_off, is_confirmed=candidate.is_upright()) for candidate in kept]
-        for candidate in doubtful:
-            if candidate.may_be_face() and is_new(candidate):
-                kept.append(candidate)
-                faces.append(_face(image, candidate, cut_off, is_confirmed=False))
-        suggestions = []
-        for candidate in doubtful:
-            if is_new(candidate):
-                kept.append(candidate)
-                suggestions.append(_face(image, candidate, cut_off, is_confirmed=False))
-        return Findings(faces=tuple(faces), suggestions=tuple(suggestions))
+            if not (listed.explains(candidate) or animals.has_same(candidate)):
+                listed.add(candidate)
+                weak.append(_face(image, candidate, cut_off, is_confirmed=False))
+        return Findings(
+            faces=tuple(faces),
+            suggestions=tuple(sorted(set_aside + weak, key=lambda face: -face.confidence)),
+            warnings=(ANIMAL_WARNING,) if set_aside else (),
+        )
 
     def find_in_box(self, image: Array, box: Box) -> Face:
         """Return the face that a person has marked with `box`. It has a placement only if the detector can align it."""
@@ -104,38 +156,63 @@ class FaceSearch:
                 found = Candidate.of(row, view)
                 is_marked = found.height > height / 2 and abs(found.centre - centre) < 0.35 * height
                 if is_marked and (checked := self._check(image, found)):
-                    return replace(_face(image, checked, (), is_confirmed=checked.is_upright()), box=box)
+                    return replace(
+                        _face(image, checked, CandidateIndex(), is_confirmed=checked.is_upright()), box=box
+                    )
         return Face(box=box, placement=None)
 
-    def _candidates(self, image: Array) -> list[Candidate]:
-        """Return all possible faces that the detector finds in scaled and rotated copies of the image.
+    def _upright_candidates(self, image: Array) -> list[Candidate]:
+        return [item for copy in scaled_copies(image) for item in _detect(self.network, *copy)]
 
-        Each size is searched in four orientations. Small copies are also searched for heads tilted by 45
-        degrees to either side.
+    def _turned_candidates(self, image: Array, *, is_upright: bool) -> list[Candidate]:
+        """Return the possible faces in copies of the image that are rotated by quarter turns, and by 45 degrees.
 
         The rotated copies at full size take most of the time, and add only faces below 20 pixels. They are
-        skipped if the image is large or has a clear upright face.
+        skipped if the image is large, or if a clear face shows that it `is_upright`.
         """
-        full, *smaller = scales = list(scaled_copies(image))
-        candidates = [item for scale in scales for item in self._search(*scale, (0,))]
-        skips_full_size = image.size > 3 * LARGE_PIXELS or any(
-            item.confidence >= CLEAR for item in candidates
+        copies = list(scaled_copies(image))
+        if len(copies) > 1 and (is_upright or image.size > 3 * LARGE_PIXELS):
+            del copies[0]
+        turned = [item for copy in copies for item in _detect(self.network, *copy, turns=(2, 1, 3))]
+        tilted = (
+            item for copy in diagonal_copies(image) for item in _detect(self.network, *copy, turns=(0, 1))
         )
-        turned = smaller if skips_full_size and smaller else (full, *smaller)
-        candidates += [item for scale in turned for item in self._search(*scale, (2, 1, 3))]
-        tilted = (item for scale in diagonal_copies(image) for item in self._search(*scale, (0, 1)))
-        return candidates + [item for item in tilted if item.confidence >= DIAGONAL]
+        return turned + [item for item in tilted if item.confidence >= DIAGONAL]
 
-    def _search(self, level: Array, in_image: Placement, turns: Sequence[int]) -> Iterator[Candidate]:
-        height, width = level.shape[:2]
-        for quarters, top, left in product(turns, tile_starts(height), tile_starts(width)):
-            turned, in_tile = turned_tile(level[top : top + TILE, left : left + TILE], quarters)
-            in_level = in_tile.within(Placement(origin=complex(left, top), step=1))
-            for row in self.network(turned):
-                is_at_tile_edge = max(height, width) > TILE and touches_tile_edge(
-                    box_corners(row, in_level), left, top, level
-                )
-                yield Candidate.of(row, in_level.within(in_image), is_at_tile_edge=is_at_tile_edge)
+    def _extra_candidates(self, image: Array) -> Iterator[Candidate]:
+        """Yield the possible faces that high sensitivity and a second detector add."""
+        if self.sensitivity is Sensitivity.HIGH:
+            yield from _detect(self.network, image, Placement(origin=0, step=1), zoom=2)
+        if self.second_network is not None:
+            for copy in scaled_copies(image):
+                yield from _detect(self.second_network, *copy)
+
+    def _credible(
+        self, image: Array, candidates: Sequence[Candidate], listed: CandidateIndex
+    ) -> Iterator[tuple[Candidate, bool]]:
+        """Yield the detections that should be treated as faces, each with whether it is confirmed and upright.
+
+        Confirmed ones come first. Those that `listed` explains are left out, and the caller may add to it.
+        """
+        doubtful = []
+        for candidate in candidates:
+            if not listed.explains(candidate):
+                checked = self._check(image, candidate)
+                if checked is None:
+                    doubtful.append(candidate)
+                elif not listed.explains(checked):
+                    yield checked, checked.is_upright()
+        for candidate in doubtful:
+            threshold = FILLED
+            if self.sensitivity is Sensitivity.HIGH:
+                threshold = FILLED_IF_SENSITIVE if candidate.height >= ANIMAL_HEIGHT else 0
+            if candidate.may_be_face(threshold) and not listed.explains(candidate):
+                yield candidate, False
+
+    def _second_opinions(self, image: Array, candidate: Candidate) -> Iterator[float]:
+        for zoom in SECOND_ZOOMS:
+            again = self._detect_in_crop(image, candidate, candidate.placement(), zoom)
+            yield again.confidence if again else 0
 
     def _check(self, image: Array, candidate: Candidate) -> Candidate | None:
         """Confirm a possible face by cutting it out, turning it upright and running the detector on it again.
@@ -158,15 +235,34 @@ class FaceSearch:
                 return best
         return None
 
-    def _detect_in_crop(self, image: Array, candidate: Candidate, crop: Placement) -> Candidate | None:
-        view = crop.padded(CHECK_MARGIN)
-        detections = (
-            Candidate.of(row, view) for row in self.network(view.cut(image, SIDE + 2 * CHECK_MARGIN))
-        )
+    def _detect_in_crop(
+        self, image: Array, candidate: Candidate, crop: Placement, zoom: float = 1
+    ) -> Candidate | None:
+        view = crop.padded(CHECK_MARGIN).enlarged(zoom)
+        rows = self.network(view.cut(image, round((SIDE + 2 * CHECK_MARGIN) * zoom)))
+        detections = (Candidate.of(row, view) for row in rows)
         return max(filter(candidate.is_same, detections), key=lambda item: item.confidence, default=None)
 
 
-def _face(image: Array, candidate: Candidate, cut_off: Sequence[Candidate], *, is_confirmed: bool) -> Face:
+def _detect(
+    network: Network, copy: Array, in_image: Placement, *, turns: Sequence[int] = (0,), zoom: int = 1
+) -> Iterator[Candidate]:
+    """Run a detector on each tile of a copy of the image, enlarged `zoom` times and rotated by each of `turns` quarters."""
+    height, width = copy.shape[:2]
+    for quarters, top, left in product(turns, tile_starts(height), tile_starts(width)):
+        tile = copy[top : top + TILE, left : left + TILE]
+        if zoom > 1:
+            tile = cv2.resize(tile, None, fx=zoom, fy=zoom, interpolation=cv2.INTER_CUBIC)
+        turned, in_tile = turned_tile(tile, quarters)
+        in_copy = in_tile.within(Placement(origin=complex(left, top), step=1).enlarged(zoom))
+        for row in network(turned):
+            is_at_tile_edge = max(height, width) > TILE and touches_tile_edge(
+                box_corners(row, in_copy), left, top, copy
+            )
+            yield Candidate.of(row, in_copy.within(in_image), is_at_tile_edge=is_at_tile_edge)
+
+
+def _face(image: Array, candidate: Candidate, cut_off: CandidateIndex, *, is_confirmed: bool) -> Face:
     """Turn a detection into a `Face`, deciding whether it can be replaced or must be hidden.
 
     `cut_off` has the detections that extend beyond the image's edge. The face is hidden if one of them shows
@@ -178,7 +274,9 @@ def _face(image: Array, candidate: Candidate, cut_off: Sequence[Candidate], *, i
     )
     box, placement = enclosing(corners, image), candidate.placement()
     face = Face(box=box, placement=None, confidence=candidate.confidence)
-    rivals = (item for item in cut_off if item.confidence > candidate.confidence - RIVAL_MARGIN)
+    rivals = (
+        item for item in cut_off.near(candidate) if item.confidence > candidate.confidence - RIVAL_MARGIN
+    )
     if candidate.is_beyond_edge(image) or any(map(candidate.is_same, rivals)):
         return replace(face, fill_reason=FillReason.CUT_OFF)
     if not is_confirmed:

@@ -47,6 +47,14 @@ def _goals(figures):
         if result := figures.get("portraits", {}).get(method):
             yield f"portraits, {method}, identified", result["worst_rank_1"], "at most", 4
             yield f"portraits, {method}, still faces", result["still_faces"], "at least", 99
+    if (detection := figures.get("detection", {})).get("deface"):
+        for size, limit in detection["deface"]["missed"].items():
+            yield (
+                f"high sensitivity, missed faces, {size}",
+                detection["high"]["missed"][size],
+                "at most",
+                limit,
+            )
     if fairface := figures.get("fairface"):
         everyone, learning = fairface["all"], fairface["learning"]
         yield "FairFace, still children", everyone["still_children"], "at least", 70

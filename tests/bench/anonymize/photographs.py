@@ -37,14 +37,14 @@ def open_detector(path):
     """Return the detector, changed so that it searches each image only once however often it is anonymised."""
     detector, faces = anonymization.open_detector(path), {}
 
-    def find(image):
+    def search(image, **options):
         key = hashlib.sha256(image.tobytes()).digest()
         if key not in faces:
-            faces[key] = detector.find(image)
+            faces[key] = detector.search(image, **options)
         return faces[key]
 
     remembering = copy.copy(detector)
-    remembering.find = find
+    remembering.search = search
     return remembering
 
 

@@ -52,15 +52,23 @@ def read_portraits(folder, network, recognizers):
     return people, files, [landmarks for _, landmarks in faces], examine(faces, recognizers)
 
 
-def measure(options, painter):
-    network, recognizers = open_detector(options.detector).network, open_recognizers(options)
-    (enrolled, _, _, (galleries, _)), (people, files, landmarks, unchanged) = cached(
+def read_both_sets(options, recognizers):
+    """Return `read_portraits` of the enrolled portraits and of the probes."""
+    network = open_detector(options.detector).network
+    return cached(
         options,
         "portraits",
         (options.portraits.resolve(), [recognizer.digest for recognizer in recognizers]),
         lambda: [
             read_portraits(options.portraits / name, network, recognizers) for name in (ENROLLED, PROBES)
         ],
+    )
+
+
+def measure(options, painter):
+    network, recognizers = open_detector(options.detector).network, open_recognizers(options)
+    (enrolled, _, _, (galleries, _)), (people, files, landmarks, unchanged) = read_both_sets(
+        options, recognizers
     )
 
     def summary(runs):

@@ -5,12 +5,16 @@ from functools import partial
 import cv2
 import numpy as np
 import pytest
+from PIL import Image
 
+from facechain.media.anonymization import anonymize_image
 from facechain.media.anonymization.alignment import LANDMARKS, Placement
 from facechain.media.anonymization.detection import ALIGNED, FaceSearch
+from facechain.media.anonymization.detection.candidates import Candidate
 from facechain.media.anonymization.detection.views import TILE
+from facechain.media.anonymization.face_crop import TEMPLATE
 from facechain.media.pixels.limits import ImageRejected
-from support.photographs import DETECTOR, drawn_faces, scene
+from support.photographs import BOX, DETECTOR, drawn_faces, file_of, scene
 
 
 def contains(box, x, y):
@@ -91,3 +95,106 @@ def test_aligned_crops_must_have_a_known_framing():
     assert eyes == pytest.approx([69 + 111j, 108 + 111j], abs=2.5)  # CelebA's own annotation
     with pytest.raises(ImageRejected, match="400 x 300"):
         ALIGNED.find(scene(400, 300))
+
+
+def painted(colour, roughness):
+    """Return an image with a patch of this colour on grass."""
+    image = np.full((300, 400, 3), (60, 140, 50), np.uint8)
+    image[60:180, 100:190] = np.random.default_rng(0).normal(1, roughness, (120, 90, 1)).clip(0, 1.2) * colour
+    return image
+
+
+def sees_patch(confidence):
+    """Return a network that finds the patch of `painted` in the whole image, and nothing in any copy or crop."""
+    row = [100, 60, 90, 120, *((TEMPLATE - BOX[:2]) * 120 / BOX[3] + (100, 60)).ravel(), confidence]
+    return lambda image: np.array(
+        [row] * int(image.shape[:2] == (300, 400) and image[70, 110, 1] != 140)
+    ).reshape(-1, 15)
+
+
+FUR = painted((150, 100, 60), 0.4)
+
+
+@pytest.mark.parametrize(
+    "image, confidence, sensitivity, outcome",
+    [
+        (FUR, 0.7, "normal", "suggested"),
+        (painted((40, 170, 180), 0.4), 0.7, "normal", "suggested"),
+        (painted((40, 170, 180), 0), 0.7, "normal", "covered"),
+        (FUR, 0.7, "high", "covered"),
+        (FUR, 0.89, "normal", "covered"),
+        (FUR, 0.92, "normal", "replaced"),
+        (np.repeat(FUR[..., 1:2], 3, axis=2), 0.7, "normal", "covered"),
+        (painted((210, 170, 150), 0), 0.7, "normal", "covered"),
+        (painted((60, 38, 28), 0), 0.7, "normal", "covered"),
+        (painted((60, 38, 28), 0), 0.89, "normal", "replaced"),
+    ],
+    ids=[
+        "fur",
+        "lizard",
+        "blue mask",
+        "sensitive",
+        "likely",
+        "clear",
+        "black and white",
+        "light skin",
+        "dark skin",
+        "likely skin",
+    ],
+)
+def test_only_a_doubtful_detection_without_smooth_skin_is_taken_for_an_animal(
+    image, confidence, sensitivity, outcome
+):
+    found = FaceSearch(sees_patch(confidence), name="", sensitivity=sensitivity).search(image)
+    outcomes = ["replaced" if face.placement else "covered" for face in found.faces]
+    assert outcomes + ["suggested"] * len(found.suggestions) == [outcome]
+    assert bool(found.warnings) == (outcome == "suggested")
+
+
+def test_an_animal_hides_no_smaller_face_within_it():
+    def network(image):
+        rows = sees_patch(0.7)(image)
+        return np.vstack((rows, rows * ([0.2] * 14 + [0.8]) + [116, 96, 0, 0, *[116, 96] * 5, 0]))
+
+    found = FaceSearch(network, name="").search(FUR)
+    assert [face.box[3] - face.box[1] < 40 for face in (*found.faces, *found.suggestions)] == [True, False]
+
+
+def test_high_sensitivity_finds_tiny_and_weak_faces():
+    for network, size in ((drawn_faces, 9), (partial(drawn_faces, confidence=0.42), 48)):
+        image = scene(200, 150, (100, 60, size))
+        assert FaceSearch(network, name="").find(image) == []
+        (face,) = FaceSearch(network, name="", sensitivity="high").find(image)
+        assert contains(face.box, 100, 60)
+
+
+def test_a_crowd_is_searched_without_comparing_every_pair_of_faces(monkeypatch):
+    comparisons, is_same = [], Candidate.is_same
+    monkeypatch.setattr(Candidate, "is_same", lambda *pair: comparisons.append(1) or is_same(*pair))
+    crowd = [(10 + 22 * column, 10 + 22 * row, 16) for column in range(20) for row in range(20)]
+    assert len(DETECTOR.find(scene(460, 460, *crowd))) == 400
+    assert len(comparisons) < 400 * 40
+
+
+def portrait_crop(left, top, side):
+    """Return a square of a real portrait. (90, 15, 345) has CelebA's framing."""
+    from matplotlib import cbook
+
+    with cbook.get_sample_data("grace_hopper.jpg") as file:
+        return np.asarray(Image.open(file).crop((left, top, left + side, top + side)).resize((128, 128)))
+
+
+@pytest.mark.parametrize(
+    "square, fits",
+    [
+        ((90, 15, 345), True),
+        ((170, 130, 190), False),
+        ((90, 80, 345), False),
+        ((20, 15, 345), False),
+        ((0, 0, 512), False),
+    ],
+    ids=["aligned", "tight", "too high", "to one side", "wide"],
+)
+def test_an_aligned_crop_with_another_framing_is_warned_of(square, fits):
+    done = anonymize_image(file_of(portrait_crop(*square)), ALIGNED)
+    assert (len(done.faces), len(done.warnings)) == (1, 0 if fits else 1)

@@ -8,11 +8,14 @@ import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
+import cv2
 import numpy as np
 import pytest
 from PIL import Image
 
 from facechain.media.anonymization import anonymize_image, open_detector
+from facechain.media.anonymization.detection import FaceSearch, yunet
+from facechain.media.anonymization.detection.centerface import OUTPUTS, CenterFace
 from facechain.media.anonymization.detection.yunet import FILE, REPOSITORY
 from facechain.media.errors import ConfigError, MissingPackageError
 from support.photographs import YUNET, file_of, needs_yunet, scene
@@ -23,6 +26,7 @@ class Hub(BaseHTTPRequestHandler):
 
     def do_HEAD(self):
         content = self.server.content
+        self.server.requests.append(self.path)
         is_there = content and self.path == f"/{REPOSITORY}/resolve/main/{FILE}"
         self.send_response(200 if is_there else 404)
         self.send_header("X-Repo-Commit", "1" * 40)
@@ -39,21 +43,22 @@ class Hub(BaseHTTPRequestHandler):
         pass
 
 
-def anonymize_with_hub(content, folder):
+def anonymize_with_hub(content, folder, out="out"):
     (folder / "view.png").write_bytes(file_of(scene(64, 48)))
     with ThreadingHTTPServer(("127.0.0.1", 0), Hub) as server:
-        server.content = content
+        server.content, server.requests = content, []
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         inherited = {key: value for key, value in os.environ.items() if not key.startswith("HF_")}
         hub = {"HF_ENDPOINT": f"http://127.0.0.1:{server.server_port}", "HF_HOME": str(folder / "hub")}
         done = subprocess.run(
-            [sys.executable, "-m", "facechain", "anonymize", folder / "view.png", "--out", folder / "out"],
+            [sys.executable, "-m", "facechain", "anonymize", folder / "view.png", "--out", folder / out],
             env=inherited | hub | {"HF_HUB_DISABLE_TELEMETRY": "1", "no_proxy": "127.0.0.1"},
             capture_output=True,
             text=True,
             check=False,
         )
         server.shutdown()
+    done.requests = server.requests
     return done
 
 
@@ -81,6 +86,77 @@ def test_another_file_and_a_missing_package_are_named(tmp_path, monkeypatch):
 def test_the_downloaded_detector_is_used(tmp_path):
     done = anonymize_with_hub(Path(YUNET).read_bytes(), tmp_path)
     assert (done.returncode, done.stdout) == (0, f"{tmp_path}/out/view.png: no face found\n")
+    again = anonymize_with_hub(b"", tmp_path, "again")
+    assert (again.returncode, again.requests) == (0, [])
+
+
+def test_a_cached_file_is_used_without_a_request_unless_it_is_damaged(tmp_path, monkeypatch):
+    import huggingface_hub.constants
+
+    requests = []
+    snapshots = tmp_path / f"models--{REPOSITORY.replace('/', '--')}" / "snapshots"
+    for commit, content in (("1", b"damaged"), ("2", b"weights")):
+        (snapshots / commit).mkdir(parents=True)
+        (snapshots / commit / FILE).write_bytes(content)
+    monkeypatch.setattr(huggingface_hub.constants, "HF_HUB_CACHE", str(tmp_path))
+    monkeypatch.setattr(
+        huggingface_hub, "hf_hub_download", lambda *_, **options: requests.append(options) or "new"
+    )
+    monkeypatch.setattr(yunet, "SHA256", hashlib.sha256(b"weights").hexdigest())
+    assert (yunet._cached_or_downloaded(), requests) == (snapshots / "2" / FILE, [])
+    (snapshots / "2" / FILE).unlink()
+    assert (yunet._cached_or_downloaded(), requests) == (Path("new"), [{"force_download": True}])
+
+
+def test_opencv_without_a_log_level_is_accepted(monkeypatch):
+    monkeypatch.delattr(cv2.utils, "logging", raising=False)
+    with pytest.raises(cv2.error):  # gets as far as reading the network
+        yunet._YuNet(b"no network")
+
+
+def centerface_file(path):
+    """Write a network with CenterFace's outputs that sees a face of 30 x 40 pixels on each red spot."""
+    from onnx import TensorProto, helper, numpy_helper, save
+
+    biases = ([0], np.log([40 / 4, 30 / 4]), [0, 0], [0.4, 0.3, 0.4, 0.7, 0.6, 0.5, 0.75, 0.3, 0.75, 0.7])
+    nodes, weights = [], []
+    for name, bias in zip(OUTPUTS, biases, strict=True):
+        kernel = np.zeros((len(bias), 3, 4, 4), np.float32)
+        kernel[:, 0] = 0.6 / 16 / 255 if name == OUTPUTS[0] else 0
+        weights += map(numpy_helper.from_array, (kernel, np.float32(bias)), (f"w{name}", f"b{name}"))
+        nodes.append(
+            helper.make_node(
+                "Conv", ["image", f"w{name}", f"b{name}"], [name], kernel_shape=[4, 4], strides=[4, 4]
+            )
+        )
+    ends = [
+        helper.make_tensor_value_info(name, TensorProto.FLOAT, [1, len(bias), f"h{name}", f"w{name}"])
+        for name, bias in zip(("image", *OUTPUTS), ([0] * 3, *biases), strict=True)
+    ]
+    save(helper.make_model(helper.make_graph(nodes, "spots", ends[:1], ends[1:], weights)), path)
+    return path
+
+
+def test_the_second_detector_adds_its_faces_and_another_file_is_refused(tmp_path):
+    image = np.zeros((230, 300, 3), np.uint8)
+    image[100:104, 200:204, 0] = 255
+    second = CenterFace(centerface_file(tmp_path / "centerface.onnx"))
+    assert second(image)[0, :6] == pytest.approx([187, 82, 30, 40, 196, 98], abs=0.01)
+    search = FaceSearch(lambda _: np.empty((0, 15)), name="", sensitivity="high", second_network=second)
+    (face,) = search.find(image)
+    assert (face.box, face.placement) == (pytest.approx((184, 78, 221, 127), abs=1), None)
+    (tmp_path / "other.onnx").write_bytes(b"other")
+    with pytest.raises(ConfigError, match="is not the face detector CenterFace"):
+        CenterFace(tmp_path / "other.onnx")
+
+
+@needs_yunet
+def test_no_face_of_a_dense_crowd_is_lost():
+    from matplotlib import cbook
+
+    with cbook.get_sample_data("grace_hopper.jpg") as file:
+        face = np.asarray(Image.open(file).crop((110, 70, 410, 370)).resize((28, 28)))
+    assert len(open_detector(YUNET).network(np.tile(face, (36, 36, 1)))) >= 36 * 36
 
 
 @needs_yunet

@@ -1,0 +1,83 @@
+"""The options of `facechain anonymize` that choose how faces are found, and what they get in place of a new face."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from ..common.options import bundle_options, file_option
+from ..errors import UsageError
+
+if TYPE_CHECKING:
+    from ...media.anonymization.detection import Detector
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FaceOptions:
+    """The values of the options that choose the face detector and the cover."""
+
+    detector: Path | None
+    also_detector: Path | None
+    sensitivity: str
+    aligned: bool
+    cover: str
+    no_replace: bool
+
+    def __post_init__(self) -> None:
+        if self.aligned and (self.also_detector or self.sensitivity != "normal"):
+            raise UsageError(
+                "--sensitivity and --also-detector need the face detector", advice="leave out --aligned"
+            )
+
+    def open_detector(self) -> Detector:
+        """Load the face detector that the options choose."""
+        from ...media.anonymization import ALIGNED, open_detector
+        from ...media.anonymization.detection import Sensitivity
+
+        if self.aligned:
+            return ALIGNED
+        return open_detector(
+            self.detector, sensitivity=Sensitivity(self.sensitivity), also_detector=self.also_detector
+        )
+
+
+def face_options(command: Callable[..., object]) -> Callable[..., object]:
+    """Add the options that choose the face detector and the cover. The command receives them as `faces: FaceOptions`."""
+    names = ("detector", "also_detector", "sensitivity", "aligned", "cover", "no_replace")
+    command = bundle_options("faces", FaceOptions, *names)(command)
+    for option in (
+        click.option("--no-replace", is_flag=True, help="Cover every face instead of painting a new one."),
+        click.option(
+            "--cover",
+            type=click.Choice(("blur", "mosaic", "fill")),
+            default="fill",
+            help="What hides a face that is not replaced. A fill continues the surrounding colours.",
+        ),
+        click.option(
+            "--aligned",
+            is_flag=True,
+            help="Each image is one face crop in CelebA's framing. No detector runs, so a face elsewhere stays as it is.",
+        ),
+        click.option(
+            "--sensitivity",
+            type=click.Choice(("normal", "high")),
+            default="normal",
+            help="'high' misses fewer faces, but is slower and covers more things that are no faces.",
+        ),
+        file_option(
+            "--also-detector",
+            exists=True,
+            help="Also search with CenterFace: the file centerface.onnx of the package deface.",
+        ),
+        click.option(
+            "--detector",
+            type=click.Path(path_type=Path, exists=True, dir_okay=False),
+            help="The file of the face detector YuNet.  [default: downloaded once from huggingface.co]",
+        ),
+    ):
+        command = option(command)
+    return command

@@ -1,0 +1,85 @@
+"""Checks whether a doubtful detection is a person, before a face is painted there or a large area is covered.
+
+The face detector gives a dog's head about the same confidence as a person who is half hidden or seen from the
+side. Fur and scales, however, are rarely both smooth and skin-coloured. Every doubt counts for a person.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from enum import Enum, auto
+from statistics import fmean
+from typing import Final
+
+import cv2
+import numpy as np
+
+from ..alignment import Array
+from ..face_crop import SIDE
+from .candidates import CLEAR, Candidate
+
+ANIMAL_CONFIDENCE_MAX: Final = 0.85
+"""A detection of at least this confidence is covered or replaced, whatever it looks like."""
+CLOSE_UP: Final = 0.8
+CLOSE_UP_BONUS: Final = 0.1
+"""Added to the confidence of a face that is higher than `CLOSE_UP` of the image's shorter side, which the detector underrates."""
+STEADY: Final = 0.8
+"""A detection is a person, whatever its skin, if the detector finds it again with this mean confidence."""
+PLAIN: Final = 0.75
+"""A detection of which this fraction is smooth has no fur. It may be a blurred, masked or painted face of any colour."""
+SKIN_TO_PAINT: Final = 0.25
+"""A doubtful detection with at least this fraction of smooth skin is a person."""
+SKIN_TO_COVER: Final = 0.12
+"""A doubtful detection with a smaller fraction of smooth skin is taken for an animal or an object."""
+ROUGHNESS_MAX: Final = 0.012
+"""A pixel of an aligned face crop is smooth if the fine detail around it is below this fraction of its brightness."""
+TINT_SPREAD: Final = 0.05
+"""If the hues in a crop vary less than this, it is black and white or lit in one colour, and hue says nothing."""
+_FOREHEAD_TO_CHIN: Final = (slice(22, 56), slice(18, 46))
+
+
+class Subject(Enum):
+    """What a detection shows."""
+
+    PERSON = auto()
+    UNKNOWN = auto()
+    """Possibly a person: it must be covered, but gets no new face."""
+    ANIMAL = auto()
+    """Probably an animal or an object."""
+
+
+def judge_subject(image: Array, candidate: Candidate, second_opinions: Iterable[float]) -> Subject:
+    """Return what a detection in an RGB image shows.
+
+    `second_opinions` are the detector's confidences in other crops of it. They are read only if needed.
+    """
+    is_close_up = candidate.height > CLOSE_UP * min(image.shape[:2])
+    confidence = candidate.confidence + CLOSE_UP_BONUS * is_close_up
+    if confidence >= CLEAR:
+        return Subject.PERSON
+    smooth, skin = _surface(candidate.placement().cut(image, SIDE))
+    if (
+        smooth >= PLAIN
+        or (smooth if skin is None else skin) >= SKIN_TO_PAINT
+        or fmean(second_opinions) >= STEADY
+    ):
+        return Subject.PERSON
+    is_animal = skin is not None and skin < SKIN_TO_COVER and confidence < ANIMAL_CONFIDENCE_MAX
+    return Subject.ANIMAL if is_animal else Subject.UNKNOWN
+
+
+def _surface(crop: Array) -> tuple[float, float | None]:
+    """Return the fraction of an aligned face that is smooth, and the fraction that also has the hue of skin.
+
+    The second is None if hues cannot be judged. Both rest on ratios of colour values, so that they depend
+    little on how dark the skin is.
+    """
+    levels = np.log(crop.astype(np.float32) + 20)
+    redness, yellowness = levels[..., 0] - levels[..., 1], levels[..., 1] - levels[..., 2]
+    brightness = levels.mean(axis=2)
+    is_smooth = cv2.blur(np.abs(brightness - cv2.medianBlur(brightness, 3)), (3, 3)) < ROUGHNESS_MAX
+    is_skin = (
+        is_smooth & (redness > 0.12) & (redness < 0.9) & (yellowness > -0.1) & (yellowness < 1.2 * redness)
+    )
+    smooth, skin = (float(pixels[_FOREHEAD_TO_CHIN].mean()) for pixels in (is_smooth, is_skin))
+    return smooth, skin if max(redness.std(), yellowness.std()) >= TINT_SPREAD else None

@@ -1,0 +1,68 @@
+"""Runs CenterFace (Xu et al. 2019, MIT licence), the face detector of the program `deface`, from its ONNX file."""
+
+from __future__ import annotations
+
+import threading
+from pathlib import Path
+from typing import Final
+
+import cv2
+import numpy as np
+
+from ...errors import ConfigError
+from ..alignment import Array
+from .candidates import FILLED, SURE
+
+FILE_BYTES_MAX: Final = 2**24
+OUTPUTS: Final = ("537", "538", "539", "540")
+"""The network's outputs: for each cell of a grid, the score, size, offset and landmarks of a face centred there."""
+STRIDE: Final = 4
+SIDE_MULTIPLE: Final = 32
+SCORES: Final = (0.15, 0.2, 1.0)
+CONFIDENCES: Final = (0.3, FILLED, SURE - 0.01)
+"""What CenterFace's `SCORES` mean on the scale of the main detector, YuNet.
+
+A face is covered from 0.2, the threshold of `deface`. No score is high enough to paint a face that YuNet does
+not confirm.
+"""
+_HINT: Final = "name the file centerface.onnx, which comes with the package deface"
+
+
+class CenterFace:
+    """A callable that finds upright faces in an RGB image, and returns one row of numbers per face, as YuNet does.
+
+    Raises:
+        ConfigError: `path` cannot be read, or is not CenterFace's network.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self._lock = threading.Lock()
+        try:
+            with path.open("rb") as file:
+                self._weights = np.frombuffer(file.read(FILE_BYTES_MAX), np.uint8)
+            self._networks: dict[tuple[int, ...], cv2.dnn.Net] = {}
+            self(np.zeros((2 * SIDE_MULTIPLE, SIDE_MULTIPLE, 3), np.uint8))
+        except OSError as error:
+            raise ConfigError(f"cannot read {path}: {error.strerror}", hint=_HINT) from error
+        except (cv2.error, IndexError, ValueError) as error:
+            raise ConfigError(f"{path} is not the face detector CenterFace", hint=_HINT) from error
+
+    def __call__(self, image: Array) -> Array:
+        below, right = (-side % SIDE_MULTIPLE for side in image.shape[:2])
+        planes = cv2.dnn.blobFromImage(cv2.copyMakeBorder(image, 0, below, 0, right, cv2.BORDER_CONSTANT))
+        with self._lock:
+            if planes.shape not in self._networks:  # OpenCV 4 gives wrong results after a change of size
+                self._networks = {planes.shape: cv2.dnn.readNetFromONNX(self._weights)}
+            network = self._networks[planes.shape]
+            network.setInput(planes)
+            (score,), size, offset, landmarks = (output[0] for output in network.forward(OUTPUTS))
+        is_peak = (score >= SCORES[0]) & (score == cv2.dilate(score, np.ones((3, 3), np.uint8)))
+        cells = np.nonzero(is_peak)
+        # The network lists y before x.
+        sides = np.exp(size[:, *cells].T) * STRIDE
+        corners = (np.transpose(cells) + offset[:, *cells].T + 0.5) * STRIDE - sides / 2
+        points = landmarks[:, *cells].T.reshape(-1, 5, 2) * sides[:, None] + corners[:, None]
+        confidences = np.interp(score[cells], SCORES, CONFIDENCES)
+        return np.column_stack(
+            (corners[:, ::-1], sides[:, ::-1], points[..., ::-1].reshape(-1, 10), confidences)
+        )

@@ -1,0 +1,54 @@
+"""`facechain anonymize` with covers, high sensitivity and a kept credit, and its warning of a crop that does not fit."""
+
+from functools import partial
+
+import numpy as np
+import pytest
+from PIL import ExifTags, Image
+
+from facechain.cli.errors import ExitCode
+from facechain.cli.main import run
+from facechain.media import anonymization
+from facechain.media.anonymization.detection import FaceSearch
+from support.commands import output
+from support.photographs import drawn_faces, scene
+
+
+@pytest.fixture
+def command(tmp_path, monkeypatch):
+    """The command for a photograph with a credit, one clear face and one that only high sensitivity finds."""
+    search = partial(FaceSearch, drawn_faces, name="drawn faces")
+    monkeypatch.setattr(
+        anonymization,
+        "open_detector",
+        lambda _, sensitivity, **__: search(sensitivity=sensitivity),
+        raising=False,
+    )
+    exif = Image.Exif()
+    exif[ExifTags.Base.Artist] = "A. Photographer"
+    Image.fromarray(scene(180, 180, (30, 40, 60), (150, 150, 9))).save(tmp_path / "party.png", exif=exif)
+    return ["anonymize", str(tmp_path / "party.png"), "--out", str(tmp_path / "out")]
+
+
+def test_the_options_reach_the_result(command, capsys, tmp_path):
+    options = ("--no-replace", "--cover", "mosaic", "--sensitivity", "high", "--keep-credit")
+    (image,) = output(capsys, *command, *options)["images"]
+    assert [(face["replaced"], face["fill_reason"]) for face in image["faces"]] == [(False, "requested")] * 2
+    with Image.open(tmp_path / "out" / "party.png") as result:
+        assert result.getexif()[ExifTags.Base.Artist] == "A. Photographer"
+        assert 1 < len(np.unique(np.asarray(result)[45:95, 35:70].reshape(-1, 3), axis=0)) <= 12
+
+
+def test_a_crop_that_does_not_fit_is_named_in_the_output_and_on_the_sheet(command, capsys, tmp_path):
+    for _ in ("first run", "second run"):
+        assert run([*command, "--aligned"]) == 0
+        assert "party.png: The crop does not seem to have" in capsys.readouterr().err
+    assert "The crop does not seem to have" in (tmp_path / "out" / "contact-sheet.html").read_text()
+    assert len(output(capsys, *command, "--aligned")["images"][0]["warnings"]) == 1
+
+
+@pytest.mark.parametrize(
+    "options", [("--sensitivity", "high"), ("--k", "2", "--no-replace"), ("--k", "2", "--keep-credit")]
+)
+def test_options_that_would_have_no_effect_are_refused(command, options):
+    assert run([*command, "--aligned", *options]) == ExitCode.USAGE
