@@ -44,6 +44,7 @@ from .client.base.low_level_client import NodeApi
 from .client.marking.asynchronous import AsyncMarkingClient
 from .client.marking.queue import BacklogFullError, ImageQueue, keys_with_backlog, open_queues, queue_folder
 from .client.marking.queue_delivery import Courier, QueueKey
+from .client.marking.repeated_requests import IdempotencyKeyReusedError
 from .keys.command_key import KeySigningError
 from .keys.private_files import UnsafePermissions
 from .settings.marking_certificate import CertificateWatch, certificate_files
@@ -218,6 +219,7 @@ class MarkingClients:
                 perceptual_hash=choices.perceptual_hash,
                 watermark=choices.watermark,
                 options=choices.options,
+                idempotency_key=choices.idempotency_key,
             )
 
     async def receipt(self, file_hash: bytes, sender: Sender, *, wait: int) -> dict[str, Any]:
@@ -380,6 +382,8 @@ def _problem(error: ClientError, folder: str) -> ApiProblem:
         return ApiProblem(429, error.code, message, headers={"Retry-After": f"{seconds:.0f}"})
     if isinstance(error, BacklogFullError):
         return _retry_later(429, "backlog-full", message)
+    if isinstance(error, IdempotencyKeyReusedError):
+        return ApiProblem(422, "idempotency-key-reused", message)
     if isinstance(error, NotFoundError):
         return ApiProblem(404, "not-marked", message)
     if isinstance(error, UsageError):

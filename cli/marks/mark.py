@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -11,7 +12,7 @@ from ..common.certificate_options import mark_signer_options, open_marker
 from ..common.failed_files import raise_failures, with_file_name
 from ..common.keyring import public_key
 from ..common.model_options import model_options, weights_hash
-from ..common.options import data_dir_option, examples, folder_option, json_option
+from ..common.options import api_option, data_dir_option, examples, folder_option, json_option
 from ..common.output import emit, say, say_left_out
 from ..common.progress import bars
 from ..common.trusted_network import trusted_network
@@ -73,6 +74,7 @@ if TYPE_CHECKING:
     help="Remove the generator's prompts and workflows from the copies. Labels and copyright notices stay.",
 )
 @mark_signer_options
+@api_option
 @data_dir_option
 @json_option
 def mark(
@@ -87,6 +89,7 @@ def mark(
     source_type: str | None,
     remove_prompts: bool,
     mark_signer: MarkSigner,
+    api: str,
     data_dir: DataDir,
     as_json: bool,
 ) -> None:
@@ -94,11 +97,16 @@ def mark(
 
     The command writes a copy of each image with a signed C2PA manifest. The pixels stay the same unless you
     ask for a watermark, and existing manifests are kept. If you run it again, it continues where it stopped.
+
+    In an edit of one of your own images, --watermark replaces the old watermark. If the data directory does
+    not know that watermark, the node at --api is asked whether it is --author's.
     """
     from ...media.marks.manifest_builder import Origin
     from ...media.marks.mark_folder import mark_files
     from ...media.marks.marker import MarkOptions
     from ...media.marks.source_type_writer import SourceType
+    from ...node.client.base.api_tokens import ask_node
+    from ...node.client.marking.recognition import marking_folder
 
     origin = Origin(
         network=trusted_network(network, data_dir),
@@ -110,11 +118,15 @@ def mark(
         source_type=None if source_type is None else SourceType(source_type), remove_prompts=remove_prompts
     )
     watermarks = watermark.open()
-    with open_marker(mark_signer, origin, data_dir, watermarks, options) as marker, bars() as progress:
+    with (
+        open_marker(mark_signer, origin, data_dir, watermarks, options) as marker,
+        marking_folder(data_dir.root, origin.author, out, partial(ask_node, api, data_dir)) as own,
+        bars() as progress,
+    ):
         report = mark_files(
             pictures,
             out,
-            marker,
+            marker.recognizing(own),
             watermark=watermarks is not None,
             on_progress=progress,
             on_left_out=say_left_out,

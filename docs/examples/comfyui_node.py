@@ -2,6 +2,9 @@
 
 Copy this file into ComfyUI/custom_nodes/. Start ComfyUI with FACECHAIN_API naming the node, and FACECHAIN_DATA_DIR naming a
 data directory with the key `submitter` and a certificate.
+
+An inpainted or enlarged version of an image that this node saved gets a new watermark in place of the old one. Turn `watermark`
+off for an image that has another provider's, and turn `composite` on for an edited photograph.
 """
 
 import os
@@ -9,6 +12,7 @@ from pathlib import Path
 
 import folder_paths
 
+from facechain.media.marks import MarkOptions, SourceType
 from facechain.node.client import MarkingClient, read_key
 
 data_dir = Path(os.environ["FACECHAIN_DATA_DIR"])
@@ -30,13 +34,21 @@ class SaveMarkedImage:
     @classmethod
     def INPUT_TYPES(cls):  # noqa: N802 - ComfyUI's name
         """Declare the inputs, which ComfyUI passes to `save` by name."""
-        return {"required": {"images": ("IMAGE",), "model_name": ("STRING", {"default": "sdxl"})}}
+        return {
+            "required": {"images": ("IMAGE",), "model_name": ("STRING", {"default": "sdxl"})},
+            "optional": {
+                "watermark": ("BOOLEAN", {"default": True}),
+                "composite": ("BOOLEAN", {"default": False}),
+            },
+        }
 
-    def save(self, images, model_name):
+    def save(self, images, model_name, *, watermark=True, composite=False):
         """Take a tensor of shape (batch, height, width, channels) with values from 0 to 1."""
-        saved = []
+        saved, options = [], MarkOptions(source_type=SourceType.COMPOSITE if composite else None)
         for image in images:
-            marked = client.mark(image.cpu().float().numpy(), model_name)
+            marked = client.mark(
+                image.cpu().float().numpy(), model_name, watermark=watermark, options=options
+            )
             name = f"{marked.handle}.png"
             Path(folder_paths.get_output_directory(), name).write_bytes(marked.data)
             saved.append({"filename": name, "subfolder": "", "type": "output"})

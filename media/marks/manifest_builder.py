@@ -39,6 +39,8 @@ SEED: Final = "watermark_seed"
 
 The manifest makes this seed public, so it must never be the seed from which a model generated images.
 """
+REPLACED_WATERMARK: Final = "replaced_watermark"
+"""The JSON key, in facechain's entry of an edit's C2PA manifest, for the watermark code of the edit's source."""
 CONTENT: Final = "content"
 """The JSON key, in facechain's entry of a C2PA manifest, that declares the image a photograph with replaced faces."""
 MODEL: Final = "model"
@@ -117,14 +119,20 @@ def define_manifest(
     that file decoded to RGB, if available.
 
     `has_earlier` says that the file already has a manifest. The caller must then add that manifest to the
-    builder as an input ("ingredient") labelled "earlier".
+    builder as an input ("ingredient") labelled "earlier". It must also add one if `registration` names a
+    replaced watermark; see `describe_ingredient`.
     """
     from ... import __version__
 
     model = model_in(registration)
     agent = {} if model is None else {"softwareAgent": model.software_agent()}
     actions: list[dict[str, Any]] = [{"action": "c2pa.created", "digitalSourceType": source, **agent}]
-    if has_earlier:  # an earlier manifest covers the image's creation; this one only adds metadata
+    if REPLACED_WATERMARK in registration:
+        actions = [
+            {"action": "c2pa.opened", "parameters": {"ingredientIds": [EARLIER]}},
+            {"action": "c2pa.edited", "digitalSourceType": source, **agent},
+        ]
+    elif has_earlier:  # an earlier manifest covers the image's creation; this one only adds metadata
         actions = [
             {"action": "c2pa.opened", "parameters": {"ingredientIds": [EARLIER]}},
             {"action": "c2pa.edited.metadata", "digitalSourceType": source},
@@ -151,6 +159,16 @@ def define_manifest(
         "claim_generator_info": [{"name": "facechain", "version": __version__, "specVersion": SPEC_VERSION}],
         "assertions": [{"label": label, "data": content, "created": True} for label, content in assertions],
     }
+
+
+def describe_ingredient(replaced: bytes | None) -> dict[str, str]:
+    """Return the entry ("ingredient") by which a C2PA manifest names an image's earlier version.
+
+    `replaced` is that version's watermark code, if a new watermark has replaced it. The code leads to the
+    version's registration, even if its own manifest is gone.
+    """
+    named = {} if replaced is None else {"title": f"Image with facechain watermark {replaced.hex()}"}
+    return {"relationship": "parentOf", "label": EARLIER, **named}
 
 
 def model_in(registration: Mapping[str, str]) -> Model | None:

@@ -10,11 +10,13 @@ from __future__ import annotations
 import copy
 import io
 import json
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any, Final, Self
 
 from PIL.Image import Image
 
+from ...consensus.base.hashing import sha256
 from ..errors import MarkError
 from ..formats.identification import AVIF, GIF, JPEG, PNG, TIFF, WEBP, Format, describe_bytes, format_of
 from ..metadata.jpeg_mpf_index import repair_mpf_index, with_index_of
@@ -23,22 +25,25 @@ from ..pixels.pixel_hashing import Pixels, decode_image
 from ..reencoding.edit_result import EditedFile
 from ..watermark.add_to_file import add_watermark
 from ..watermark.interface import BUILT_IN_WATERMARKS, Watermarks
-from ..watermark.reading import read_in_file
+from ..watermark.reading import Found, read, read_in_file
+from ..watermark.registration_code import WATERMARK, split_code, watermark_code
 from .anonymized_guard import anonymized_image_error
 from .c2pa_reader import C2paStore, open_context, read_store
 from .encode_image import Encoding, write_new_file
 from .generator_model import Model
 from .manifest_builder import (
     CONTENT,
-    EARLIER,
     PERCEPTUAL_HASH_KEY,
+    REPLACED_WATERMARK,
     SEED,
     UNMARKED,
     Origin,
     define_manifest,
+    describe_ingredient,
     describe_registration,
 )
 from .manifest_parser import ACTIONS, REGISTRATION, maps_in
+from .own_images import OwnImages
 from .prompt_removal import PromptRemoval
 from .signing import Signer
 from .source_type_writer import SourceType, choose_source, with_source
@@ -73,6 +78,12 @@ class MarkedImageData:
     pixel_hash: bytes
     look: bytes
     """The perceptual hash."""
+    is_unchanged: bool = False
+    """Whether the input already had the requested mark, and is returned as it was."""
+    watermark: bytes | None = None
+    """For an unchanged file, the code in its watermark, if it has one."""
+    seed: bytes | None = None
+    """For an unchanged file, the seed from which its watermark's code was made, if its manifest has it."""
 
     @classmethod
     def of(cls, data: bytes, notes: tuple[str, ...], pixels: Pixels, registration: dict[str, str]) -> Self:
@@ -104,6 +115,7 @@ class Marker:
         self._origin = origin
         self._watermarks = watermarks
         self._options = options or MarkOptions()
+        self._own: OwnImages | None = None
         self._context = open_context(time_stamp_url=signer.time_stamp_url)
 
     def __call__(self, data: bytes, watermark: bytes | None = None, *, seed: bytes | None = None) -> bytes:
@@ -137,25 +149,35 @@ class Marker:
         if earlier:
             if not self._origin.has_replaced_faces and CONTENT in next(earlier.says(REGISTRATION), {}):
                 raise anonymized_image_error("it is already marked as a photograph with replaced faces")
-            registration = self._describe(data, pixels, watermark or existing_code)
-            if self._is_own_manifest(earlier, registration, is_marked=True) and self._satisfies_options(
-                data, earlier, source
-            ):
-                return MarkedImageData.of(data, (), pixels, registration)
+            unchanged = self._if_marked(data, pixels, earlier, existing_code, wanted=watermark)
+            if unchanged is not None and self._satisfies_options(data, earlier, source):
+                return unchanged
         removal = PromptRemoval(data) if self._options.remove_prompts else None
         written = EditedFile(data=data) if removal is None else removal.remove()
         if earlier is not None and removal is not None and removal.is_in_manifests(earlier):
             earlier, written = None, written.noting(MANIFESTS_REMOVED)
+        replaced = None
         if watermark is not None and watermark != existing_code:
-            written = written.then(lambda file: add_watermark(file, watermark, self._watermarks))
+            replaced = self._own_watermark(lambda: read_in_file(data, pixels, read))
+            written = written.then(
+                lambda file: add_watermark(file, watermark, self._watermarks, replaces=replaced)
+            )
         if written.data is not data:
             pixels = decode_image(written.data)
         written = written.then(lambda file: with_source(file, source))
-        registration = self._describe(data, pixels, watermark or existing_code, seed if watermark else None)
+        registration = self._describe(
+            data, pixels, watermark or existing_code, seed if watermark else None, replaced
+        )
         definition = define_manifest(
             pixels, registration, has_earlier=earlier is not None, file=written.data, source=source
         )
-        marked = self._sign(definition, image_format, written.data, parent=None if earlier is None else data)
+        marked = self._sign(
+            definition,
+            image_format,
+            written.data,
+            parent=None if earlier is None else data,
+            replaced=replaced,
+        )
         if decode_image(marked) != pixels:  # some releases of the C2PA library damaged TIFF files
             raise MarkError("signing changed the image's pixels", hint="convert it to PNG and mark that")
         if removal is not None:
@@ -172,23 +194,33 @@ class Marker:
         """
         if image.mode != "RGB" or self._watermarks is not BUILT_IN_WATERMARKS:
             return self.mark_file(encoding.encode(image), watermark, seed=seed)
-        written, shown = write_new_file(image, encoding, watermark)
-        pixels = Pixels(
-            width=shown.width, height=shown.height, rgb=shown.tobytes(), media_type=encoding.format.media_type
+        replaced = (
+            None if watermark is None else self._own_watermark(lambda: read(_pixels_of(image, encoding)))
         )
+        written, shown = write_new_file(image, encoding, watermark, replaces=replaced)
+        pixels = _pixels_of(shown, encoding)
         data, source = written.data, choose_source(written.data, self._options.source_type)
         written = written.then(lambda file: with_source(file, source))
-        registration = self._describe(data, pixels, watermark, seed if watermark else None)
+        registration = self._describe(data, pixels, watermark, seed if watermark else None, replaced)
         definition = define_manifest(
             pixels, registration, has_earlier=False, file=written.data, source=source, shown=shown
         )
-        marked = self._sign(definition, encoding.format, written.data, parent=None)
+        marked = self._sign(definition, encoding.format, written.data, parent=None, replaced=replaced)
         return MarkedImageData.of(marked, written.notes, pixels, registration)
 
     def using(self, origin: Origin, options: MarkOptions | None = None) -> Marker:
         """Return a copy of this marker with the network, author and model of `origin`, and any new `options`."""
         other = copy.copy(self)
         other._origin, other._options = origin, options or self._options  # noqa: SLF001 - its own class
+        return other
+
+    def recognizing(self, own: OwnImages) -> Marker:
+        """Return a copy of this marker that knows the provider's earlier images, so that it can mark their edits.
+
+        The copy replaces a watermark that is the provider's own, where this marker would refuse the image.
+        """
+        other = copy.copy(self)
+        other._own = own  # noqa: SLF001 - its own class
         return other
 
     def for_replaced_faces(self, model: Model, stand_ins: str | None = None) -> Marker:
@@ -232,6 +264,36 @@ class Marker:
         except (MarkError, StopIteration, KeyError, TypeError, ValueError):
             return None
 
+    def _own_watermark(self, search: Callable[[], Found | None]) -> bytes | None:
+        """Return the code of the watermark that `search` finds in an image, if it is the provider's own."""
+        if self._own is None or self._watermarks.field != WATERMARK:
+            return None
+        found = search()
+        return found.code if found is not None and self._own.has_watermark(found.code) else None
+
+    def _if_marked(
+        self, data: bytes, pixels: Pixels, store: C2paStore, code: bytes | None, *, wanted: bytes | None
+    ) -> MarkedImageData | None:
+        """Return a file as it is if it has this marker's manifest and a suitable watermark; else return None.
+
+        `code` is the watermark that the file has, and `wanted` the one that was asked for. Any of the
+        provider's own watermarks will do. A file that the provider has registered also counts if it was
+        signed with an earlier certificate, or names an earlier key.
+        """
+        own, stated = self._own, next(store.says(REGISTRATION), {})
+        registration = self._describe(data, pixels, code)
+        essential = {name: value for name, value in registration.items() if name not in {"author", UNMARKED}}
+        if not essential.items() <= stated.items():
+            return None
+        if not (
+            self._is_own_manifest(store, registration, is_marked=True) or (own and own.has_file(sha256(data)))
+        ):
+            return None
+        if wanted not in {None, code} and not (own and code and own.has_watermark(code)):
+            return None
+        result = MarkedImageData.of(data, (), pixels, registration)
+        return replace(result, is_unchanged=True, watermark=code, seed=_seed_of(code, stated))
+
     def _satisfies_options(self, marked: bytes, store: C2paStore, source: str) -> bool:
         """Return whether an already marked file meets this marker's options.
 
@@ -248,11 +310,18 @@ class Marker:
         return removal.remove().data == marked and not removal.is_in_manifests(store)
 
     def _sign(
-        self, definition: dict[str, Any], image_format: Format, data: bytes, *, parent: bytes | None
+        self,
+        definition: dict[str, Any],
+        image_format: Format,
+        data: bytes,
+        *,
+        parent: bytes | None,
+        replaced: bytes | None,
     ) -> bytes:
         """Sign a C2PA manifest and return the image file `data` with the manifest embedded.
 
-        If `parent` is given, the new manifest names that file as the image's earlier version.
+        If `parent` is given, the new manifest names that file as the image's earlier version. An earlier
+        version whose watermark was `replaced` is named by that code, whether or not its file is at hand.
 
         Some JPEGs contain further images, such as an HDR gain map, and an index of their lengths. Embedding
         the manifest makes that index wrong, but it cannot be corrected afterwards without breaking the
@@ -263,9 +332,9 @@ class Marker:
         indexed = data
         for _ in range(SIGNING_ATTEMPTS):
             with c2pa.Builder(definition, context=self._context) as builder:
-                if parent is not None:
-                    ingredient = json.dumps({"relationship": "parentOf", "label": EARLIER})
-                    builder.add_ingredient(ingredient, image_format.media_type, io.BytesIO(parent))
+                if parent is not None or replaced is not None:
+                    ingredient = json.dumps(describe_ingredient(replaced))
+                    builder.add_ingredient(ingredient, image_format.media_type, io.BytesIO(parent or data))
                 marked = self._signer.sign(builder, image_format.media_type, indexed)
             aligned = repair_mpf_index(marked, data)
             if aligned == marked:
@@ -276,11 +345,18 @@ class Marker:
         )
 
     def _describe(
-        self, data: bytes, pixels: Pixels, watermark: bytes | None, seed: bytes | None = None
+        self,
+        data: bytes,
+        pixels: Pixels,
+        watermark: bytes | None,
+        seed: bytes | None = None,
+        replaced: bytes | None = None,
     ) -> dict[str, str]:
         hidden = {} if watermark is None else {self._watermarks.field: watermark}
         if seed is not None:
             hidden[SEED] = seed
+        if replaced is not None:
+            hidden[REPLACED_WATERMARK] = replaced
         return describe_registration(data, pixels, self._origin, hidden)
 
     def _is_own_manifest(self, store: C2paStore, registration: dict[str, str], *, is_marked: bool) -> bool:
@@ -301,6 +377,21 @@ class Marker:
             and ("time" in signature) == (self._signer.time_stamp_url is not None)
             and expected.items() <= stated.items()
         )
+
+
+def _pixels_of(image: Image, encoding: Encoding) -> Pixels:
+    return Pixels(
+        width=image.width, height=image.height, rgb=image.tobytes(), media_type=encoding.format.media_type
+    )
+
+
+def _seed_of(code: bytes | None, registration: dict[str, Any]) -> bytes | None:
+    """Return the seed in facechain's entry of a manifest, if the watermark `code` was made from it."""
+    try:
+        seed = bytes.fromhex(registration[SEED])
+        return seed if code is not None and watermark_code(seed, split_code(code)[1]) == code else None
+    except (KeyError, TypeError, ValueError):
+        return None
 
 
 def _markable_format(data: bytes, *, has_watermark: bool) -> Format:

@@ -88,6 +88,7 @@ def _operation(route: Route) -> dict[str, Any]:
         "parameters": [
             *(_path_parameter(name) for name in re.findall(r"{(\w+)}", route.path)),
             *(_query_parameter(query) for query in route.query),
+            *({**_query_parameter(header), "in": "header"} for header in route.request_headers),
         ],
         "responses": {
             **{str(status): _success_response(status, route) for status in route.statuses},

@@ -319,8 +319,9 @@ ROUTES: Final[tuple[Route, ...]] = (
         query=marked.PARAMETERS,
         takes=marked.TAKEN,
         answers=("image/*",),
+        request_headers=(marked.IDEMPOTENCY_KEY,),
         headers=marked.HEADERS,
-        errors=(403, 408, 413, 415, 429, 501),
+        errors=(403, 408, 413, 415, 422, 429, 501),
     ),
     _get(
         f"{marked.PATH}/{{hash}}",

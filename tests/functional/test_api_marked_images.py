@@ -50,8 +50,12 @@ def generated(seed: int) -> bytes:
     return file.getvalue()
 
 
-def ask(url: str, token: str | None = None, image: bytes | None = None) -> tuple[int, bytes, Any]:
-    request = urllib.request.Request(url, image, {**bearer(token), "Content-Type": "image/png"})
+def ask(
+    url: str, token: str | None = None, image: bytes | None = None, headers: dict[str, str] | None = None
+) -> tuple[int, bytes, Any]:
+    request = urllib.request.Request(
+        url, image, {**bearer(token), "Content-Type": "image/png", **(headers or {})}
+    )
     try:
         answer = urllib.request.urlopen(request, timeout=120)
     except urllib.error.HTTPError as error:
@@ -290,6 +294,22 @@ async def test_a_full_backlog_is_refused_and_a_receipt_does_not_wait_for_ever(
             "10",
         )
         assert str(tmp_path).encode() not in body
+
+
+async def test_a_request_with_an_idempotency_key_can_be_repeated(tmp_path: Path) -> None:
+    async with marking_node(tmp_path) as (served, token):
+        post = partial(asyncio.to_thread, ask, f"{served.server.url}{PATH}?model=a&watermark=false", token)
+        first, again, other, reused, empty = [
+            await post(make_picture(number).data, {"Idempotency-Key": key})
+            for number, key in ((1, "order-1"), (1, '"order-1"'), (1, "order-2"), (2, "order-1"), (1, '""'))
+        ]
+    assert again[:2] == first[:2] != other[:2]
+    assert (reused[0], json.loads(reused[1])["error"]["code"], empty[0]) == (
+        422,
+        "idempotency-key-reused",
+        400,
+    )
+    assert [item.unconfirmed for item in backlogs(tmp_path)] == [2]
 
 
 async def test_an_idle_key_is_forgotten_and_opened_again(

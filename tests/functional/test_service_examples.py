@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 import torch
+from PIL import Image
 
 from facechain.node.client import NodeClient
 from facechain.node.keys.keystore import write_key_file
@@ -84,4 +85,8 @@ def test_a_comfyui_node(detect, tmp_path, monkeypatch):
     }
     with module["client"]:
         saved = getattr(node(), node.FUNCTION)(**inputs)["ui"]["images"]
-    assert [detect(tmp_path / item["filename"]) for item in saved] == ["verified"] * 2
+        enlarged = np.array(Image.open(tmp_path / saved[0]["filename"]).resize((320, 320)))
+        saved += node().save(torch.from_numpy(enlarged[None]) / 255, "upscaler", composite=True)["ui"][
+            "images"
+        ]
+    assert [detect(tmp_path / item["filename"]) for item in saved] == ["verified"] * 3

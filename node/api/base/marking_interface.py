@@ -38,6 +38,7 @@ class MarkChoices:
     perceptual_hash: bool
     watermark: bool
     options: MarkOptions
+    idempotency_key: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -26,7 +26,7 @@ class Access(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Query:
-    """The description of one query parameter of a route, for the OpenAPI document."""
+    """The description of one query parameter or request header of a route, for the OpenAPI document."""
 
     name: str
     about: str
@@ -49,6 +49,7 @@ class Route:
     summary: str
     access: Access = Access.READ
     query: tuple[Query, ...] = ()
+    request_headers: tuple[Query, ...] = ()
     answers: tuple[str, ...] = ("application/json",)
     """Media types of a successful response."""
     headers: Mapping[str, str] | None = None

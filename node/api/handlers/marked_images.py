@@ -10,6 +10,7 @@ marking and registering.
 from __future__ import annotations
 
 import json
+import re
 import textwrap
 from typing import Final
 
@@ -49,6 +50,12 @@ PARAMETERS: Final = (
     Query(name="source_type", about="how the image was made", pattern="^(generated|composite)$"),
 )
 WAIT: Final = Query(name="wait", about="confirmations to wait for", maximum=CONFIRMATIONS_AWAITED_MAX)
+_KEY_PATTERN: Final = "^[ -~]{1,255}$"
+IDEMPOTENCY_KEY: Final = Query(
+    name="Idempotency-Key",
+    about="any unique text; for a day, the same request with the same text gets the same file and registration",
+    pattern=_KEY_PATTERN,
+)
 HEADERS: Final = {
     "Facechain-Receipt": "path of the registration's receipt",
     "Facechain-File-Hash": "SHA-256 of the marked file",
@@ -115,10 +122,24 @@ def _choices(request: web.Request) -> MarkChoices:
             source_type=None if source is None else SourceType(source),
             remove_prompts=query_flag(request, "remove_prompts", default=False),
         ),
+        idempotency_key=_idempotency_key(request),
     )
     if choices.publish and not choices.perceptual_hash:
         raise ApiProblem(400, "bad-request", "publish=true cannot be combined with perceptual_hash=false")
     return choices
+
+
+def _idempotency_key(request: web.Request) -> str | None:
+    """Return the header `Idempotency-Key`, if there is one, without the quotes that it may have."""
+    text = request.headers.get(IDEMPOTENCY_KEY.name)
+    if text is None:
+        return None
+    key = text.removeprefix('"').removesuffix('"')
+    if not re.fullmatch(_KEY_PATTERN, key):
+        raise bad_request(
+            IDEMPOTENCY_KEY.name, expected="1 to 255 printable ASCII characters", got=ascii(text[:80])
+        )
+    return key
 
 
 def _model(request: web.Request) -> Model:

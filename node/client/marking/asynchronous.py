@@ -9,16 +9,15 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
 from contextlib import AsyncExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Self, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from ....consensus.publication import Publication
 from ....media.errors import CertificateError, MarkError, SigningError
 from ....media.marks.generator_model import Model
-from ....media.watermark.registration_code import watermark_code
 from ...settings.data_dir import DataDir
 from ..auditing.bulk_inputs import read_digest
 from ..auditing.trust_store import read_network
@@ -31,24 +30,21 @@ from ..base.low_level_client import POLL_SECONDS, NodeApi
 from ..base.responses import Receipt
 from ..submitting.key_succession import successors
 from ..submitting.statement_signing import Author
-from .queue import BacklogLimits, BatchKey, ImageQueue, QueuedImage, queue_folder
-from .queue_delivery import Courier, QueueKey, now_ms
+from .mark_request import Markable as Markable  # noqa: PLC0414 - exported
+from .mark_request import MarkRequest, mark_and_queue
+from .queue import BacklogLimits, ImageQueue, queue_folder
+from .queue_delivery import Courier, QueueKey
+from .recognition import ASK_SECONDS, KeyImages
 from .results import ImageReceipt, MarkedImage
 
 if TYPE_CHECKING:
-    from numpy.typing import ArrayLike
-    from PIL.Image import Image
-
     from ....consensus.base.signing import LedgerKey
-    from ....media.marks.marker import MarkedImageData, Marker, MarkOptions
+    from ....media.marks.marker import Marker, MarkOptions
 
 BACKLOG_MAX: Final = 250_000
 BACKLOG_BYTES_MAX: Final = 8 * 2**30
 WAIT_SECONDS: Final = 900.0
 CLOSING_SECONDS: Final = 5.0
-
-Markable: TypeAlias = "Image | ArrayLike | bytes"
-"""A PIL image, an array, or the bytes of an image file."""
 
 _Found = TypeVar("_Found")
 
@@ -211,8 +207,12 @@ class AsyncMarkingClient:
         perceptual_hash: bool = True,
         watermark: bool = True,
         options: MarkOptions | None = None,
+        idempotency_key: str | None = None,
     ) -> MarkedImage:
         """Add a watermark and a signed manifest to an image. Return the file once its registration is queued on disk.
+
+        In an edit of an image that this key or a predecessor has marked, the new watermark replaces the old
+        one. A marked file that has not changed is returned as it is, and is not registered again.
 
         Args:
             image: a PIL image; an array of shape (height, width, channels), uint8 or floats from 0 to 1; or
@@ -224,9 +224,11 @@ class AsyncMarkingClient:
             publish: upload the file, so that every node serves it.
             perceptual_hash: False keeps that hash off the chain; an edited copy is then found only by its
                 watermark.
-            watermark: False for images that cannot take one: those below 256 pixels a side, or with one
-                already.
+            watermark: False for images that cannot take one: those below 256 pixels a side, or with
+                another provider's.
             options: declares the image only partly generated, or removes prompts from a file's metadata.
+            idempotency_key: any unique text. For a day, a call with the same key, image and arguments returns
+                the same file and registers nothing.
 
         Raises:
             UsageError: the image cannot be marked, or an argument is wrong.
@@ -239,23 +241,34 @@ class AsyncMarkingClient:
             raise UsageError("A published image cannot be registered without its perceptual hash")
         publication = Publication.UNPUBLISHED if perceptual_hash else Publication.PRIVATE
 
+        loop = asyncio.get_running_loop()
+
+        def ask_node(question: Callable[[NodeApi], Coroutine[Any, Any, bool]]) -> bool:
+            return asyncio.run_coroutine_threadsafe(question(parts.api), loop).result(2 * ASK_SECONDS)
+
         def work() -> MarkedImage:
             from ....media.marks.manifest_builder import Origin
 
             with _client_errors():
-                named = Model.of(model)
-                origin = Origin(network=parts.author.network_id, author=self._key.public, model=named)
-                size, make = _prepare(parts.marker.using(origin, options), image, format, quality)
-                kind = BatchKey(
-                    model=named,
+                request = MarkRequest(
+                    model=Model.of(model),
+                    format=format,
+                    quality=quality,
                     publication=Publication.PUBLISHED if publish else publication,
-                    size=size,
-                    is_composite=_is_composite(image, options),
+                    watermark=watermark,
+                    options=options,
+                    idempotency_key=idempotency_key,
                 )
-                seed, number = parts.queue.take_number(kind, self._limits)
-                code = watermark_code(seed, number) if watermark else None
-                return replace(
-                    self._register(parts.queue, make(code, seed), kind, seed, number), watermark=code
+                origin = Origin(network=parts.author.network_id, author=self._key.public, model=request.model)
+                own = KeyImages(parts.queue.folder, self._key.public, ask_node, parts.queue)
+                marker = parts.marker.using(origin, options).recognizing(own)
+                return mark_and_queue(
+                    image,
+                    request,
+                    marker,
+                    parts.queue,
+                    limits=self._limits,
+                    keep_references=self._keep_references,
                 )
 
         task = asyncio.create_task(in_thread(work))
@@ -263,39 +276,9 @@ class AsyncMarkingClient:
         task.add_done_callback(self._marking.discard)
         marked = await task
         await parts.courier.sign_in_advance()
-        if parts.courier.has_no_role:
-            return replace(marked, notes=(*marked.notes, f"Its registration waits: {parts.courier.problem}."))
+        if reason := parts.courier.missing_role:
+            return replace(marked, notes=(*marked.notes, f"Its registration waits: {reason}."))
         return marked
-
-    def _register(
-        self, queue: ImageQueue, marked: MarkedImageData, kind: BatchKey, seed: bytes, number: int
-    ) -> MarkedImage:
-        from ....consensus.records import NO_CLUSTER, Record
-        from ....media.matching.reference_thumbnail import make_reference
-        from ....media.pixels.pixel_hashing import file_hash
-
-        pixels = marked.pixels
-        record = Record(
-            pixel_hash=marked.pixel_hash,
-            file_hash=file_hash(marked.data),
-            generator_index=number,
-            cluster=NO_CLUSTER,
-        )
-        if kind.publication is Publication.PUBLISHED:
-            file: bytes | None = marked.data
-        else:
-            file = make_reference(pixels) if self._keep_references else None
-        size = (pixels.width, pixels.height)
-        entry = QueuedImage(kind=kind, seed=seed, record=record, look=marked.look, size=size, file=file)
-        queue.add(entry, self._limits, now_ms=now_ms())
-        return MarkedImage(
-            data=marked.data,
-            media_type=pixels.media_type,
-            pixel_hash=record.pixel_hash,
-            file_hash=record.file_hash,
-            watermark=None,
-            notes=marked.notes,
-        )
 
     async def receipt(
         self, image: MarkedImage | str, *, wait: int = 0, timeout_seconds: float = WAIT_SECONDS
@@ -418,40 +401,6 @@ class AsyncMarkingClient:
             async with asyncio.timeout(CLOSING_SECONDS):
                 await parts.courier.take_over()
         return await in_thread(parts.queue.count)
-
-
-def _is_composite(image: Markable, options: MarkOptions | None) -> bool:
-    """Return whether the caller's options or the file's own metadata declare an image only partly AI-generated."""
-    from ....media.marks.source_type_writer import SourceType, states_composite
-
-    if options is not None and options.source_type == SourceType.COMPOSITE:
-        return True
-    return isinstance(image, bytes | bytearray | memoryview) and states_composite(bytes(image))
-
-
-def _prepare(
-    marker: Marker, image: Markable, form: str | None, quality: int | None
-) -> tuple[tuple[int, int], Callable[[bytes | None, bytes], MarkedImageData]]:
-    """Check that an image can be marked. Return its (width, height), and a function that does the marking.
-
-    That function takes the watermark code to embed and the seed from which the code was made.
-    """
-    from ....media.marks.encode_image import Encoding, plain_image
-    from ....media.pixels.frames import decoding, open_checked
-    from ....media.pixels.limits import check_container
-
-    if not isinstance(image, bytes | bytearray | memoryview):
-        encoding, plain = Encoding.of(form or "png", quality), plain_image(image)
-        return plain.size, lambda code, seed: marker.mark_image(plain, encoding, code, seed=seed)
-    data = bytes(image)
-    with decoding():
-        found = check_container(data)
-        size = open_checked(data).size
-    if quality is not None or (form is not None and Encoding.of(form).format is not found):
-        raise UsageError(
-            f"A {found.name} file keeps its format and quality", advice="pass a PIL image to choose them"
-        )
-    return size, lambda code, seed: marker.mark_file(data, code, seed=seed)
 
 
 @contextmanager

@@ -10,7 +10,7 @@ is copied before it is deleted, and is never copied twice, so a crash loses and 
 from __future__ import annotations
 
 import logging
-from contextlib import closing, suppress
+from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -31,6 +31,15 @@ IMAGES_AT_ONCE: Final = 1_000
 _log: Final = logging.getLogger("facechain.marking")
 
 
+def saved_predecessors(folder: Path) -> tuple[bytes, ...]:
+    """Return the keys that were rotated to the key of an outbox folder, as far as that folder records them."""
+    try:
+        saved = (folder / FILE).read_bytes()
+    except FileNotFoundError:
+        return ()
+    return tuple(saved[at : at + HASH_BYTES] for at in range(0, len(saved), HASH_BYTES))
+
+
 class Lineage:
     """A public key and the keys that were rotated to it, as far as a node has reported them."""
 
@@ -38,11 +47,8 @@ class Lineage:
         """`folder` is the key's folder in the outbox, where the node's answer is saved."""
         self._folder = folder
         self._api = api
-        self.keys: tuple[bytes, ...] = (public,)
+        self.keys: tuple[bytes, ...] = (public, *saved_predecessors(folder))
         """The key itself, then its predecessors, newest first."""
-        with suppress(FileNotFoundError):
-            saved = (folder / FILE).read_bytes()
-            self.keys += tuple(saved[at : at + HASH_BYTES] for at in range(0, len(saved), HASH_BYTES))
         self._is_complete = len(self.keys) > 1
 
     async def learn(self) -> tuple[bytes, ...]:
@@ -114,6 +120,7 @@ def _next_images(queue: ImageQueue) -> list[tuple[Any, ...]]:
 def _copy(images: list[tuple[Any, ...]], queue: ImageQueue) -> dict[int, int]:
     """Add rows of another queue's images to `queue`, unless it has them. Return the new id for each old one."""
     copies: dict[int, int] = {}
+    first = 0
     with queue.transaction() as db:
         for image, *row, batch, statement, record in images:
             known = db.execute(
@@ -128,7 +135,7 @@ def _copy(images: list[tuple[Any, ...]], queue: ImageQueue) -> dict[int, int]:
             if (
                 batch is not None
             ):  # a batch has the id of its first image, negated for a file that was sent again
-                first = copies[abs(batch)]
+                first = first or copies[image]
                 db.execute(
                     "UPDATE images SET batch = ? WHERE id = ?",
                     (first if batch > 0 else -first, copies[image]),

@@ -21,7 +21,8 @@ _ROW_BYTES: Final = 2 * CODE_BYTES
 
 def record_codes(folder: Path, seed: bytes, numbers: range) -> None:
     """Record durably in a key's folder that the watermarks made from `seed` and `numbers` belong to that key."""
-    folder.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
+    for path in (*reversed(folder.parents[:3]), folder):
+        path.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
     with os.fdopen(os.open(folder / FILE, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600), "ab") as file:
         size = file.seek(0, os.SEEK_END)
         if size % _ROW_BYTES:  # a power cut tore the last row

@@ -30,8 +30,11 @@ from ....consensus.publication import Publication
 from ....media.files.atomic_write import sync_folder
 from ....media.files.locks import file_lock
 from ....media.marks.generator_model import Model
-from ..base.errors import CheckFailedError, RefusedError
+from ..base.errors import RefusedError
 from ..submitting.outbox import FOLDER, PRIVATE_MODE
+from .queue_schema import VERSION as VERSION  # noqa: PLC0414 - exported
+from .queue_schema import prepare_database
+from .repeated_requests import forget_old_results
 from .watermark_counter import RUN_NUMBERS as RUN_NUMBERS  # noqa: PLC0414 - exported
 from .watermark_counter import WatermarkCounter
 
@@ -39,38 +42,8 @@ if TYPE_CHECKING:
     from ....consensus.records import Record
 
 DATABASE: Final = "queue.sqlite"
-VERSION: Final = 1
 LOCK_RETRY_SECONDS: Final = 0.25
 BUSY_SECONDS: Final = 60.0
-
-_SETTINGS: Final = """
-PRAGMA auto_vacuum = FULL;
-PRAGMA journal_mode = WAL;
-PRAGMA synchronous = FULL;
-PRAGMA fullfsync = ON;
-PRAGMA wal_autocheckpoint = 64;
-PRAGMA journal_size_limit = 262144;
-"""
-_SCHEMA: Final = f"""
-BEGIN IMMEDIATE;
-CREATE TABLE counter (seed BLOB, free INTEGER, inode TEXT, images INTEGER, file_bytes INTEGER);
-CREATE TABLE runs (kind TEXT PRIMARY KEY, seed BLOB, free INTEGER) WITHOUT ROWID;
-CREATE TABLE images (
-    id INTEGER PRIMARY KEY AUTOINCREMENT, kind TEXT, seed BLOB, number INTEGER, width INTEGER, height INTEGER,
-    pixel_hash BLOB, file_hash BLOB, look BLOB, time_ms INTEGER, batch INTEGER, statement BLOB, record INTEGER
-);
-CREATE INDEX images_by_file ON images (file_hash);
-CREATE INDEX images_by_batch ON images (batch);
-CREATE TABLE files (image INTEGER PRIMARY KEY, content BLOB);
-INSERT INTO counter VALUES (NULL, 0, NULL, 0, 0);
-PRAGMA user_version = {VERSION};
-COMMIT;
-"""  # noqa: S608 - a constant
-_LATER_TABLES: Final = """
-CREATE TABLE IF NOT EXISTS counter_use (id INTEGER PRIMARY KEY, uses INTEGER, time_ms INTEGER);
-CREATE TABLE IF NOT EXISTS signed_in_advance (first INTEGER, last INTEGER, images INTEGER, slot TEXT, content BLOB);
-"""
-"""Tables that release 4f1e3ac does not have. It ignores them, so the version of the database is unchanged."""
 
 
 class BacklogFullError(RefusedError):
@@ -124,6 +97,8 @@ class QueuedImage:
 
     It is the image file if the author publishes the image, and otherwise a thumbnail.
     """
+    is_resent: bool = False
+    """Whether the file was already marked, and came back unchanged. It may then be registered already."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -201,10 +176,11 @@ class ImageQueue:
                 database, timeout=BUSY_SECONDS, isolation_level=None, check_same_thread=False
             )
             try:
-                _prepare(connection, database)
+                prepare_database(connection, database)
                 queue = cls(folder, connection)
-                if issues_numbers:
-                    with queue.transaction() as db:
+                with queue.transaction() as db:
+                    forget_old_results(db, time.time_ns() // 1_000_000)
+                    if issues_numbers:
                         queue._counter.restart(db)
             except BaseException:
                 connection.close()
@@ -234,17 +210,30 @@ class ImageQueue:
 
     def add(self, entry: QueuedImage, limits: BacklogLimits, *, now_ms: int) -> None:
         """Add an image to the queue durably. Raise BacklogFullError if the queue is full."""
-        record = entry.record
-        row = (entry.kind.encode(), entry.seed, record.generator_index, *entry.size)
         with self.transaction() as db:
-            self._check_limits(db, limits)
-            image = db.execute(
-                "INSERT INTO images VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, NULL, NULL, NULL)",
-                (*row, record.pixel_hash, record.file_hash, entry.look, now_ms),
-            ).lastrowid
-            if entry.file is not None:
-                db.execute("INSERT INTO files VALUES (?, ?)", (image, entry.file))
-            _count(db, images=1, file_bytes=len(entry.file or b""))
+            self.insert(db, entry, limits, now_ms=now_ms)
+
+    def insert(
+        self, db: sqlite3.Connection, entry: QueuedImage, limits: BacklogLimits, *, now_ms: int
+    ) -> None:
+        """Do as `add` does, inside a transaction. A resent file that is already queued is left out."""
+        record = entry.record
+        if entry.is_resent:
+            kinds = db.execute("SELECT kind FROM images WHERE file_hash = ?", (record.file_hash,)).fetchall()
+            wanted = entry.kind.publication.openness
+            if any(BatchKey.decode(kind).publication.openness >= wanted for (kind,) in kinds):
+                return
+        self._check_limits(db, limits)
+        row = (entry.kind.encode(), entry.seed, record.generator_index, *entry.size)
+        image = db.execute(
+            "INSERT INTO images VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, NULL, NULL, NULL)",
+            (*row, record.pixel_hash, record.file_hash, entry.look, now_ms),
+        ).lastrowid
+        if entry.is_resent:
+            db.execute("UPDATE images SET batch = -id WHERE id = ?", (image,))
+        if entry.file is not None:
+            db.execute("INSERT INTO files VALUES (?, ?)", (image, entry.file))
+        _count(db, images=1, file_bytes=len(entry.file or b""))
 
     def add_file(self, image: int, content: bytes) -> None:
         """Keep a file to upload for the queued image with this id, unless it has one."""
@@ -408,22 +397,9 @@ class ImageQueue:
             db.execute("PRAGMA secure_delete = ON")
             images = db.execute("SELECT id FROM images WHERE file_hash = ?", (file_hash,)).fetchall()
             _remove_files(db, [row[0] for row in images])
+            db.execute("DELETE FROM results WHERE file_hash = ?", (file_hash,))
         with self._lock, _as_os_error(self.folder / DATABASE):
             self._connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
-
-
-def _prepare(connection: sqlite3.Connection, database: Path) -> None:
-    connection.executescript(_SETTINGS)
-    version = connection.execute("PRAGMA user_version").fetchone()[0]
-    if version == 0:
-        connection.executescript(_SCHEMA)
-        sync_folder(database.parent)
-    elif version != VERSION:
-        raise CheckFailedError(
-            f"{database} has format {version}, but this release reads only {VERSION}",
-            advice="upgrade facechain",
-        )
-    connection.executescript(_LATER_TABLES)
 
 
 def _batches(db: sqlite3.Connection, first: int = 1, last: int = 2**62) -> tuple[PendingBatch, ...]:

@@ -17,6 +17,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from ....consensus.base.exit_codes import ReportedError
 from ....consensus.publication import Erasure, Publication
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, NotFoundError, RefusedError, UnreachableError, UsageError
@@ -31,6 +32,7 @@ from .advance_signing import AdvanceSigner, use_advance_signatures
 from .batch_drafts import keep_in_outbox
 from .key_takeover import Lineage, take_over
 from .queue import delivery_lock
+from .resent_files import check_resent_files
 
 if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
@@ -103,9 +105,11 @@ class Courier:
         """The error of the last delivery attempt; None if it succeeded."""
 
     @property
-    def has_no_role(self) -> bool:
-        """Whether the last delivery failed because the key has no role, for example after it was rotated."""
-        return isinstance(self.problem, NodeRefused) and self.problem.code == NO_ROLE
+    def missing_role(self) -> str | None:
+        """If the last delivery failed because the key has no role, words that say so and what to do; else None."""
+        if isinstance(self.problem, NodeRefused) and self.problem.code == NO_ROLE:
+            return f"the key may not register images; {self.problem.advice or 'ask an administrator'}"
+        return None
 
     @property
     def _interval_ms(self) -> int | None:
@@ -137,7 +141,7 @@ class Courier:
                 self._reported_at = None
             except Exception as error:  # noqa: BLE001 - delivery must be retried after any error
                 self.problem = error
-                pause = ALARM_SECONDS if self.has_no_role else REPORT_SECONDS
+                pause = ALARM_SECONDS if self.missing_role else REPORT_SECONDS
                 if self._reported_at is None or clock() > self._reported_at + pause:
                     self._reported_at = clock()
                     self.report(str(error))
@@ -158,9 +162,11 @@ class Courier:
 
     def report(self, reason: str) -> None:
         """Log why images stay in the queue: as an error if the key has no role, and otherwise as a warning."""
-        if self.has_no_role:
+        if self.missing_role:
             _log.error(
-                "Marked images are NOT being registered, and stay in %s: %s", self._queue.folder, reason
+                "Marked images are NOT being registered: %s. They stay in %s",
+                self.missing_role,
+                self._queue.folder,
             )
         else:
             _log.warning("Marked images stay in %s and will be sent later: %s", self._queue.folder, reason)
@@ -180,7 +186,7 @@ class Courier:
         try:
             async with asyncio.timeout(ADVANCE_SECONDS), self._signing:
                 await AdvanceSigner(self._queue, self._api, self._key.open(), await self._network()).sign()
-        except (ClientError, OSError) as error:
+        except (ReportedError, OSError) as error:
             reason = str(error) or "the node did not answer in time"
             _log.warning("The registrations of marked images could not be signed in advance: %s", reason)
 
@@ -235,6 +241,7 @@ class Courier:
     async def _register(self, up_to: int) -> tuple[dict[PendingBatch, int], list[ClientError]]:
         """Send the batches that are due. Return the confirmations of those that the node has, and its refusals."""
         interval_ms = (await self._network()).params.spacing_ms
+        await check_resent_files(self._queue, self._api, self.lineage)
         if up_to or await in_thread(self._is_batch_due):
             await in_thread(use_advance_signatures, self._queue, self._key.public)
         batches = await in_thread(self._queue.gather, age_ms=interval_ms, now_ms=now_ms(), up_to=up_to)
@@ -333,7 +340,10 @@ class Courier:
         is_published = batch.kind.publication is Publication.PUBLISHED
         size_bytes = 1 if is_published else REFERENCES_BYTES
         while files := await in_thread(self._queue.files_of, batch, after=after, size_bytes=size_bytes):
-            after, contents = files[-1][0], {digest: content for _, digest, content in files}
+            after, erased = files[-1][0], await in_thread(self._erasures.hashes)
+            contents = {digest: content for _, digest, content in files if digest not in erased}
+            if not contents:
+                continue
             try:
                 if is_published:
                     await self._api.put_object(*contents.popitem())

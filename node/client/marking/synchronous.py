@@ -106,6 +106,7 @@ class MarkingClient:
         perceptual_hash: bool = True,
         watermark: bool = True,
         options: MarkOptions | None = None,
+        idempotency_key: str | None = None,
     ) -> MarkedImage:
         """Mark an image as AI-generated, and queue its registration on disk; see `AsyncMarkingClient.mark`."""
         return self._run(
@@ -118,6 +119,7 @@ class MarkingClient:
                 perceptual_hash=perceptual_hash,
                 watermark=watermark,
                 options=options,
+                idempotency_key=idempotency_key,
             )
         )
 

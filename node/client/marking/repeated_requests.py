@@ -1,0 +1,94 @@
+"""Keeps marked files for a day, so that a request with the same idempotency key gets the same file again.
+
+A file is saved in the transaction that queues its registration, so a retry never causes a second
+registration. It is encrypted with a key that is derived from the whole request, including the unmarked image.
+The disk alone therefore reveals no customer's image.
+"""
+
+from __future__ import annotations
+
+import json
+import secrets
+import sqlite3
+from typing import Final
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
+
+from ....consensus.base.hashing import sha256
+from ..base.errors import UsageError
+from .results import MarkedImage
+
+KEPT_MS: Final = 86_400_000
+"""How long a marked file is kept for a repeated request."""
+KEPT_BYTES_MAX: Final = 2**30
+"""The most bytes of marked files that one signing key keeps for repeated requests. The oldest go first."""
+KEY_CHARACTERS_MAX: Final = 255
+_NONCE_BYTES: Final = 12
+
+
+class IdempotencyKeyReusedError(UsageError):
+    """An idempotency key was already used for another image, or with other options."""
+
+
+class RepeatableRequest:
+    """One request to mark an image that has an idempotency key. Call its methods in a transaction of the queue."""
+
+    def __init__(self, idempotency_key: str, options: str, image: bytes) -> None:
+        """`options` and `image` must be the same whenever the request is repeated, and differ otherwise."""
+        if not 0 < len(idempotency_key) <= KEY_CHARACTERS_MAX:
+            raise UsageError(f"An idempotency key must have 1 to {KEY_CHARACTERS_MAX} characters")
+        self._name = sha256(json.dumps(["facechain/idempotency-name/v1", idempotency_key]).encode())
+        secret = json.dumps(
+            ["facechain/idempotency-secret/v1", idempotency_key, options, sha256(image).hex()]
+        )
+        self._cipher = ChaCha20Poly1305(sha256(secret.encode()))
+
+    def earlier_result(self, db: sqlite3.Connection, now_ms: int) -> MarkedImage | None:
+        """Return the file that this request got before, if any. Raise IdempotencyKeyReusedError if the request differs."""
+        query = "SELECT file_hash, box FROM results WHERE name = ? AND time_ms > ?"
+        if (row := db.execute(query, (self._name, now_ms - KEPT_MS)).fetchone()) is None:
+            return None
+        file_hash, box = row
+        try:
+            head, _, data = self._cipher.decrypt(box[:_NONCE_BYTES], box[_NONCE_BYTES:], file_hash).partition(
+                b"\n"
+            )
+        except InvalidTag:
+            raise IdempotencyKeyReusedError(
+                "This idempotency key was already used for another image or with other options",
+                advice="choose a new key for each image",
+            ) from None
+        media_type, pixel_hash, watermark, notes = json.loads(head)
+        return MarkedImage(
+            data=data,
+            media_type=media_type,
+            pixel_hash=bytes.fromhex(pixel_hash),
+            file_hash=file_hash,
+            watermark=watermark and bytes.fromhex(watermark),
+            notes=tuple(notes),
+        )
+
+    def keep(self, db: sqlite3.Connection, marked: MarkedImage, now_ms: int) -> None:
+        """Save the marked file for a repetition of this request, and delete the files that are too old or too many."""
+        head = [
+            marked.media_type,
+            marked.pixel_hash.hex(),
+            marked.watermark and marked.watermark.hex(),
+            marked.notes,
+        ]
+        nonce = secrets.token_bytes(_NONCE_BYTES)
+        box = nonce + self._cipher.encrypt(
+            nonce, json.dumps(head).encode() + b"\n" + marked.data, marked.file_hash
+        )
+        end = (db.execute("SELECT max(end_bytes) FROM results").fetchone()[0] or 0) + len(box)
+        db.execute(
+            "REPLACE INTO results VALUES (?, ?, ?, ?, ?)", (end, self._name, marked.file_hash, now_ms, box)
+        )
+        db.execute("DELETE FROM results WHERE end_bytes <= ?", (end - KEPT_BYTES_MAX,))
+        forget_old_results(db, now_ms)
+
+
+def forget_old_results(db: sqlite3.Connection, now_ms: int) -> None:
+    """Delete the marked files that have been kept long enough for repeated requests."""
+    db.execute("DELETE FROM results WHERE time_ms <= ?", (now_ms - KEPT_MS,))

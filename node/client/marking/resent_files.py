@@ -1,0 +1,52 @@
+"""Keeps a marked file that is sent for marking again, unchanged, from being registered a second time.
+
+Such a file is queued in any case, because no node may be at hand to say whether it was ever registered. It
+joins a batch only after a node has said that it was not.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from ..base.asyncio_bridge import in_thread
+from ..submitting.unpublished_batch_steps import publication_of
+from .queue import BatchKey
+
+if TYPE_CHECKING:
+    from ..base.low_level_client import NodeApi
+    from .key_takeover import Lineage
+    from .queue import ImageQueue
+
+
+async def check_resent_files(queue: ImageQueue, api: NodeApi, lineage: Lineage) -> None:
+    """Drop from the queue each resent file that its key or a predecessor has registered, and release the others."""
+    for image, file_hash, kind in await in_thread(_resent, queue):
+        if await _is_registered(api, file_hash, BatchKey.decode(kind), await lineage.learn()):
+            await in_thread(queue.remove_images, [image])
+        else:
+            await in_thread(_release, queue, image)
+
+
+async def _is_registered(api: NodeApi, file_hash: bytes, kind: BatchKey, keys: tuple[bytes, ...]) -> bool:
+    """Return whether one of `keys` has registered a file, and has made at least as much of it public as `kind` asks."""
+    for claim in await api.file_registrations(file_hash):
+        if claim.batch is None:  # the node has pruned it
+            return True
+        if claim.author in keys:
+            batch = (await api.statement(claim.batch)).content.get("batch")
+            if (
+                not isinstance(batch, dict)
+                or (await publication_of(api, batch)).openness >= kind.publication.openness
+            ):
+                return True
+    return False
+
+
+def _resent(queue: ImageQueue) -> list[tuple[int, bytes, str]]:
+    with queue.transaction(writes=False) as db:
+        return db.execute("SELECT id, file_hash, kind FROM images WHERE batch < 0").fetchall()
+
+
+def _release(queue: ImageQueue, image: int) -> None:
+    with queue.transaction() as db:
+        db.execute("UPDATE images SET batch = NULL WHERE id = ?", (image,))
