@@ -9,11 +9,11 @@ from dataclasses import dataclass, replace
 from types import MappingProxyType
 from typing import Final, Self
 
-import numpy as np
 from PIL import Image
 
 from ..errors import MarkError
 from ..formats.identification import JPEG, PNG, WEBP, Format
+from ..pixels.array_images import image_of
 from ..pixels.frames import open_checked
 from ..pixels.limits import check_size
 from ..reencoding.edit_helpers import encoded
@@ -64,16 +64,15 @@ class Encoding:
 
 
 def plain_image(given: object) -> Image.Image:
-    """Convert a PIL image or an array to a new RGB image, or to RGBA if it has transparent pixels.
+    """Convert a PIL image, an array or a tensor to a new RGB image, or to RGBA if it has transparent pixels.
 
-    An array has the shape (height, width) or (height, width, 1, 3 or 4), and holds uint8 or floats from 0 to
-    1.
+    `media.pixels.array_images.image_of` lists the accepted shapes and types.
 
     Raises:
         MarkError: the input is of another type, or has more than 8 bits per sample.
         ImageRejected: the image is empty or too large.
     """
-    image = given if isinstance(given, Image.Image) else _image_of_array(given)
+    image = image_of(given)
     check_size(*image.size)
     if image.mode.startswith(("I", "F")):
         raise MarkError(
@@ -89,34 +88,6 @@ def plain_image(given: object) -> Image.Image:
         "icc_profile": image.info.get("icc_profile") if image.mode in {"RGB", "RGBA", "P"} else None
     }
     return plain
-
-
-def _image_of_array(given: object) -> Image.Image:
-    if not hasattr(given, "__array__"):
-        raise MarkError(
-            f"a value of type {type(given).__name__} cannot be marked",
-            hint="pass a PIL image, an array or the bytes of an image file",
-        )
-    try:
-        samples = np.asarray(given)
-    except (TypeError, RuntimeError) as error:
-        raise MarkError(f"the array cannot be read: {error}") from error
-    if samples.ndim == 3 and samples.shape[2] == 1:
-        samples = samples[..., 0]
-    if not samples.size or not (samples.ndim == 2 or (samples.ndim == 3 and samples.shape[2] in {3, 4})):
-        raise MarkError(
-            f"the array is not one image: its shape is {samples.shape}, not (height, width, channels)"
-        )
-    if samples.dtype.kind == "f":
-        low, high = float(samples.min()), float(samples.max())
-        if not -0.5 < low <= high < 1.5:  # decoders overshoot a little; other scales and NaN are mistakes
-            raise MarkError(
-                f"the array's values are out of range ({low:g} to {high:g})", hint="scale them to 0 to 1"
-            )
-        samples = np.rint(samples.clip(0, 1).astype(np.float32) * 255).astype(np.uint8)
-    if samples.dtype != np.uint8:
-        raise MarkError(f"the array's type {samples.dtype} is not supported", hint="use uint8 or floats")
-    return Image.fromarray(samples)
 
 
 def write_new_file(

@@ -41,7 +41,9 @@ class CertificateFiles:
 
         pem = read_pem(self._chain)
         certificates = read_certificates(pem, str(self._chain))
-        key = self._key and read_key(self._read_key_file(self._key), certificates, str(self._key))
+        key = None
+        if self._key is not None:
+            key = read_key(self._read_key_file(self._key), certificates, str(self._key))
         self._loaded = pem if self._chain.is_file() else None  # a pipe cannot be read again
         return certificates, key
 

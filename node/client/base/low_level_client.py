@@ -420,7 +420,10 @@ class NodeApi(NodeSession):
 
         items, held, network_id = list(references.items()), 0, (await self.status()).network_id
         for start in range(0, len(items), REFERENCES_MAX):
-            body = sign_references(key, network_id, dict(items[start : start + REFERENCES_MAX]))
+            some = dict(items[start : start + REFERENCES_MAX])
+            body = await asyncio.to_thread(
+                sign_references, key, network_id, some
+            )  # a signing command may be slow
             try:
                 answer = await self._request("POST", "/v1/references", body=body, content_type=OCTETS)
             except NotFoundError:

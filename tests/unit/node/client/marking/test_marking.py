@@ -149,7 +149,7 @@ def test_arrays_transparent_images_and_files_are_taken(node, connect):
         ("photo.png", {}, "a PIL image, an array or the bytes"),
         (b"no image", {}, "cannot be registered"),
         (TINY, {}, "at least 256 pixels"),
-        (np.zeros((3, 256, 256), np.uint8), {}, "height, width, channels"),
+        (np.zeros((5, 300, 300), np.uint8), {}, "height, width, channels"),
         (np.full((8, 8, 3), 255.0), {}, "scale them to 0 to 1"),
         (np.full((8, 8, 3), np.nan), {}, "scale them to 0 to 1"),
         (np.zeros((8, 8, 4), np.uint8), {"format": "jpeg"}, "transparency"),
