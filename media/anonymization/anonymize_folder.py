@@ -173,12 +173,16 @@ class FolderRun:
             if name not in self.folder.entries or self.folder.is_taken_by_another(image):
                 raise self.folder.taken_error(image)
             earlier = self.folder.read_result(image), self.folder.entries[name]
+        if self.review is None:
+            return PhotographJob(photograph=photograph, earlier=earlier)
+        states = self.review.states(name) if earlier else ()
+        known = {state.entry.file_hash for state in states}
+        if earlier and earlier[1].file_hash not in known and sha256(earlier[0]) not in known:
+            # The result may have been corrected elsewhere, and older decisions must not undo that.
+            self.review.saved.pop(name, None)
+        decisions = self.review.decisions(name)
         return PhotographJob(
-            photograph=photograph,
-            earlier=earlier,
-            states=self.review.states(name) if self.review and earlier else (),
-            decisions=self.review.decisions(name) if self.review else None,
-            may_rewrite=self.review is not None,
+            photograph=photograph, earlier=earlier, states=states, decisions=decisions, may_rewrite=True
         )
 
     def store(self, image: FoundImage, job: PhotographJob, done: FinishedPhotograph | None) -> AnonymizedFile:
@@ -198,7 +202,7 @@ class FolderRun:
             self.folder.add(image, done.data, done.entry)
         else:
             self.folder.update(image, done.data, done.entry)
-        if self.review and done.state and job.decisions:
+        if self.review and done.state and (job.decisions or done.entry.boxes or done.entry.kept):
             self.review.saved[name] = done.state.decisions
         return AnonymizedFile(
             source=image.name,

@@ -225,7 +225,7 @@ def _corrected(
     if changed or (is_edited and job.accepts_edits):
         # Another program may have put real faces back, and an entry names only one model.
         is_other_model = _method(anonymizer, areas, entry.method.stand_ins) != entry.method
-        changed |= {
+        refreshed = {
             at
             for at, area in enumerate(areas)
             if area.outcome and (is_edited or (is_other_model and area.outcome.is_replaced))
@@ -234,7 +234,9 @@ def _corrected(
         areas = [
             _aligned(area, original, anonymizer) if at in changed else area for at, area in enumerate(areas)
         ]
-        image, areas = redraw(original, read_bare(result), areas, changed, anonymizer.draw)
+        image, areas = redraw(
+            original, read_bare(result), areas, changed=changed, refreshed=refreshed, draw=anonymizer.draw
+        )
         result = image.encode(keep_credit=state.keeps_credit or anonymizer.keep_credit)
         entry = replace(
             entry, file_hash=sha256(result), method=_method(anonymizer, areas, entry.method.stand_ins)

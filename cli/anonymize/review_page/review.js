@@ -61,7 +61,7 @@ function enqueue(task) {
   queue = run;
   run.catch((error) => (byId("problem").textContent = error.message)).finally(() => {
     waiting -= 1;
-    if (!waiting) queue = Promise.resolve();
+    if (!waiting) [queue, number] = [Promise.resolve(), view?.number ?? number];
     showStatus();
   });
   showStatus();
@@ -78,6 +78,7 @@ async function open(target) {
   byId("problem").textContent = "";
   location.replace(`#${target + 1}`);
   viewer.endDraft(false);
+  if (isOn("original")) toggle("original"); // it is the result that gets checked
   show(null);
   byId("name").textContent = byId("name").title = photographs[target].name;
   for (const [at, row] of [...byId("photographs").children].entries()) row.firstChild.ariaCurrent = at === target;

@@ -24,8 +24,6 @@ from .decisions import DROP, Decision, PhotographDecisions
 
 OVERLAP_MIN: Final = 0.4
 """Two boxes mean the same face if their intersection is at least this fraction of their union."""
-RECORDED_OVERLAP_MIN: Final = 0.2
-"""The same limit for a box in `anonymization.json`, which surrounds the face's whole cover."""
 
 
 class AreaKind(StrEnum):
@@ -104,7 +102,7 @@ def recovered_areas(entry: ResultEntry, found: Findings, default: Action) -> tup
     """
     detections, outcomes = (*found.faces, *found.suggestions), recorded_faces(entry)
     boxes = [*(face.box for face in outcomes), *entry.kept]
-    matches = _pairs(_overlaps(boxes, [face.box for face in detections]), RECORDED_OVERLAP_MIN)
+    matches = _pairs(_overlaps(boxes, [face.box for face in detections]))
     areas = []
     for at, box in enumerate(boxes):
         face = detections[matches[at]] if at in matches else Face(box=box, placement=None)
@@ -137,7 +135,7 @@ def decided_areas(areas: Sequence[Area], decisions: PhotographDecisions, size: t
         _overlaps(wanted, [areas[at].face.box for at in detected]),
         0.99 * _overlaps(wanted, [areas[at].frame for at in detected]),  # as --json prints it
     )
-    matches = _pairs(overlaps, OVERLAP_MIN)
+    matches = _pairs(overlaps)
     chosen = {detected[at]: decisions.faces[number] for number, at in matches.items()}
     unmatched = [item for number, item in enumerate(decisions.faces) if number not in matches]
     for item in unmatched:
@@ -194,11 +192,11 @@ def _overlaps(rows: Sequence[Box], columns: Sequence[Box]) -> Array:
     return np.asarray(shared / np.maximum(first + second - shared, 1))
 
 
-def _pairs(overlaps: Array, minimum: float) -> dict[int, int]:
-    """Match rows to columns one to one, best overlap first. Leave out the pairs below `minimum`."""
+def _pairs(overlaps: Array) -> dict[int, int]:
+    """Match rows to columns one to one, best overlap first. Leave out the pairs below `OVERLAP_MIN`."""
     pairs: dict[int, int] = {}
     taken = set()
-    for row, column in sorted(np.argwhere(overlaps >= minimum).tolist(), key=lambda at: -overlaps[*at]):
+    for row, column in sorted(np.argwhere(overlaps >= OVERLAP_MIN).tolist(), key=lambda at: -overlaps[*at]):
         if row not in pairs and column not in taken:
             pairs[row] = column
             taken.add(column)

@@ -28,14 +28,21 @@ Draw = Callable[[Array, Sequence[Treatment]], tuple[Sequence[CoveredFace | None]
 
 
 def redraw(
-    original: BareImage, result: BareImage, areas: Sequence[Area], changed: Collection[int], draw: Draw
+    original: BareImage,
+    result: BareImage,
+    areas: Sequence[Area],
+    *,
+    changed: Collection[int],
+    refreshed: Collection[int],
+    draw: Draw,
 ) -> tuple[BareImage, list[Area]]:
     """Return the new result, and the areas with their new outcomes.
 
     `areas` have their new decisions, but still the outcomes that `result` shows. `changed` has the positions
-    of those that must be drawn again.
+    of those that must be drawn again. So has `refreshed`, but the pixels around their frames stay, since a
+    person may have painted over something there.
     """
-    changed = set(changed)
+    tight, changed = set(refreshed) - set(changed), {*changed, *refreshed}
     while True:
         nearby = _with_neighbours(areas, changed)
         treatments = {
@@ -44,8 +51,11 @@ def redraw(
         rgb = original.rgb.copy()
         drawn, kept = draw(rgb, list(treatments.values()))
         outcomes = dict(zip(treatments, drawn, strict=True))
-        faces = [face for at in changed for face in (areas[at].outcome, outcomes.get(at)) if face]
-        regions = [_widened(face.box, FACE_MARGIN) for face in faces]
+        regions = [
+            face.box if at in tight else _widened(face.box, FACE_MARGIN)
+            for at in changed
+            for face in filter(None, (areas[at].outcome, outcomes.get(at)))
+        ]
         touched = _touching([_widened(area.frame, FACE_MARGIN) for area in areas], regions)
         disturbed = {
             at

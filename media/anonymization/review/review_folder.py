@@ -77,8 +77,8 @@ class ReviewFolder:
         self.save()
 
     def save(self) -> None:
-        """Write `decisions.json`, unless there is no decision."""
-        if self.saved:
+        """Write `decisions.json`, unless there has never been a decision."""
+        if self.saved or (self.path / DECISIONS_FILE).exists():
             _write(self.path / DECISIONS_FILE, self.saved)
 
     def states(self, name: str) -> tuple[ResultState, ...]:

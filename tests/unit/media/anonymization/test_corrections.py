@@ -206,14 +206,24 @@ def test_decisions_stay_when_the_folders_move_or_only_the_metadata_changes(folde
     assert (file.is_from_earlier_run, len(file.kept), file.is_checked) == (True, 1, True)
 
 
+def test_older_decisions_do_not_undo_a_correction_that_was_made_elsewhere(folders, tmp_path):
+    folders.run({})
+    own, folders.private = folders.private, tmp_path / "elsewhere"
+    folders.run(KEEP_AND_COVER)
+    folders.private = own
+    file = folders.run()
+    assert (file.is_from_earlier_run, len(file.boxes)) == (True, 1)
+
+
 def test_an_edited_result_is_not_checked_and_a_correction_hides_its_faces_again(folders):
     folders.run({"checked": True})
     edited = SCENE.copy()
-    edited[150:, :60] = 0
+    edited[150:, :60] = edited[50:70, 22:26] = 0
     folders.result.write_bytes(file_of(edited))
     assert (folders.run().is_checked, folders.is_recorded()) == (False, False)
     folders.run(KEEP_AND_COVER)
     assert not any(has_real_pixel(folders.pixels(), box) for box in (FIRST, SECOND))
+    assert folders.pixels()[50:70, 22:26].max() == 0
     assert (folders.pixels()[150:, :60].max(), folders.is_recorded()) == (0, True)
 
 
