@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from ...media.anonymization.anonymize_folder import AnonymizationReport, FolderRun
     from ...media.anonymization.photograph_job import Anonymizer
     from ...media.anonymization.review.review_folder import ReviewFolder
-    from ...media.anonymization.review.session import ReviewSession
+    from ...media.anonymization.review_session import ReviewSession
     from ...node.settings.data_dir import DataDir
 
 
@@ -89,7 +89,7 @@ def _review(run: FolderRun, report: AnonymizationReport) -> AnonymizationReport:
     """Serve the review page until the person finishes or the command is stopped. Return the updated `report`."""
     import asyncio
 
-    from ...media.anonymization.review.session import ReviewSession
+    from ...media.anonymization.review_session import ReviewSession
 
     for item in report.failed:
         say(f"warning: {item.source} failed: {item.error}")

@@ -20,7 +20,7 @@ from aiohttp import web
 
 from ...consensus.base.exit_codes import ReportedError
 from ...media.anonymization.review.decisions import PhotographDecisions
-from ...media.anonymization.review.session import OutdatedViewError, ReviewSession
+from ...media.anonymization.review_session import OutdatedViewError, ReviewSession
 from ...media.pixels.limits import ImageRejected
 
 if TYPE_CHECKING:

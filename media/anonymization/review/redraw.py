@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 
@@ -93,7 +93,7 @@ def _with_neighbours(areas: Sequence[Area], chosen: set[int]) -> set[int]:
 def _touching(boxes: Sequence[Box], others: Sequence[Box]) -> set[int]:
     """Return the positions of those `boxes` that overlap any of `others`."""
     one, two = np.array(boxes).reshape(-1, 1, 4), np.array(others).reshape(1, -1, 4)
-    overlap = ((one[..., :2] < two[..., 2:]) & (two[..., :2] < one[..., 2:])).all(axis=2)
+    overlap: Any = ((one[..., :2] < two[..., 2:]) & (two[..., :2] < one[..., 2:])).all(axis=2)
     return set(np.flatnonzero(overlap.any(axis=1)).tolist())
 
 

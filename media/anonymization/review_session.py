@@ -14,21 +14,21 @@ from typing import TYPE_CHECKING, Any, Final
 
 from PIL import Image
 
-from ....consensus.base.hashing import sha256
-from ...errors import ExplainedError, FileRejected
-from ...formats.identification import JPEG, PNG, format_of
-from ..fill_reasons import FillReason, explain_fill
-from ..photograph_job import finish_photograph
-from ..replacement import Action
-from ..strip_metadata import read_bare
-from .areas import Area, AreaKind
-from .decisions import PhotographDecisions
+from ...consensus.base.hashing import sha256
+from ..errors import ExplainedError, FileRejected
+from ..formats.identification import JPEG, PNG, format_of
+from .fill_reasons import FillReason, explain_fill
+from .photograph_job import finish_photograph
+from .replacement import Action
+from .strip_metadata import read_bare
+from .review.areas import Area, AreaKind
+from .review.decisions import PhotographDecisions
 
 if TYPE_CHECKING:
-    from ...files.image_finder import FoundImage
-    from ..anonymize_folder import AnonymizationReport, AnonymizedFile, FolderRun
-    from ..record import ResultEntry
-    from .result_state import ResultState
+    from ..files.image_finder import FoundImage
+    from .anonymize_folder import AnonymizationReport, AnonymizedFile, FolderRun
+    from .record import ResultEntry
+    from .review.result_state import ResultState
 
 EDITED: Final = (
     "Another program has changed this result, so its frames may be wrong and it cannot be registered. "
@@ -94,7 +94,7 @@ class ReviewSession:
         if sha256(data).hex() != file_hash:
             raise _outdated(name)
         found = format_of(data)
-        if found in {JPEG, PNG} and found and self._run.folder.entries[name].file_hash.hex() == file_hash:
+        if found in {JPEG, PNG} and self._run.folder.entries[name].file_hash.hex() == file_hash:
             return data, found.media_type
         return _for_browser(data)
 
@@ -108,7 +108,7 @@ class ReviewSession:
                 raise FileRejected(
                     f"{run.folder.path / name} was deleted", advice="run the command again to make it anew"
                 )
-            file_hash = sha256(job.earlier[0]).hex()
+            file_hash, entry = sha256(job.earlier[0]).hex(), job.earlier[1]
             if decisions is not None:
                 if version != _version(file_hash, job.decisions, job.photograph):
                     raise _outdated(name)
@@ -121,7 +121,7 @@ class ReviewSession:
                 self.folder.decide(name, done.state.decisions)
             file = run.store(image, job, done)
             self._files[file.result] = _merged(self._files.get(file.result, file), file)
-            if done.entry != job.earlier[1]:
+            if done.entry != entry:
                 run.folder.save_listings()
             if done.data is not None:
                 file_hash = sha256(done.data).hex()
