@@ -65,7 +65,9 @@ COMMANDS: Final = {
         summary="Find out who registered an image, when, and from which model.",
     ),
     "verify": CommandEntry(
-        section=_PROOF, target="cli.registry.verify:verify", summary="Check a proof file offline."
+        section=_PROOF,
+        target="cli.registry.verify:verify",
+        summary="Check a proof file or a signed result offline.",
     ),
     "submit": CommandEntry(
         section=_PROOF,

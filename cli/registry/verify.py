@@ -54,7 +54,6 @@ if TYPE_CHECKING:
 )
 @click.option(
     "--signer",
-    "signers",
     multiple=True,
     metavar="KEY",
     help="For a detection result: a node key that you trust, in hex. Repeat it for several.",
@@ -74,13 +73,13 @@ def verify(
     proof: Path | None,
     headers: Path | None,
     height: int | None,
-    signers: tuple[str, ...],
+    signer: tuple[str, ...],
     trust: Path | None,
     network: str | None,
     data_dir: DataDir,
     as_json: bool,
 ) -> int:
-    """Check a proof file or a signed detection result offline.
+    """Check a proof file or a signed result offline.
 
     PROOF is a file from `facechain audit --proof`, which proves that IMAGE is registered or that it is not.
     ROLE_PROOF is a file from `facechain role prove`. You need a trust anchor: the network's genesis file, and
@@ -100,7 +99,7 @@ def verify(
 
     for saved, checked in ((proof, image), (image, proof)):
         if saved is not None and is_result_file(saved):
-            return _verify_result(saved, checked, signers, trust, as_json=as_json)
+            return _verify_result(saved, checked, signer, trust, as_json=as_json)
     trusted = trusted_network(network, data_dir)
     if proof is None:
         store = trust_store(trusted, data_dir)
