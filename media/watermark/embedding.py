@@ -38,10 +38,10 @@ from .embedding_v1 import (  # noqa: F401 - released under this module's path
 )
 from .error_correction import encode, nearest_words, word_of
 from .high_pass import LumaPlane, faint_detail, fold, grey_of, unfold, working_copy
-from .reading import local_amplitudes, read_unmoved
+from .reading import local_amplitudes, pilot_correlation, read_unmoved
 from .strength import WatermarkStrength
 from .visibility import hidden_amplitude, limited
-from .wave_pattern import DATA, SMALL_SIDE, SMALL_TILE, TILE, Carriers, carriers_of, signs_of
+from .wave_pattern import DATA, SMALL_SIDE, SMALL_TILE, TILE, WAVES, Carriers, carriers_of, signs_of
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,6 +67,9 @@ BASE_GAINS: Final = MappingProxyType(
     {WatermarkStrength.FAINT: 0.65, WatermarkStrength.NORMAL: 1.0, WatermarkStrength.STRONG: 1.7}
 )
 """The factor by which each strength multiplies the amplitude of a watermark that is hard to see."""
+PILOT_GAIN: Final = 1.5
+"""The synchronisation waves are this much stronger than the others, since an image has most of its detail at theirs."""
+WAVE_GAINS: Final = np.where(np.arange(len(WAVES)) < DATA, 1, PILOT_GAIN).astype(np.float32)
 GAIN_STEP: Final = 1.25
 GAIN_MAX: Final = 6.0
 """The watermark is amplified at most by this factor. An image that needs more cannot carry a watermark."""
@@ -87,6 +90,8 @@ TRIAL_SIDE: Final = 1024
 TRIAL_PIXELS_MAX: Final = 2**21
 LEAST_CLARITY: Final = 0.85
 """The signal-to-noise ratio that a watermark's bits must have in a test copy. About 0.65 can still be decoded."""
+AGREEMENT_PER_CLARITY: Final = 8.0
+"""Scales the correlation of the synchronisation waves so that it can be compared with `LEAST_CLARITY`."""
 
 CANCELLATIONS_MAX: Final = 4
 """How often a replaced watermark is searched for and cancelled, since an image can show it in several places."""
@@ -169,7 +174,8 @@ def _marked(pixels: Pixels, code: bytes, strength: WatermarkStrength, replaces: 
     light = working_copy(grey)
     tile = SMALL_TILE if pixels.width * pixels.height < SMALL_SIDE**2 else TILE
     carriers = _closest_carriers(fold(faint_detail(light), tile), code)
-    amplitude, waves = hidden_amplitude(light), unfold(carriers, tile, light.shape)
+    amplitude, waves = hidden_amplitude(light), unfold(carriers * WAVE_GAINS, tile, light.shape)
+    waves /= waves.std()
     small = reduced(pixels, TRIAL_PIXELS_MAX)
     base, gain, trials = BASE_GAINS[strength], 1.0, list(TRIALS)
     allowance = math.sqrt(max(1, TRIAL_SIDE / math.sqrt(pixels.width * pixels.height)))
@@ -233,7 +239,7 @@ def _quarters(detail: LumaPlane) -> Iterator[LumaPlane]:
 
 def _clarity(measured: Carriers, embedded: Carriers) -> float:
     bits = (measured / local_amplitudes(measured))[:DATA].view(np.float32) * embedded[:DATA].view(np.float32)
-    return float(bits.mean() / (bits.std() + 1e-9))
+    return min(float(bits.mean() / (bits.std() + 1e-9)), pilot_correlation(measured) / AGREEMENT_PER_CLARITY)
 
 
 def _add(pixels: Pixels, change: LumaPlane) -> Pixels:

@@ -1,9 +1,9 @@
-"""Searches for a faint watermark in an image that was cropped or mirrored, but hardly rotated or stretched.
+"""Searches for a faint watermark in an image that was cropped or mirrored, but not rotated or stretched.
 
 This search is more sensitive than `grid_search`, which allows for any angle, and needs less of the image.
 
 The watermark is a sum of waves. Some of them, the "pilots", are the same in every watermark and serve for
-synchronisation. The search tries many combinations of scale, angle, stretch and flip, called "poses", and
+synchronisation. A "pose" is a scale, angle, stretch and flip. The search tries upright poses of all scales, and
 scores each by how clearly the pilots appear.
 
 Cropping also shifts the pattern. A shift changes only the phases in the image's Fourier spectrum, so all
@@ -43,8 +43,9 @@ SCALES: Final = (0.45, 1.46, 0.012)
 
 A scale factor multiplies the frequencies of the watermark's waves.
 """
-TURN_DEGREES: Final = (-2.0, 2.01, 1.0)
-STRETCHES: Final = (-0.02, 0.021, 0.04)
+TURN_DEGREES: Final = (0.0, 0.01, 0.7)
+STRETCHES: Final = (0.0, 0.0, 0.015)
+"""The stretches that are tried: none, because each further guess makes a faint watermark harder to tell from chance."""
 
 MOVES: Final = 24
 """How many positions of the repeating watermark pattern are tried along each axis, since cropping shifts it.
@@ -185,10 +186,8 @@ def likely_poses(spectrum: Carriers) -> tuple[Poses, NDArray[np.float32]]:
     """
     poses = _all_poses()[agreement(spectrum, _all_places()).argsort()[::-1][:BEST_POSES]]
     for step in REFINEMENTS:
-        shifts = np.array([*product((-step, 0, step), repeat=3)], np.float32)
-        near = np.repeat(poses[:, None], len(shifts), axis=1)
-        near[..., 0] *= 1 + shifts[:, 0]
-        near[..., 1:3] += shifts[:, 1:]
+        near = np.repeat(poses[:, None], 3, axis=1)
+        near[..., 0] *= np.array([1 - step, 1, 1 + step], np.float32)
         scores = agreement(spectrum, places_of(near.reshape(-1, 4), PILOT_WAVES)).reshape(len(poses), -1)
         poses, found = near[np.arange(len(poses)), scores.argmax(axis=1)], scores.max(axis=1)
     order = found.argsort()[::-1]
@@ -200,18 +199,13 @@ def likely_poses(spectrum: Carriers) -> tuple[Poses, NDArray[np.float32]]:
     return poses[is_new], found[is_new]
 
 
-def grid_of(pose: Poses) -> NDArray[np.float32]:
-    """Return the two steps, as columns (x, y), after which the watermark pattern repeats under one guessed pose."""
-    scale, angle, stretch, _ = pose
-    turning = np.array([(math.cos(angle), math.sin(angle)), (-math.sin(angle), math.cos(angle))])
-    return (np.diag(np.exp([stretch / 2, -stretch / 2])) @ turning * TILE / scale).astype(np.float32)
-
-
 def data_at(spectrum: Carriers, poses: Poses) -> Carriers:
     """Read the watermark's data-carrying waves from an image's spectrum, for each guess at how it was transformed.
 
     Each row of `poses` is one guess: scale, angle, stretch and flip. The result has a row of complex
     amplitudes for each guess, corrected for the shift of the image that fits best.
+
+    facechain itself measures a straightened image instead (`placement`), but other programs may call this.
     """
     places = places_of(poses, WAVES)
     pilots = carriers_at(spectrum, places[:, DATA:]) * PILOTS.conj()

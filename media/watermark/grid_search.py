@@ -20,7 +20,7 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from .geometric_search import PILOT_WAVES, grid_of, likely_poses, spectrum_of
+from .geometric_search import PILOT_WAVES, likely_poses, spectrum_of
 from .high_pass import LumaPlane, blurred, faint_detail, tile_spectrum, working_copy
 from .placement import Matrix, Placement, resizing, shifting, warped
 from .wave_pattern import PILOTS, TILE
@@ -85,7 +85,7 @@ def placements_in(grey: Image, side: int, least_agreement: float) -> Iterator[Pl
     guesses = sorted(guesses, key=lambda guess: -guess[0])[:GRIDS_MAX]
     if side <= CROP_SIDE_MAX:
         poses, _ = likely_poses(spectrum_of(detail))
-        guesses.insert(0, (0, grid_of(poses[0]), 0, 0, detail))
+        guesses.insert(0, (0, np.eye(2, dtype=np.float32) * TILE / poses[0, 0], 0, 0, detail))
     for score, grid, left, top, window in guesses:
         agreement, to_window = _synchronise(window, grid, in_parts=score >= CLEAR_SCORE)
         if agreement >= least_agreement:

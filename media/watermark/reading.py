@@ -39,9 +39,6 @@ LEAST_AGREEMENT: Final = 5.2
 The value is a correlation, in standard deviations above what chance would give.
 """
 
-LEAST_SEARCH_AGREEMENT: Final = 5.6
-"""How clearly the synchronisation pattern must show in a search, which tries many positions and so needs more."""
-
 SEARCH_PIXELS: Final = 2**20
 """A large image is reduced to no fewer than this many pixels before it is searched for a watermark."""
 
@@ -128,7 +125,7 @@ def search(grey: Image, tries: int = TRIES) -> Iterator[tuple[Found, View]]:
     """
     factor = math.isqrt(grey.width * grey.height // SEARCH_PIXELS)
     grey = grey.reduce(factor) if factor > 1 else grey
-    placements = (place for side in COPY_SIDES for place in placements_in(grey, side, LEAST_SEARCH_AGREEMENT))
+    placements = (place for side in COPY_SIDES for place in placements_in(grey, side, LEAST_AGREEMENT))
     for placement in islice(placements, tries):
         view = View.of(grey, placement)
         found = decode(view.within(placement.window, grey.size).carriers()[None])
