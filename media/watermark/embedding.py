@@ -40,7 +40,7 @@ from .error_correction import encode, nearest_words, word_of
 from .high_pass import LumaPlane, faint_detail, fold, grey_of, unfold, working_copy
 from .reading import local_amplitudes, pilot_correlation, read_unmoved
 from .strength import WatermarkStrength
-from .visibility import hidden_amplitude, limited
+from .visibility import busy_share, hidden_amplitude, limited
 from .wave_pattern import DATA, SMALL_SIDE, SMALL_TILE, TILE, WAVES, Carriers, carriers_of, signs_of
 
 
@@ -81,7 +81,7 @@ ESSENTIAL_TRIAL: Final = _Trial(quality=75)
 """The one test copy for which a watermark may exceed `CHANGE_MAX`."""
 TRIALS: Final = (
     ESSENTIAL_TRIAL,
-    _Trial(quality=75, is_cropped=True, gain_max=1.6),
+    _Trial(quality=75, is_cropped=True, gain_max=2.0),
     _Trial(quality=70, reduction=2, gain_max=2.0),
     _Trial(quality=30, gain_max=1.6),
 )
@@ -174,14 +174,13 @@ def _marked(pixels: Pixels, code: bytes, strength: WatermarkStrength, replaces: 
     light = working_copy(grey)
     tile = SMALL_TILE if pixels.width * pixels.height < SMALL_SIDE**2 else TILE
     carriers = _closest_carriers(fold(faint_detail(light), tile), code)
-    amplitude, waves = hidden_amplitude(light), unfold(carriers * WAVE_GAINS, tile, light.shape)
+    waves = unfold(carriers * WAVE_GAINS, tile, light.shape)
     waves /= waves.std()
-    small = reduced(pixels, TRIAL_PIXELS_MAX)
-    base, gain, trials = BASE_GAINS[strength], 1.0, list(TRIALS)
+    small, base, trials = reduced(pixels, TRIAL_PIXELS_MAX), BASE_GAINS[strength], list(TRIALS)
     allowance = math.sqrt(max(1, TRIAL_SIDE / math.sqrt(pixels.width * pixels.height)))
-    change_max = base * CHANGE_MAX
+    amplitude, change_max, gain = hidden_amplitude(light) * np.float32(base), base * CHANGE_MAX, 1.0
     while True:
-        change = limited(amplitude * np.float32(base * gain), change_max) * waves
+        change = limited(amplitude, change_max) * waves
         marked = _add(small, change)
         grey, gain = grey_of(marked), gain * GAIN_STEP
         trials = [
@@ -194,6 +193,9 @@ def _marked(pixels: Pixels, code: bytes, strength: WatermarkStrength, replaces: 
             return marked if small is pixels else _add(pixels, change)
         if ESSENTIAL_TRIAL in trials:
             change_max = max(change_max, float(change.std()) * GAIN_STEP)
+        # A crop fails where the image is busy, so the sky need not pay for it.
+        share = busy_share(light) if all(trial.is_cropped for trial in trials) else 1
+        amplitude *= 1 + (GAIN_STEP - 1) * share
 
 
 def _check_unmarked(grey: Image.Image) -> None:

@@ -20,16 +20,27 @@ DARK_SHARES: Final = ((48, 128), (0.7, 1.0))
 TEXTURE_SHARE: Final = 0.22
 """The part of a texture's own contrast that is added to the watermark's amplitude there."""
 AMPLITUDE_MAX: Final = 3.0
+SMOOTH_UP_TO: Final = 0.7
+"""An area counts as smooth if its texture has at most this contrast, in grey levels."""
+SMOOTH_SIGMA: Final = 6
 
 
 def hidden_amplitude(light: LumaPlane) -> LumaPlane:
     """Return, for each pixel of a resized grey image, the amplitude of a watermark that is hard to see there."""
+    flat = FLAT_AMPLITUDE * np.interp(blurred(light, 2), *DARK_SHARES).astype(np.float32)
+    amplitude: LumaPlane = np.minimum(flat + TEXTURE_SHARE * _texture(light), AMPLITUDE_MAX)
+    return amplitude
+
+
+def busy_share(light: LumaPlane) -> LumaPlane:
+    """Return an array that is 0 in the wide smooth areas of a resized grey image, such as skies, and 1 far from them."""
+    return blurred((_texture(light) > SMOOTH_UP_TO).astype(np.float32), SMOOTH_SIGMA)
+
+
+def _texture(light: LumaPlane) -> LumaPlane:
     contrasts = [blurred(np.abs(cv2.filter2D(light, -1, kernel)), 1.2) for kernel in CURVATURES]
     texture = np.minimum.reduce(contrasts)  # an edge has no contrast along itself, a texture has
-    texture = blurred(np.asarray(cv2.erode(texture, np.ones((3, 3)))), 1)
-    flat = FLAT_AMPLITUDE * np.interp(blurred(light, 2), *DARK_SHARES).astype(np.float32)
-    amplitude: LumaPlane = np.minimum(flat + TEXTURE_SHARE * texture, AMPLITUDE_MAX)
-    return amplitude
+    return blurred(np.asarray(cv2.erode(texture, np.ones((3, 3)))), 1)
 
 
 def limited(amplitude: LumaPlane, rms_max: float) -> LumaPlane:
