@@ -71,7 +71,7 @@ if TYPE_CHECKING:
 @click.option(
     "--remove-prompts",
     is_flag=True,
-    help="Remove the generator's prompts and workflows from the copies. Labels and copyright notices stay.",
+    help="Remove prompts, workflows, captions and unknown metadata from the copies. Labels and copyright notices stay.",
 )
 @mark_signer_options
 @api_option

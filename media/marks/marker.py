@@ -116,7 +116,7 @@ class Marker:
         self._watermarks = watermarks
         self._options = options or MarkOptions()
         self._own: OwnImages | None = None
-        self._context = open_context(time_stamp_url=signer.time_stamp_url)
+        self._context = open_context()
 
     def __call__(self, data: bytes, watermark: bytes | None = None, *, seed: bytes | None = None) -> bytes:
         """Mark an image like `mark`, and return only the file's bytes."""

@@ -1,6 +1,6 @@
 """Removes the parts of an image file that are neither the image nor metadata that `blocks` can edit.
 
-These are private PNG and WebP chunks, the application segments of JPEG, GIF comments, and bytes after the end of
+These are private PNG and WebP chunks, the application segments of JPEG, GIF extensions, and bytes after the end of
 the image. Of a JPEG's IPTC record, only the author and the copyright notice are kept.
 
 Sources: as in `formats.chunks`; GIF89a; IPTC's Information Interchange Model 4.2.
@@ -39,7 +39,12 @@ _IPTC_KEPT: Final = (b"\x01\x5a", b"\x02\x00", b"\x02\x50", b"\x02\x6e", b"\x02\
 
 _GIF_EXTENSION: Final = b"\x21"
 _GIF_IMAGE: Final = b"\x2c"
-_GIF_COMMENT: Final = b"\x21\xfe"
+_GIF_KEPT: Final = (
+    _GIF_IMAGE,
+    b"\x21\xf9",
+    *(b"\x21\xff\x0b" + name for name in (b"NETSCAPE", b"ANIMEXTS", b"ICCRGBG1", b"XMP Data", b"C2PA_GIF")),
+)
+"""The blocks of a GIF that are kept: frames, their timing, the loop count, the colour profile, XMP and C2PA."""
 
 
 def without_unknown_parts(data: bytes) -> bytes:
@@ -106,7 +111,7 @@ def _in_gif(data: bytes) -> Iterator[Splice]:
         while at < len(data) and data[at]:
             at += 1 + data[at]
         at += 1
-        if data.startswith(_GIF_COMMENT, start):
+        if not data.startswith(_GIF_KEPT, start):
             yield Splice(start, at, b"")
     if data.startswith(b";", at) and at + 1 < len(data):
         yield Splice(at + 1, len(data), b"")

@@ -10,7 +10,7 @@ import os
 import shlex
 import shutil
 import socket
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
 from enum import StrEnum
@@ -22,13 +22,19 @@ from ...consensus.base.errors import ConsensusError
 from ...consensus.base.exit_codes import ReportedError
 from ...media.files.image_finder import join_names
 from ...media.files.permissions import how_to_close
+from ...media.marks.signatures.certificate_files import CertificateFiles
 from ..clock_health import future_tip_advice
 from ..index.chain_index import ChainReader
 from ..keys.keystore import SUFFIX, Keystore
 from ..open_file_limit import RESERVED_DESCRIPTORS, raise_limit
 from ..settings.config import NodeConfig
 from ..settings.genesis_file import read_genesis
-from ..settings.marking_certificate import certificate_files, has_certificate, is_certificate_named
+from ..settings.marking_certificate import (
+    certificate_files,
+    has_certificate,
+    is_certificate_named,
+    private_certificate_files,
+)
 from ..settings.network_shares import SHARE_ADVICE, share_type
 from ..settings.service_user import owner_of, unusable_by
 from ..settings.value_types import Endpoint
@@ -47,7 +53,6 @@ It adds the store's current size to this, because an upgrade needs room for a se
 CHECKPOINT_LAG_BLOCKS: Final = 256
 """Blocks since the last checkpoint after which a warning is given: four times the usual interval."""
 CONNECT_SECONDS: Final = 3.0
-_CERTIFICATE_ADVICE: Final = "correct the files, or the settings mark_certificate and mark_certificate_key"
 SERVICE_DATA_DIR: Final = Path("/var/lib/facechain")
 """The data directory of the systemd unit in `docker/facechain.service`."""
 _NEEDED: Final = frozenset(
@@ -93,7 +98,7 @@ def warning(name: str, found: str, cure: str) -> DoctorFinding:
 
 
 def examine_files(config: NodeConfig) -> Iterator[DoctorFinding]:
-    """Check the data directory, genesis file, disk, file limit, mining key and certificate. The node may be running."""
+    """Check the data directory, genesis file, disk, file limit, mining key and certificates. The node may be running."""
     yield from examine_owner(config)
     yield _folder(config)
     if kind := share_type(config.layout.store):
@@ -103,8 +108,7 @@ def examine_files(config: NodeConfig) -> Iterator[DoctorFinding]:
     yield _descriptors(config)
     if config.mine:
         yield _mining_key(config)
-    if has_certificate(config):
-        yield _certificate(config)
+    yield from _certificates(config)
 
 
 def examine_owner(config: NodeConfig) -> Iterator[DoctorFinding]:
@@ -225,19 +229,34 @@ def _mining_key(config: NodeConfig) -> DoctorFinding:
     return good("mining key", str(path))
 
 
-def _certificate(config: NodeConfig) -> DoctorFinding:
-    """Check the certificate that signs marked images. An unusable one is only a warning if nothing hints at its use."""
+def _certificates(config: NodeConfig) -> Iterator[DoctorFinding]:
+    """Check the certificates that sign marked images and detection results, if the node has them.
+
+    An unusable trial certificate is only a warning, unless the node has API tokens that might use it.
+    """
+    if has_certificate(config):
+        is_needed = is_certificate_named(config) or any(config.layout.tokens.glob("*.json"))
+        yield _certificate(
+            "certificate", lambda: certificate_files(config), problem if is_needed else warning
+        )
+    if chain := config.detector_certificate:
+        files = private_certificate_files(chain, config.detector_certificate_key)
+        yield _certificate("detector certificate", lambda: files, problem)
+
+
+def _certificate(
+    name: str, find_files: Callable[[], CertificateFiles], failure: Callable[[str, str, str], DoctorFinding]
+) -> DoctorFinding:
     from ...media.marks.certificates import RENEW_ADVICE  # noqa: PLC0415
 
     try:
-        certificates, _ = certificate_files(config).read()
+        certificates, _ = find_files().read()
     except (OSError, ReportedError) as error:
-        is_needed = is_certificate_named(config) or any(config.layout.tokens.glob("*.json"))
-        found, cure = getattr(error, "message", str(error)), getattr(error, "hint", "")
-        return (problem if is_needed else warning)("certificate", found, cure or _CERTIFICATE_ADVICE)
+        advice = getattr(error, "hint", "") or "correct the files, or the settings that name them"
+        return failure(name, getattr(error, "message", str(error)), advice)
     if certificates.expires_soon:
-        return warning("certificate", certificates.validity, RENEW_ADVICE)
-    return good("certificate", certificates.validity)
+        return warning(name, certificates.validity, RENEW_ADVICE)
+    return good(name, certificates.validity)
 
 
 def _clock(config: NodeConfig, now_ms: int) -> DoctorFinding:

@@ -7,6 +7,7 @@ import threading
 import time
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from ...consensus.base.exit_codes import ReportedError
@@ -36,8 +37,12 @@ def has_certificate(config: NodeConfig) -> bool:
 def certificate_files(config: NodeConfig) -> CertificateFiles:
     """Return the files of the marking certificate. Raise CertificateError if both a key and a command are set."""
     chain, key = config.certificate_files
-    read_key_file = partial(read_private_file, max_bytes=FILE_BYTES_MAX)
-    return CertificateFiles(chain, key, read_key_file)
+    return private_certificate_files(chain, key)
+
+
+def private_certificate_files(chain: Path, key: Path | None) -> CertificateFiles:
+    """Return the files of a certificate whose key is refused if other users can read it."""
+    return CertificateFiles(chain, key, partial(read_private_file, max_bytes=FILE_BYTES_MAX))
 
 
 class CertificateWatch:

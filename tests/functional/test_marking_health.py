@@ -95,6 +95,12 @@ async def test_an_expired_certificate_is_a_problem_everywhere(tmp_path, caplog):
         assert (await node.post())["code"] == "certificate-expired"
 
 
+def test_doctor_also_checks_the_certificate_of_the_detector(tmp_path):
+    chain, key = signer_files(tmp_path, issued(days=10)).values()
+    config = NodeConfig(data_dir=tmp_path, detector_certificate=chain, detector_certificate_key=key)
+    assert {item.name: item.state for item in examine_files(config)}["detector certificate"] == "warning"
+
+
 async def test_a_node_without_a_certificate_is_not_warned(tmp_path, caplog):
     async with marking_node(config := NodeConfig(data_dir=tmp_path)) as node:
         assert "certificate_expiry_seconds" not in await node.metrics()

@@ -215,8 +215,9 @@ class AsyncMarkingClient:
         one. A marked file that has not changed is returned as it is, and is not registered again.
 
         Args:
-            image: a PIL image; an array of shape (height, width, channels), uint8 or floats from 0 to 1; or
-                the bytes of a file, which keeps its format, quality and metadata.
+            image: a PIL image; an array or tensor of uint8 or of floats from 0 to 1, with its channels first or
+                last; a batch of one of these; or the bytes of a file, which keeps its format, quality and
+                metadata.
             model: the generator's name, or a `Model` with its version and the hash of its weights. They
                 become public.
             format: `png` (the default), `jpeg` or `webp`; not for bytes.

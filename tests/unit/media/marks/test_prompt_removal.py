@@ -132,6 +132,7 @@ UNKNOWN_PLACES = {
     "private tag": with_tag(0xC7FF, SECRET.encode()),
     "JPEG comment": saved("JPEG", comment=SECRET),
     "GIF comment": saved("GIF", comment=SECRET),
+    "GIF extension": saved("GIF")[:-1] + b"\x21\xff\x0bPRIVATE 1.0\x13" + SECRET.encode() + b"\0;",
     "XMP attribute": saved("JPEG", xmp=packet("", f'o:idea="{SECRET}"')),
     "XMP structure": saved("JPEG", xmp=packet(f'<o:job o:idea="{SECRET}"/>')),
     "XMP comment": saved("JPEG", xmp=packet(f"<!-- {SECRET} -->")),
@@ -157,6 +158,7 @@ def test_rights_numbers_and_labels_stay():
         saved(
             "JPEG", xmp=packet(f"{RIGHTS}<o:Gamma>1.5</o:Gamma>", 'o:CreatorTool="Draw Things" o:HDR="True"')
         ),
+        saved("GIF", save_all=True, append_images=[Image.new("RGB", (8, 8))], loop=0, duration=50),
         with_tag(0x010E, "Signature: " + "Ab1/" * 30),
         with_tag(0x9286, b'ASCII\0\0\0{"AIGC":' + LABEL.encode() + b"}"),
     ):

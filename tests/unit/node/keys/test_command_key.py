@@ -6,6 +6,7 @@ import shutil
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
+from facechain.cli.testnet.create import create_testnet
 from facechain.consensus.base.signing import Purpose
 from facechain.node.api.auth.named_tokens import Scope, Tokens
 from facechain.node.keys import command_key, pkcs8
@@ -59,6 +60,16 @@ def test_a_linked_key_is_neither_exported_nor_imported(tmp_path, capsys):
     assert (code, "cannot be exported" in line) == (5, True)
     with pytest.raises(KeyFileInvalid):
         keystore.import_file("bob", keystore.path("alice"), ask=pytest.fail, passphrase=None)
+
+
+def test_a_linked_key_does_not_mine(tmp_path, capsys):
+    node = create_testnet(tmp_path / "net", count=1, mines=False)
+    arguments = ["--data-dir", str(node.root / "node-1"), "--genesis", str(node.genesis_file), "--mine"]
+    arguments += ["--listen", "127.0.0.1:0", "--api", "127.0.0.1:0"]
+    code, line = failure(
+        capsys, "node", "start", *arguments, "--mining-key", str(link(tmp_path).path("alice"))
+    )
+    assert (code, "cannot be a mining key" in line) == (5, True)
 
 
 def test_a_later_format_is_named(tmp_path):
