@@ -200,9 +200,6 @@ def _about_match(
         and lookup.judgement.result is Result.CANNOT_TELL
     ):
         found = replace(found, finding=Finding.CANNOT_TELL, sure=None)
-    is_only_watermark = match.distance is None and match.comparison is None
-    if is_only_watermark and found.sure is not None:
-        found = replace(found, sure=Confidence.LOW)
     caveats = _objections_to_other(lookup, provenance)
     if match.has_watermark and match.comparison is None:
         note = f"This image carries the watermark of an image that {_registered_as(provenance)}{caveats}"

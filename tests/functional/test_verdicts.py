@@ -171,7 +171,7 @@ def test_the_watermark_of_an_unpublished_image_says_what_is_known(keeper, tmp_pa
     assert "perceptual" not in "".join(found["notes"])
     other = answers(keeper, capsys, tmp_path / "other.png")[0]
     assert re.match(start + "Their perceptual hashes do not agree", other["headline"])
-    assert (other["result"], other["sure"], "resembl" in json.dumps(other)) == ("altered", "low", False)
+    assert (other["result"], other["confirmed"], "resembl" in json.dumps(other)) == ("altered", False, False)
     assert run(["audit", str(tmp_path / "other.png")]) == 2
     assert "resembl" not in report(capsys)
 
