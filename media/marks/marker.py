@@ -25,7 +25,7 @@ from ..pixels.pixel_hashing import Pixels, decode_image
 from ..reencoding.edit_result import EditedFile
 from ..watermark.add_to_file import add_watermark
 from ..watermark.interface import BUILT_IN_WATERMARKS, Watermarks
-from ..watermark.reading import Found, read, read_in_file
+from ..watermark.reading import Found, read_in_edit, read_in_file
 from ..watermark.registration_code import WATERMARK, split_code, watermark_code
 from .anonymized_guard import anonymized_image_error
 from .c2pa_reader import C2paStore, open_context, read_store
@@ -158,7 +158,7 @@ class Marker:
             earlier, written = None, written.noting(MANIFESTS_REMOVED)
         replaced = None
         if watermark is not None and watermark != existing_code:
-            replaced = self._own_watermark(lambda: read_in_file(data, pixels, read))
+            replaced = self._own_watermark(lambda: read_in_file(data, pixels, read_in_edit))
             written = written.then(
                 lambda file: add_watermark(file, watermark, self._watermarks, replaces=replaced)
             )
@@ -195,7 +195,9 @@ class Marker:
         if image.mode != "RGB" or self._watermarks is not BUILT_IN_WATERMARKS:
             return self.mark_file(encoding.encode(image), watermark, seed=seed)
         replaced = (
-            None if watermark is None else self._own_watermark(lambda: read(_pixels_of(image, encoding)))
+            None
+            if watermark is None
+            else self._own_watermark(lambda: read_in_edit(_pixels_of(image, encoding)))
         )
         written, shown = write_new_file(image, encoding, watermark, replaces=replaced)
         pixels = _pixels_of(shown, encoding)

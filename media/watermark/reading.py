@@ -84,6 +84,18 @@ def read(pixels: Pixels) -> Found | None:
     return read_unmoved(grey) or next((found for found, _ in search(grey)), None)
 
 
+def read_in_edit(pixels: Pixels) -> Found | None:
+    """Return the watermark of an image that is still a large part of what was watermarked, or None.
+
+    This finds the watermark of an edit's source after inpainting, enlarging and outpainting. It leaves out the
+    slow searches of `read` for small crops and collages, because it runs on every image that is marked.
+    """
+    if min(pixels.width, pixels.height) < READABLE_SIDE:
+        return None
+    grey = grey_of(pixels)
+    return read_unmoved(grey) or next((found for found, _ in search(grey, sides=COPY_SIDES[:1])), None)
+
+
 def read_in_file(data: bytes, pixels: Pixels, reader: Callable[[Pixels], Result | None]) -> Result | None:
     """Read an image file's watermark with the function `reader`, trying both orientations that the image may have.
 
@@ -118,14 +130,16 @@ def read_upright(detail: LumaPlane) -> Found | None:
     return decode(carriers[None]) if pilot_correlation(carriers) >= LEAST_AGREEMENT else None
 
 
-def search(grey: Image, tries: int = TRIES) -> Iterator[tuple[Found, View]]:
+def search(
+    grey: Image, tries: int = TRIES, sides: tuple[int, ...] = COPY_SIDES
+) -> Iterator[tuple[Found, View]]:
     """Search a grey image for watermarks at any position, and yield each with the straightened image that shows it.
 
     At most `tries` places are decoded. The same watermark may be yielded more than once.
     """
     factor = math.isqrt(grey.width * grey.height // SEARCH_PIXELS)
     grey = grey.reduce(factor) if factor > 1 else grey
-    placements = (place for side in COPY_SIDES for place in placements_in(grey, side, LEAST_AGREEMENT))
+    placements = (place for side in sides for place in placements_in(grey, side, LEAST_AGREEMENT))
     for placement in islice(placements, tries):
         view = View.of(grey, placement)
         found = decode(view.within(placement.window, grey.size).carriers()[None])
