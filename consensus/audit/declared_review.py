@@ -19,13 +19,14 @@ from dataclasses import dataclass
 from typing import Final
 
 from ..base.hashing import HASH_BYTES
-from ..payloads import MAX_VALUE_BYTES
 
 REVIEW: Final = "review"
 FACES_KEPT: Final = "faces_kept"
 IMAGES_CHECKED: Final = "images_checked"
 LISTS_MAX: Final = 32
 """Most details that list single images, of the 64 that a stage can have. Beyond it, only totals are stated."""
+LIST_BYTES_MAX: Final = 1_000
+"""Longest such list. The protocol allows 1,024 bytes for a detail."""
 PREFIX_DIGITS_MIN: Final = 4
 _REVIEW: Final = re.compile(r"(not )?checked, ([0-9]{1,9}) kept")
 
@@ -60,7 +61,7 @@ def review_details(reviews: Mapping[bytes, DeclaredReview]) -> dict[str, str]:
         prefixes = sorted(digest.hex()[:digits] for digest, review in reviews.items() if review == other)
         start = f"{other}: "
         lists += textwrap.wrap(
-            " ".join(prefixes), MAX_VALUE_BYTES, initial_indent=start, subsequent_indent=start
+            " ".join(prefixes), LIST_BYTES_MAX, initial_indent=start, subsequent_indent=start
         )
     if len(lists) > LISTS_MAX:
         return totals
