@@ -295,7 +295,7 @@ def _inspect(path: Path, text: str) -> KeyInfo:
 
 def _command_key(path: Path, text: str, public: bytes) -> CommandPrivateKey:
     """Return the key whose signing command a key file names. Another user's command is never run."""
-    if path.stat().st_uid not in {0, os.geteuid()}:
+    if path.stat().st_uid not in {0, os.getuid()}:  # the real id, since root may be acting as the owner
         raise KeyRefused(
             f"{path} names a signing command, but belongs to another user",
             advice="run facechain as that user",

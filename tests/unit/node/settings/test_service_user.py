@@ -11,10 +11,14 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.consensus.base.signing import LedgerKey
+from facechain.node.keys.command_key import CommandPrivateKey
+from facechain.node.keys.keystore import KeyRefused, Keystore
 from facechain.node.maintenance.doctor_checks import examine_files
 from facechain.node.settings import service_user
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.service_user import acting_for_owner
+from support.chain import SUBMITTER
 from support.commands import failure, output
 from support.stored_chain import fill_store
 
@@ -105,6 +109,16 @@ def test_the_owners_links_are_not_followed(
         assert failure(capsys, *command, *there)[0] == 5
     assert not (tmp_path / "copy" / "objects" / "image").exists()
     assert of_root(secrets) == [path.name for path in secrets.iterdir()] == ["secret"]
+
+
+def test_the_owners_signing_command_is_not_run_by_root_in_its_name(data: Path) -> None:
+    keys = Keystore(data / "keys")
+    keys.add("planted", LedgerKey(CommandPrivateKey(SUBMITTER.public, ["true"])), None)
+    with (
+        acting_for_owner(give(data), switch=True),
+        pytest.raises(KeyRefused, match="belongs to another user"),
+    ):
+        keys.open("planted", lambda _name: b"")
 
 
 def test_only_what_root_made_meanwhile_is_handed_over(tmp_path: Path) -> None:
