@@ -164,9 +164,9 @@ def init(
         )
     except DecodeError as error:
         raise UsageError(error.what, expected=error.expected, got=error.got) from error
-    _warn_of_quorum(document.genesis)
     if dry_run or out is None:
         click.echo(document.encode(), nl=False)
+        _warn_of_quorum(document.genesis)
         return
     for local in admins:
         if len(local) != PUBLIC_KEY_DIGITS:
@@ -179,6 +179,7 @@ def init(
         raise _already_exists(out) from None
     say(f"wrote {out}")
     _report(document, as_json=as_json)
+    _warn_of_quorum(document.genesis)
 
 
 @network.command(epilog=examples("facechain network sign genesis.json --key bob"))
