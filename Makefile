@@ -12,6 +12,7 @@
 #   BENCH=…      the script of tests/bench that make bench runs, such as sync or mark; ARGS=… are its arguments
 #   IMAGES=…     faces of make check-marks
 #   NODES=…      nodes of make check-net; PERTURBATIONS=… what is done to them
+#   ENGINE=…     docker or buildah, for make check-containers (default: Docker if an engine answers)
 
 # Hundreds of processes start here. Each of them would compile all modules again.
 export PYTHONDONTWRITEBYTECODE :=
@@ -20,11 +21,13 @@ SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
 MAKEFLAGS += --no-print-directory --no-builtin-rules
 .DEFAULT_GOAL := help
-.PHONY: help demo docs test test-fast test-lowest simulate lint constraints bench check-store check-service check-io check-net check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
+.PHONY: help demo docs test test-fast test-lowest simulate lint constraints bench check-store check-service check-io check-net check-containers check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
 
 VENV := .venv
 BIN := $(VENV)/bin
 LOWEST := .venv-lowest
+# The schemas of Kubernetes take 100 MB, so they stay out of the environment.
+SCHEMAS := build/kubernetes-validate
 PYTHON ?=
 PIP_ARGS ?=
 ARGS ?=
@@ -132,6 +135,10 @@ check-marks: $(VENV)/.dev ## mark and register IMAGES=100 faces, and get each re
 
 check-net: $(VENV)/.dev ## NODES=8 real nodes on hosts of their own through PERTURBATIONS=30 perturbations (needs root, iproute2, iptables)
 	@PYTHONPATH=tests $(BIN)/python tests/netns/check_net.py --nodes $(or $(NODES),8) --perturbations $(or $(PERTURBATIONS),30) --seed $(SEED)
+
+check-containers: $(VENV)/.dev ## build the validator image, and run the compose network through a submission and an audit (needs Docker, or root and buildah)
+	@[ -d $(SCHEMAS) ] || $(PIP) install --quiet $(PIP_ARGS) --target $(SCHEMAS) kubernetes-validate==1.37.0 >&2
+	@PYTHONPATH=$(CURDIR)/tests:$(CURDIR)/$(SCHEMAS) $(BIN)/python tests/containers/check_containers.py $(addprefix --engine ,$(ENGINE)) --pip-args='$(PIP_ARGS)' $(ARGS)
 
 coverage: $(VENV)/.dev ## branch coverage of consensus/ by its unit tests: 100%, or it fails
 	@$(BIN)/pytest -q -n logical --maxprocesses 8 tests/unit/consensus tests/unit/node/chain/test_evicted_headers.py --cov=facechain.consensus --cov-branch --cov-report=term-missing:skip-covered --cov-fail-under=100 --timeout=600 $(ARGS)

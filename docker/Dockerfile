@@ -2,6 +2,7 @@
 #   docker build -f docker/Dockerfile --target validator -t facechain:validator .
 #   docker build -f docker/Dockerfile --target producer  -t facechain:producer  .
 # The validator does not include torch. PIP_ARGS may name another index, for example one with a CPU-only torch.
+# The image's version names the commit. FACECHAIN_BUILD_VERSION sets it exactly (docs/containers.md).
 
 ARG PYTHON_IMAGE=python:3.12-slim-bookworm
 
@@ -10,13 +11,9 @@ ENV PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1 PYTHONDONTWRITEBYTECODE=1
 ARG PIP_ARGS=""
 WORKDIR /src
 RUN python3 -m venv /opt/build && python3 -m venv /opt/facechain
-COPY pyproject.toml README.md LICENSE CHANGELOG.md ./
-COPY .layout ./.layout
-COPY consensus ./consensus
-COPY media ./media
-COPY node ./node
-COPY gan ./gan
-COPY cli ./cli
+# Dockerfile.dockerignore lets in only the sources, and the files of git that name the commit.
+COPY . .
+ARG FACECHAIN_BUILD_VERSION=""
 # hadolint ignore=SC2086 # PIP_ARGS contains several words on purpose
 RUN /opt/build/bin/pip wheel ${PIP_ARGS} --no-deps --wheel-dir /wheels .
 

@@ -1,7 +1,8 @@
 # A network of four nodes on one machine: three validators and a producing miner.
 #   docker compose -f docker/compose.yaml up --build --wait
 #   docker compose -f docker/compose.yaml logs found     # shows the token for POST /v1/marked-images
-#   facechain audit HASH --api http://127.0.0.1:7441
+#   docker compose -f docker/compose.yaml exec -T validator1 cat /data/genesis.json > trial-genesis.json
+#   facechain audit HASH --api http://127.0.0.1:7441 --trust-network trial-genesis.json
 #   docker compose -f docker/compose.yaml down --volumes
 # The keys that `found` makes have no passphrase: this network is for trying things out (docs/containers.md).
 
@@ -9,6 +10,7 @@ name: facechain
 
 x-node: &node
   image: facechain:validator
+  pull_policy: never # `found` builds it
   restart: unless-stopped
   init: false
   read_only: true
@@ -24,10 +26,11 @@ services:
   # One shot: keys, genesis, a trial certificate and a signing token on the first start, nothing afterwards.
   found:
     image: facechain:validator
-    build: &validator-build
+    build:
       context: ..
       dockerfile: docker/Dockerfile
       target: validator
+      args: [FACECHAIN_BUILD_VERSION]
     user: "0:0" # hands the volumes to the nodes' user
     network_mode: none
     restart: "no"
@@ -46,7 +49,6 @@ services:
 
   validator1:
     <<: *node
-    build: *validator-build
     environment:
       FACECHAIN_NODE_ADVERTISE: validator1:7440
       FACECHAIN_NODE_PEERS: validator2:7440,validator3:7440
@@ -55,7 +57,6 @@ services:
 
   validator2:
     <<: *node
-    build: *validator-build
     environment:
       FACECHAIN_NODE_ADVERTISE: validator2:7440
       FACECHAIN_NODE_PEERS: validator1:7440,validator3:7440
@@ -64,7 +65,6 @@ services:
 
   validator3:
     <<: *node
-    build: *validator-build
     environment:
       FACECHAIN_NODE_ADVERTISE: validator3:7440
       FACECHAIN_NODE_PEERS: validator1:7440,validator2:7440
@@ -79,6 +79,7 @@ services:
       context: ..
       dockerfile: docker/Dockerfile
       target: producer
+      args: [FACECHAIN_BUILD_VERSION]
     environment:
       FACECHAIN_NODE_ADVERTISE: producer:7440
       FACECHAIN_NODE_PEERS: validator1:7440,validator2:7440,validator3:7440
@@ -90,7 +91,6 @@ services:
   # Signs checkpoints with the administrator's key, which no node has.
   witness:
     <<: *node
-    build: *validator-build
     command: ["checkpoint", "witness", "--key", "admin", "--every", "4", "--depth", "2"]
     healthcheck:
       disable: true

@@ -5,7 +5,8 @@ These are the forms that it takes:
     0.1.0.post20261218172955+g213675cd            a commit after release 0.1.0, with its time
     0.1.0.post20261218172955+2.g213675cd          the third commit within the same second
     0.1.0.post20261218180312+g213675cd.modified   uncommitted changes, with the time of the last one
-    0.1.0.post20261218180312+unknown.commit       source files without git, with the time of the last change
+    0.1.0.post20261218180312+g213675cd.unchecked  without git, as in a container build: the files may have changed
+    0.1.0.post20261218180312+unknown.commit       source files of no repository, with the time of the last change
     0.2.0                                         the commit tagged v0.2.0; update `RELEASED` after it
 
 Development builds are post-releases, because pip would skip pre-releases when it looks for an upgrade.
@@ -15,6 +16,7 @@ an editable install never reports a stale version. The build backend loads this 
 not import the rest of the package.
 """
 
+import os
 import re
 import subprocess
 from collections.abc import Iterator, Sequence
@@ -29,6 +31,9 @@ RELEASED: Final = "0.1.0"
 
 ARCHIVED: Final = "$Format:%ct %H %D$"
 """A placeholder that `git archive` replaces with the commit's time, hash and ref names."""
+
+_GIVEN: Final = "FACECHAIN_BUILD_VERSION"
+"""The environment variable that gives the version to a build in which git cannot be asked."""
 
 _PACKAGED: Final = (".layout/facechain", "cli", "consensus", "gan", "media", "node", "pyproject.toml")
 _COMMITS_READ: Final = 500
@@ -45,10 +50,25 @@ def find_version() -> str:
     root = site.parent
     commits = _git(root, "log", f"-{_COMMITS_READ}", "--format=%ct %H %D") or [ARCHIVED]
     if commits[0].startswith("$"):
-        return _changed(root, "unknown.commit")
+        return os.environ.get(_GIVEN) or _changed(root, _checked_out(root / ".git") or "unknown.commit")
     if _git(root, "status", "--porcelain", "--", *_PACKAGED):
         return _changed(root, f"{_short(commits[0])}.modified")
     return _committed(commits)
+
+
+def _checked_out(repository: Path) -> str | None:
+    """Return a label with the commit that HEAD names, read from git's files. None if they do not give it."""
+
+    def read(name: str) -> str:
+        return (
+            (repository / name).read_text(errors="replace").strip() if (repository / name).is_file() else ""
+        )
+
+    head = read("HEAD")
+    if (branch := head.removeprefix("ref: ")) != head:
+        packed = (line for line in read("packed-refs").splitlines() if line.endswith(f" {branch}"))
+        head = read(branch) or next(packed, "")
+    return f"g{head[:8]}.unchecked" if re.match(r"[0-9a-f]{40}", head) else None
 
 
 def _committed(commits: Sequence[str]) -> str:

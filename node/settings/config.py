@@ -97,7 +97,7 @@ class NodeConfig:
         "the address on which the node accepts connections from peers",
     )
     advertise: Endpoint | None = _setting(
-        None, ENDPOINT, "the address that the node gives to peers, if they cannot reach it at `listen`"
+        None, ENDPOINT, "the address or host name at which peers reach the node, if that is not `listen`"
     )
     api: Endpoint = _setting(
         Endpoint(host="127.0.0.1", port=7441), ENDPOINT, "the address of the HTTP API and the explorer"

@@ -118,7 +118,7 @@ def unusable_by(owner: User, root: Path) -> Iterator[Path]:
             is_written = entry.is_dir(follow_symlinks=False) or path.parent.name == "store"
             needed = stat.S_IROTH | (stat.S_IWOTH if is_written or path.suffix == ".log" else 0)
             granted = found.st_mode >> 3 if found.st_gid == owner.gid else found.st_mode
-            if found.st_uid != owner.uid and needed & ~granted:
+            if found.st_uid != owner.uid and needed & ~granted and "lost+found" not in path.parts:
                 yield path
 
 

@@ -19,8 +19,10 @@ from facechain.media.marks.mark_summary import read_marks
 from facechain.node.api.auth.named_tokens import Tokens
 from facechain.node.api.auth.token_file import load_or_create_token
 from facechain.node.api.middleware import OPEN_PATHS
+from facechain.node.http_server import ApiListenError
 from facechain.node.settings.config import load_config
 from facechain.node.settings.genesis_file import read_genesis
+from facechain.node.wire.errors import ListenFailed
 from support.api_thread import ApiThread
 from support.node_processes import NodeProcess
 from support.pictures import make_picture
@@ -54,6 +56,25 @@ def test_node_settings_are_understood(
     assert str(config.advertise) == f"{name}:{config.listen.port}"
     assert service["ports"][0].endswith(f":{config.api.port}")
     assert config.mine is (name == "producer")
+
+
+def test_one_service_builds_each_image(compose: dict[str, Any]) -> None:
+    ours = [service for service in compose["services"].values() if "profiles" not in service]
+    built = [service["image"] for service in ours if "build" in service]
+    assert sorted(built) == sorted({service["image"] for service in ours})
+
+
+def test_the_pods_settings_are_understood(image_environment: dict[str, str]) -> None:
+    peers, _api, stateful_set = yaml.safe_load_all((DOCKER / "kubernetes/validators.yaml").read_text())
+    (container,) = stateful_set["spec"]["template"]["spec"]["containers"]
+    pod = f"{stateful_set['metadata']['name']}-0"
+    given = {item["name"]: item.get("value", "").replace("$(POD_NAME)", pod) for item in container["env"]}
+    config = load_config(environment={**image_environment, **given})
+    assert str(config.advertise) == f"{pod}.{peers['metadata']['name']}:{config.listen.port}"
+    assert config.advertise in config.peers
+    assert [port["containerPort"] for port in container["ports"]] == [config.listen.port, config.api.port]
+    mounted = {Path(mount["mountPath"]) for mount in container["volumeMounts"]}
+    assert {config.data_dir, config.genesis_file.parent, config.token_file.parent} <= mounted
 
 
 def test_health_check_asks_an_open_path_of_the_api() -> None:
@@ -130,5 +151,7 @@ def test_alerts_and_dashboard_name_metrics_that_a_node_has(keeper: ApiThread) ->
 def test_the_service_starts_a_node_and_does_not_repeat_what_stays_wrong() -> None:
     unit = dict(re.findall(r"^(\w+)=(.+)$", (DOCKER / "facechain.service").read_text(), re.MULTILINE))
     assert unit["ExecStart"].endswith("/facechain node start")
-    codes = (ExitCode.FAILED, ExitCode.USAGE, ExitCode.REFUSED, ExitCode.OUTDATED)
+    codes = (ExitCode.FAILED, ExitCode.USAGE, ExitCode.OUTDATED)
+    assert {ListenFailed.exit_code, ApiListenError.exit_code}.isdisjoint(codes)
+    assert (unit["Restart"], unit["StartLimitIntervalSec"]) == ("on-failure", "0")
     assert unit["RestartPreventExitStatus"] == " ".join(map(str, map(int, codes)))

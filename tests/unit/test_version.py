@@ -100,6 +100,20 @@ def test_files_without_git_say_that_their_commit_is_unknown(checkout: Path) -> N
     assert str(version(checkout)) == "0.1.0.post20260921141320+unknown.commit"
 
 
+def test_a_container_build_names_its_commit_without_git(
+    checkout: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    name = commit(checkout)
+    for step in (("status",), ("pack-refs", "--all"), ("checkout", "--quiet", "--detach")):
+        git(checkout, *step)
+        with monkeypatch.context() as without_git:
+            without_git.setenv("PATH", "")
+            assert version(checkout).local == f"{name}.unchecked"
+    monkeypatch.setenv("PATH", "")
+    monkeypatch.setenv("FACECHAIN_BUILD_VERSION", "0.2.0")
+    assert str(version(checkout)) == "0.2.0"
+
+
 def test_a_repository_around_a_copy_of_the_source_is_not_its_own(checkout: Path, tmp_path: Path) -> None:
     commit(checkout)
     shutil.copytree(checkout / ".layout", checkout / "vendor" / ".layout")

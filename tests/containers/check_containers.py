@@ -1,0 +1,135 @@
+"""Build the validator image, and run the network of docker/compose.yaml through a submission and an audit.
+
+    make check-containers
+
+It uses Docker if an engine answers, and otherwise buildah, which needs root, debootstrap and iproute2. The producer
+mines in the validator image too, and the monitoring profile is left out. The Kubernetes manifests are checked against
+their schema. The last line of stdout is JSON; exit code 0 means that everything passed, 5 that something is missing here.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import re
+import shlex
+import shutil
+import signal
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any, Final
+
+import yaml
+
+from containers.engines import DOCKER, ROOT, Buildah, Docker, has_docker, run
+from facechain.cli.errors import ExitCode
+from facechain.version import find_version
+
+NODES: Final = ("validator1", "validator2", "validator3", "producer")
+BUILDAH_NEEDS: Final = ("buildah", "debootstrap", "ip", "unshare", "nsenter", "pgrep")
+PATIENCE_SECONDS: Final = 300
+DRAW: Final = "from PIL import Image; Image.effect_noise((64, 64), 60).save('/tmp/image.png')"
+
+
+def say(text: str) -> None:
+    sys.stderr.write(f"check-containers: {text}\n")
+
+
+def require(is_true: object, otherwise: str) -> None:
+    if not is_true:
+        raise RuntimeError(otherwise)
+
+
+def wait_for(what: str, is_done: Callable[[], object]) -> None:
+    say(f"waiting for {what}")
+    deadline = time.monotonic() + PATIENCE_SECONDS
+    while not is_done():
+        require(time.monotonic() < deadline, f"waited {PATIENCE_SECONDS} s for {what}")
+        time.sleep(2)
+
+
+def check_manifests() -> int:
+    """Validate the Kubernetes manifests, refusing unknown fields. Return how many objects they define."""
+    import kubernetes_validate
+
+    files = sorted((DOCKER / "kubernetes").glob("*.yaml"))
+    objects = [item for file in files for item in yaml.safe_load_all(file.read_text())]
+    for item in objects:
+        kubernetes_validate.validate(item, kubernetes_validate.utils.latest_version(), strict=True)
+    return len(objects)
+
+
+def documented_audit(engine: Docker | Buildah, image_hash: str, work: Path) -> list[str]:
+    """Fetch the genesis file as the top of compose.yaml says, and return the audit command that it gives."""
+    text = (DOCKER / "compose.yaml").read_text()
+    ((service, command, file),) = re.findall(r"^#.* exec -T (\w+) (.+) > (\S+)$", text, re.MULTILINE)
+    (work / file).write_text(engine.inside(service, *command.split()).stdout)
+    (line,) = re.findall(r"^# +facechain (audit .+)$", text, re.MULTILINE)
+    line = line.replace("HASH", image_hash).replace("http://127.0.0.1:7441", engine.api("validator1"))
+    return [*engine.outside, sys.executable, "-m", "facechain", *shlex.split(line), "--json"]
+
+
+def check_network(engine: Docker | Buildah, work: Path) -> dict[str, Any]:
+    engine.up()
+    for name in NODES:
+        wait_for(f"the health check of {name}", lambda name=name: engine.is_healthy(name))
+    version = engine.inside("validator1", "facechain", "--version").stdout.split()[-1]
+    say("submitting an image")
+    engine.inside("producer", "python3", "-c", DRAW)
+    image_hash = engine.inside("producer", "sha256sum", "/tmp/image.png").stdout.split()[0]
+    submit = ("submit", "--batch", "/tmp/image.png", "--key", "producer", "--wait", "1")
+    engine.inside("producer", "facechain", *submit)
+    command = documented_audit(engine, image_hash, work)
+    variables = {name: value for name, value in os.environ.items() if not name.startswith("FACECHAIN_")}
+    variables |= {"FACECHAIN_DATA_DIR": str(work / "auditor"), "NO_PROXY": "*"}
+    show = ("facechain", "checkpoint", "show")
+    wait_for("the witness", lambda: not engine.inside("validator1", *show, check=False).returncode)
+    wait_for("the audit", lambda: not run(*command, check=False, cwd=work, env=variables).returncode)
+    result = json.loads(run(*command, cwd=work, env=variables).stdout)["result"]
+    require(result == "verified", f"the audit ended with {result}")
+    for name in NODES:
+        require(f"advertising {name}:7440 as" in engine.log(name), f"{name} did not advertise its name")
+    codes = {name: engine.stop(name) for name in ("witness", *NODES)}
+    require(not any(codes.values()), f"not all services stopped cleanly: {codes}")
+    return {"version": version, "audit": result, "services": len(codes)}
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--engine", choices=("docker", "buildah"))
+    parser.add_argument(
+        "--base", type=Path, default=ROOT / "build/debian", help="keeps buildah's base system"
+    )
+    parser.add_argument("--pip-args", default="")
+    options = parser.parse_args()
+    name = options.engine or ("docker" if has_docker() else "buildah")
+    if name == "buildah" and (os.geteuid() or not all(map(shutil.which, BUILDAH_NEEDS))):
+        say("this needs Docker, or root and: apt-get install buildah debootstrap iproute2 procps")
+        return ExitCode.REFUSED
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    compose = yaml.safe_load((DOCKER / "compose.yaml").read_text())
+    compose["services"] = {key: item for key, item in compose["services"].items() if "profiles" not in item}
+    objects, version = check_manifests(), find_version()
+    with ExitStack() as stack:
+        work = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="facechain-containers-")))
+        base = options.base.absolute()
+        engine = (
+            Docker(compose, work, stack) if name == "docker" else Buildah(compose, work, stack, base=base)
+        )
+        say(f"building the image with {name}")
+        engine.build({"PIP_ARGS": options.pip_args, "FACECHAIN_BUILD_VERSION": version})
+        found = check_network(engine, work)
+    require(found["version"] == version, f"the image has the version {found['version']}, not {version}")
+    sys.stdout.write(json.dumps({"engine": name, **found, "kubernetes_objects": objects}) + "\n")
+    return ExitCode.OK
+
+
+if __name__ == "__main__":
+    sys.exit(main())
