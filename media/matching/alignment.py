@@ -57,6 +57,11 @@ Each key is a side length in pixels. Its value is the maximum number of correcti
 that size.
 """
 
+PERSPECTIVE_SIDES: Final = {64: 6, 160: 6, 320: 3}
+"""The resolutions at which two images are aligned under perspective, each with its maximum number of steps."""
+PERSPECTIVE_MAX: Final = 0.15
+"""The strongest perspective that alignment allows for: the relative change of scale from one edge to the other."""
+
 DISTINCT_FROM: Final = 0.004
 SETTLED_PIXELS: Final = 0.05
 STRETCH_MAX: Final = 2.5
@@ -82,6 +87,24 @@ def placements(image: WorkingCopy, reference: WorkingCopy) -> Iterator[Placement
             if placement is not None:
                 found.append(placement)
                 yield placement
+
+
+def with_perspective(image: WorkingCopy, reference: WorkingCopy, placement: Placement) -> Placement | None:
+    """Refine an affine alignment of two images so that it allows for slight perspective. Return None if that fails."""
+    for side, steps in PERSPECTIVE_SIDES.items():
+        grid = SharedGrid(image.luma, reference.luma, placement, side)
+        for _ in range(steps):
+            overlay = grid.overlay(placement)
+            if overlay.shared.sum() < SHARED_PIXELS_MIN:
+                return None
+            shift = _step(overlay, has_perspective=True)
+            placement = placement @ (np.eye(3) + shift)
+            placement /= placement[2, 2]
+            if not np.abs(placement[2, :2]).max() <= PERSPECTIVE_MAX:
+                return None
+            if np.abs(shift).max() * side < SETTLED_PIXELS:
+                break
+    return placement
 
 
 def _proposals(image: WorkingCopy, reference: WorkingCopy) -> Iterator[Placement]:
@@ -217,8 +240,8 @@ def _by_keypoints(image: Array, reference: Array) -> Iterator[Placement]:
             yield np.linalg.inv(to_image) @ np.vstack([matrix, (0, 0, 1)]) @ to_source @ flip
 
 
-def _step(overlay: AlignedImages) -> Array:
-    """Return one Gauss-Newton correction to the affine transform that aligns two images.
+def _step(overlay: AlignedImages, *, has_perspective: bool = False) -> Array:
+    """Return one Gauss-Newton correction to the transform that aligns two images, which is affine by default.
 
     Brightness is fitted along with it. Areas that disagree are down-weighted, so that a local edit does not
     distort the alignment. OpenCV's `findTransformECC` lacks that.
@@ -228,7 +251,10 @@ def _step(overlay: AlignedImages) -> Array:
     down, across = np.gradient(image)
     y, x = np.meshgrid(*((np.arange(n, dtype=np.float32) + 0.5) / n for n in (height, width)), indexing="ij")
     motion = [-slope * term for slope in (across * width, down * height) for term in (x, y, 1)]
-    terms = np.stack([*motion, np.ones_like(x), reference, reference**2]).reshape(9, -1)
+    if has_perspective:
+        motion += [(across * width * x + down * height * y) * term for term in (x, y)]
+    count = len(motion)
+    terms = np.stack([*motion, np.ones_like(x), reference, reference**2]).reshape(count + 3, -1)
     inner = cv2.erode(overlay.shared.astype(np.float32), np.ones((3, 3)), borderValue=(0,))
     # An edge that is slightly out of place has a large error too, and must keep its weight.
     tolerated = 4 + np.minimum(*(_steepness(plane) for plane in (image, 128 * reference))) / 2
@@ -237,11 +263,11 @@ def _step(overlay: AlignedImages) -> Array:
         weighted = terms * weights.ravel()
         normal = (weighted @ terms.T).astype(np.float64)
         # Damped, since an image without structure along one axis does not fix the motion along it.
-        normal += np.diag([1e-4 * normal[:6, :6].max() + 1] * 6 + [1e-3] * 3)
+        normal += np.diag([1e-4 * normal[:6, :6].max() + 1] * count + [1e-3] * 3)
         solution = np.linalg.solve(normal, weighted @ image.ravel()).astype(np.float32)
         error = blurred((image - (solution @ terms).reshape(height, width)) ** 2 * inner, 1.5)
         weights = inner / (1 + error / (4 * np.median(error[overlay.shared]) + tolerated)) ** 2
-    return np.vstack([solution[:6].reshape(2, 3), np.zeros(3)])
+    return np.append(solution[:count], np.zeros(9 - count)).reshape(3, 3)
 
 
 def _steepness(luma: Array) -> Array:

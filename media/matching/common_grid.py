@@ -1,7 +1,7 @@
 """Reduces two images to a bounded size, and resamples them onto one pixel grid for comparison.
 
 One is the image being checked. The other, the *reference*, is its suspected original. A *placement* is a 3 x
-3 affine matrix that maps points of the reference to the checked image. It uses coordinates in which each
+3 matrix, usually affine, that maps points of the reference to the checked image. It uses coordinates in which each
 image reaches from (0, 0) to (1, 1), so it is valid at every resolution.
 """
 
@@ -109,18 +109,12 @@ class SharedGrid:
     def overlay(self, placement: Placement) -> AlignedImages:
         """Shift, scale and rotate the checked image so that it lies over the reference image, and return the two.
 
-        `placement` is the affine transform from the reference to the checked image.
+        `placement` is the transform from the reference to the checked image.
         """
-        matrix = (to_pixels(self._image) @ placement @ np.linalg.inv(to_pixels(self._reference)))[:2]
-        height, width = self._reference.shape[:2]
-        inverse = cv2.WARP_INVERSE_MAP
-        image = cv2.warpAffine(
-            self._image,
-            matrix,
-            (width, height),
-            flags=cv2.INTER_CUBIC | inverse,
-            borderMode=cv2.BORDER_REPLICATE,
-        )
+        matrix = to_pixels(self._image) @ placement @ np.linalg.inv(to_pixels(self._reference))
+        size, inverse = self._reference.shape[1::-1], cv2.WARP_INVERSE_MAP
+        warp, matrix = (cv2.warpPerspective, matrix) if placement[2, :2].any() else (cv2.warpAffine, matrix[:2])
+        image = warp(self._image, matrix, size, flags=cv2.INTER_CUBIC | inverse, borderMode=cv2.BORDER_REPLICATE)
         ones = np.ones(self._image.shape[:2], np.float32)
-        covered = cv2.warpAffine(ones, matrix, (width, height), flags=cv2.INTER_LINEAR | inverse)
+        covered = warp(ones, matrix, size, flags=cv2.INTER_LINEAR | inverse)
         return AlignedImages(image=image, reference=self._reference, shared=covered > 0.8)

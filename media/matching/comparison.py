@@ -15,6 +15,8 @@ from ..pixels import pixel_hashing as images
 from ..pixels.backgrounds import on_background_of
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from ..pixels.pixel_hashing import Pixels
     from .common_grid import Placement, WorkingCopy
     from .differences import Differences
@@ -27,6 +29,14 @@ COMPARED_SIDE_PIXELS: Final = 448
 
 SHOWN_SHARE_MIN: Final = 0.15
 """Minimum fraction of the registered image's area that a copy must show."""
+
+LARGE_SIDE_PIXELS: Final = 256
+"""Perspective and collages are allowed for only if both images have this many pixels a side.
+
+Small images have too little detail: with so much freedom, unrelated faces could be made to match.
+"""
+STRIP_SHARE_MIN: Final = 0.35
+"""Minimum fraction of the registered image's area that one tile of a collage must show."""
 
 MISMATCH_MAX: Final = 0.22
 MISMATCH_PER_CHANGED_SHARE: Final = 0.35
@@ -132,13 +142,51 @@ def _compare(image: Pixels, reference: Pixels) -> Comparison:
         )
     ours, theirs = WorkingCopy.of(image), WorkingCopy.of(reference)
     best = Comparison(outcome=ComparisonOutcome.DIFFERENT, image_size=sizes[0], reference_size=sizes[1])
+    tried = []
     for placement in placements(ours, theirs):
         differences = _differences(ours, theirs, placement)
         if differences is not None and differences.changed_share < best.changed_share:
             best = _describe(differences, placement, ours, *sizes)
             if best.changed_share == 0:
+                return best
+        tried.append(placement)
+    if min(*sizes[0], *sizes[1]) >= LARGE_SIDE_PIXELS:
+        for placement in tried:
+            for differences, better in _second_looks(ours, theirs, placement):
+                if differences.changed_share < best.changed_share / 2 or best.changed_share == 1:
+                    best = _describe(differences, better, ours, *sizes)
+            if best.changed_share == 0:
                 break
     return best
+
+
+def _second_looks(
+    image: WorkingCopy, reference: WorkingCopy, placement: Placement
+) -> Iterator[tuple[Differences, Placement]]:
+    """Compare two roughly matching images again, allowing for slight perspective, or for neighbours in a collage.
+
+    Yield each (differences, alignment) under which one image can be a copy of the other.
+    """
+    from .alignment import with_perspective
+    from .common_grid import SharedGrid
+    from .differences import agreeing_strip, find_differences
+
+    small = SharedGrid(image.rgb, reference.rgb, placement, SCREENED_SIDE_PIXELS).overlay(placement)
+    if small.shared.mean() < SHOWN_SHARE_MIN:
+        return
+    rough = find_differences(small)
+    if rough.agreeing_share < AGREEING_SHARE_MIN:
+        return
+    slanted = with_perspective(image, reference, placement)
+    found = None if slanted is None else _differences(image, reference, slanted)
+    if slanted is not None and found is not None:
+        yield found, slanted
+    elif agreeing_strip(small.shared, rough.changed).mean() >= STRIP_SHARE_MIN:
+        whole = SharedGrid(image.rgb, reference.rgb, placement, COMPARED_SIDE_PIXELS).overlay(placement)
+        strip = agreeing_strip(whole.shared, find_differences(whole).changed)
+        if strip.mean() >= STRIP_SHARE_MIN and _is_copy(part := find_differences(replace(whole, shared=strip))):
+            changed = part.changed | (whole.shared & ~strip)
+            yield replace(part, changed=changed, changed_share=float(changed.sum() / whole.shared.sum())), placement
 
 
 def open_reference(data: bytes, *, file_hash: bytes, pixel_hash: bytes) -> Pixels | None:
@@ -184,8 +232,12 @@ def _differences(image: WorkingCopy, reference: WorkingCopy, placement: Placemen
             return None
         if max(overlay.shared.shape) < side:
             break
+    return found if _is_copy(found) else None
+
+
+def _is_copy(found: Differences) -> bool:
     mismatch_max = MISMATCH_MAX - MISMATCH_PER_CHANGED_SHARE * found.changed_share
-    return found if found.mismatch <= mismatch_max and found.agreeing_share >= AGREEING_SHARE_MIN else None
+    return found.mismatch <= mismatch_max and found.agreeing_share >= AGREEING_SHARE_MIN
 
 
 def _describe(

@@ -46,6 +46,12 @@ The curve is piecewise linear, and is fitted to each colour channel.
 SHARPNESS_SIGMAS: Final = (0.5, 1.5, 2.5)
 """The widths (sigma, in pixels) of the Gaussian blurs that are mixed to imitate a blurred or sharpened copy."""
 
+RIM_DIVISOR: Final = 100
+"""A difference counts as an edit only if it reaches further from a copy's edge than the side divided by this."""
+
+STRIP_CHANGED_MAX: Final = 0.05
+"""A row or column of two aligned images agrees if at most this fraction of it differs."""
+
 FITTED_PIXELS: Final = 2_048
 TO_LUMA_CHROMA: Final = np.array(
     [[0.299, 0.587, 0.114], [-0.169, -0.331, 0.5], [0.5, -0.419, -0.081]], np.float32
@@ -89,7 +95,10 @@ def find_differences(overlay: AlignedImages) -> Differences:
         area.mean(error[..., 0] ** 2, WINDOW) / (LUMA_TOLERANCE**2 + tolerated),
         chroma_error / (CHROMA_TOLERANCE**2 + tolerated),
     )
-    changed = _regions(np.where(shared, excess, 0)) & shared
+    # Along the cut of a crop, the copy lacks the neighbouring pixels that the reference was blended with.
+    rim = np.ones((2 * (max(shared.shape) // RIM_DIVISOR) + 1,) * 2)
+    inner = cv2.erode(shared.astype(np.uint8), rim, borderValue=(0,)).astype(bool)
+    changed = _regions(np.where(inner, excess, np.minimum(excess, 1) * shared)) & shared
     textured = shared & (np.maximum(contrast, original_contrast) > TEXTURE_MIN**2)
     # A fitted tone curve can flatten any reference, so an area that has lost its contrast confirms nothing.
     agreeing = textured & ~changed & (contrast >= CONTRAST_KEPT_MIN**2 * original_contrast)
@@ -99,6 +108,20 @@ def find_differences(overlay: AlignedImages) -> Differences:
         agreeing_share=float(agreeing.sum() / max(1, textured.sum())),
         mismatch=_mismatch(luma, expected[..., 0], _Area(shared & ~changed), agreeing),
     )
+
+
+def agreeing_strip(shared: Array, changed: Array) -> Array:
+    """Return a mask of the widest run of whole rows or columns in which two aligned images agree.
+
+    In a collage, an image is often cropped to fit, and its neighbours lie where the rest of it would be.
+    """
+    strips = []
+    for axis in (0, 1):
+        agrees = changed.sum(axis) <= STRIP_CHANGED_MAX * shared.sum(axis)
+        runs = np.cumsum(~agrees)
+        widest = np.bincount(runs, weights=agrees * shared.sum(axis)).argmax()
+        strips.append(shared & np.expand_dims(agrees & (runs == widest), axis))
+    return max(strips, key=np.count_nonzero)
 
 
 class _Area:

@@ -36,7 +36,7 @@ def changed_areas(changed: Array, placement: Placement) -> Iterator[tuple[Array,
         1:
     ].tolist():
         corners = _corners(left / width, top / height, (left + across) / width, (top + down) / height)
-        yield placement @ corners, corners
+        yield _mapped(placement, corners), corners
 
 
 def added_areas(image: WorkingCopy, placement: Placement) -> Iterator[tuple[Array, Array]]:
@@ -48,7 +48,7 @@ def added_areas(image: WorkingCopy, placement: Placement) -> Iterator[tuple[Arra
     image that is only a part of it.
     """
     luma = image.luma
-    placed = placement @ _corners(0, 0, 1, 1)
+    placed = _mapped(placement, _corners(0, 0, 1, 1))
     inside = np.zeros(luma.shape, np.uint8)
     cv2.fillConvexPoly(inside, np.rint((to_pixels(luma) @ placed)[:2].T).astype(np.int32), (1,))
     outside = cv2.dilate(inside, np.ones((7, 7))) == 0
@@ -59,7 +59,7 @@ def added_areas(image: WorkingCopy, placement: Placement) -> Iterator[tuple[Arra
     (left, top), (right, bottom) = placed[:2].min(axis=1).clip(0, 1), placed[:2].max(axis=1).clip(0, 1)
     for side in ((0, 0, 1, top), (0, bottom, 1, 1), (0, top, left, bottom), (right, top, 1, bottom)):
         if min(side[2] - side[0], side[3] - side[1]) > 0.01:
-            yield _corners(*side), np.linalg.inv(placement) @ _corners(*side)
+            yield _corners(*side), _mapped(np.linalg.inv(placement), _corners(*side))
 
 
 def bounds(corners: Array, size: tuple[int, int]) -> tuple[int, int, int, int]:
@@ -78,6 +78,12 @@ def _plain_share(luma: Array) -> float:
         tone = int(np.convolve(counts, np.ones(TONE_LEVELS), "valid").argmax())
         counts[tone : tone + TONE_LEVELS] = 0
     return float(1 - counts.sum() / len(luma))
+
+
+def _mapped(placement: Placement, corners: Array) -> Array:
+    points = placement @ corners
+    mapped: Array = points / points[2]
+    return mapped
 
 
 def _corners(left: float, top: float, right: float, bottom: float) -> Array:
