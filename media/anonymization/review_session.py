@@ -20,9 +20,9 @@ from ..formats.identification import JPEG, PNG, format_of
 from .fill_reasons import FillReason, explain_fill
 from .photograph_job import finish_photograph
 from .replacement import Action
-from .strip_metadata import read_bare
 from .review.areas import Area, AreaKind
 from .review.decisions import PhotographDecisions
+from .strip_metadata import read_bare
 
 if TYPE_CHECKING:
     from ..files.image_finder import FoundImage

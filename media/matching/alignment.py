@@ -7,7 +7,7 @@ accuracy. `differences` then decides whether the aligned images agree.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import product
+from itertools import chain, product
 from typing import Final
 
 import cv2
@@ -77,9 +77,9 @@ QUARTER_TURN: Final = np.array([[0.0, -1, 1], [1, 0, 0], [0, 0, 1]])
 def placements(image: WorkingCopy, reference: WorkingCopy) -> Iterator[Placement]:
     """Lazily yield distinct affine transforms that may align `image` with its suspected original, `reference`."""
     found: list[Placement] = []
-    for proposal in _proposals(image, reference):
+    for proposal, sides in _proposals(image, reference):
         placement: Placement | None = proposal
-        for side in REFINING_SIDES:
+        for side in sides:
             if placement is None or any(np.abs(placement - other).max() < DISTINCT_FROM for other in found):
                 break
             placement = _refined(image, reference, placement, side)
@@ -107,13 +107,17 @@ def with_perspective(image: WorkingCopy, reference: WorkingCopy, placement: Plac
     return placement
 
 
-def _proposals(image: WorkingCopy, reference: WorkingCopy) -> Iterator[Placement]:
+def _proposals(image: WorkingCopy, reference: WorkingCopy) -> Iterator[tuple[Placement, list[int]]]:
+    """Yield rough alignments of two images, each with the resolutions at which to refine it."""
+    sides = list(REFINING_SIDES)
     height, width = image.luma.shape
     boxes = ((0, height, 0, width), *find_inner_images(image.rgb))
     views = [view for box in boxes for view in _orientations(image.luma, box)]
-    yield from _as_a_whole(views, reference.luma)
-    yield from _as_a_crop(views, reference.luma)
-    yield from _by_keypoints(image.luma, reference.luma)
+    for placement in chain(_as_a_whole(views, reference.luma), _as_a_crop(views, reference.luma)):
+        yield placement, sides
+    for placement in _by_keypoints(image.luma, reference.luma):
+        yield placement, sides
+        yield placement, sides[-1:]  # at a low resolution, the neighbours in a collage can pull it away
 
 
 def _refined(image: WorkingCopy, reference: WorkingCopy, placement: Placement, side: int) -> Placement | None:

@@ -113,8 +113,12 @@ class SharedGrid:
         """
         matrix = to_pixels(self._image) @ placement @ np.linalg.inv(to_pixels(self._reference))
         size, inverse = self._reference.shape[1::-1], cv2.WARP_INVERSE_MAP
-        warp, matrix = (cv2.warpPerspective, matrix) if placement[2, :2].any() else (cv2.warpAffine, matrix[:2])
-        image = warp(self._image, matrix, size, flags=cv2.INTER_CUBIC | inverse, borderMode=cv2.BORDER_REPLICATE)
+        warp, matrix = (
+            (cv2.warpPerspective, matrix) if placement[2, :2].any() else (cv2.warpAffine, matrix[:2])
+        )
+        image = warp(
+            self._image, matrix, size, flags=cv2.INTER_CUBIC | inverse, borderMode=cv2.BORDER_REPLICATE
+        )
         ones = np.ones(self._image.shape[:2], np.float32)
         covered = warp(ones, matrix, size, flags=cv2.INTER_LINEAR | inverse)
         return AlignedImages(image=image, reference=self._reference, shared=covered > 0.8)

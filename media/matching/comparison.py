@@ -174,19 +174,22 @@ def _second_looks(
     small = SharedGrid(image.rgb, reference.rgb, placement, SCREENED_SIDE_PIXELS).overlay(placement)
     if small.shared.mean() < SHOWN_SHARE_MIN:
         return
-    rough = find_differences(small)
-    if rough.agreeing_share < AGREEING_SHARE_MIN:
-        return
-    slanted = with_perspective(image, reference, placement)
+    is_similar = find_differences(small).agreeing_share >= AGREEING_SHARE_MIN
+    slanted = with_perspective(image, reference, placement) if is_similar else None
     found = None if slanted is None else _differences(image, reference, slanted)
     if slanted is not None and found is not None:
         yield found, slanted
-    elif agreeing_strip(small.shared, rough.changed).mean() >= STRIP_SHARE_MIN:
+    elif agreeing_strip(small).mean() >= STRIP_SHARE_MIN:
         whole = SharedGrid(image.rgb, reference.rgb, placement, COMPARED_SIDE_PIXELS).overlay(placement)
-        strip = agreeing_strip(whole.shared, find_differences(whole).changed)
-        if strip.mean() >= STRIP_SHARE_MIN and _is_copy(part := find_differences(replace(whole, shared=strip))):
+        strip = agreeing_strip(whole)
+        if strip.mean() >= STRIP_SHARE_MIN and _is_copy(
+            part := find_differences(replace(whole, shared=strip))
+        ):
             changed = part.changed | (whole.shared & ~strip)
-            yield replace(part, changed=changed, changed_share=float(changed.sum() / whole.shared.sum())), placement
+            yield (
+                replace(part, changed=changed, changed_share=float(changed.sum() / whole.shared.sum())),
+                placement,
+            )
 
 
 def open_reference(data: bytes, *, file_hash: bytes, pixel_hash: bytes) -> Pixels | None:

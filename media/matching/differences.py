@@ -49,8 +49,8 @@ SHARPNESS_SIGMAS: Final = (0.5, 1.5, 2.5)
 RIM_DIVISOR: Final = 100
 """A difference counts as an edit only if it reaches further from a copy's edge than the side divided by this."""
 
-STRIP_CHANGED_MAX: Final = 0.05
-"""A row or column of two aligned images agrees if at most this fraction of it differs."""
+STRIP_MISMATCH_MAX: Final = 0.3
+"""A row or column of two aligned images agrees if at most this fraction of its detail's energy differs."""
 
 FITTED_PIXELS: Final = 2_048
 TO_LUMA_CHROMA: Final = np.array(
@@ -110,14 +110,17 @@ def find_differences(overlay: AlignedImages) -> Differences:
     )
 
 
-def agreeing_strip(shared: Array, changed: Array) -> Array:
-    """Return a mask of the widest run of whole rows or columns in which two aligned images agree.
+def agreeing_strip(overlay: AlignedImages) -> Array:
+    """Return a mask of the widest run of whole rows or columns in which two aligned images have the same detail.
 
     In a collage, an image is often cropped to fit, and its neighbours lie where the rest of it would be.
     """
-    strips = []
+    shared, strips = overlay.shared, []
+    lumas = (rgb @ TO_LUMA_CHROMA[0] for rgb in (overlay.image, overlay.reference))
+    left, right = ((blurred(luma, SMOOTHING) - blurred(luma, 2 * SMOOTHING)) * shared for luma in lumas)
+    excess = (left - right) ** 2 - STRIP_MISMATCH_MAX * (left**2 + right**2) - shared
     for axis in (0, 1):
-        agrees = changed.sum(axis) <= STRIP_CHANGED_MAX * shared.sum(axis)
+        agrees = excess.sum(axis) <= 0
         runs = np.cumsum(~agrees)
         widest = np.bincount(runs, weights=agrees * shared.sum(axis)).argmax()
         strips.append(shared & np.expand_dims(agrees & (runs == widest), axis))

@@ -179,3 +179,29 @@ def test_the_chance_of_a_false_match_grows_with_the_chain() -> None:
     assert f"{false_match_chance(10**7):.0%} of queries" in describe_false_match_chance(10**7)
     assert "Among 1,000 registered images" in describe_false_match_chance(1_000, (32, 32))
     assert "1,000" not in describe_false_match_chance(1_000, (1_024, 768))
+
+
+def test_a_crop_of_pixel_art_has_no_changed_regions_along_its_cut() -> None:
+    cells = np.random.default_rng(3).choice([20, 250], (16, 16, 1)) * np.array([1, 0.8, 0.4])
+    art = Image.fromarray(cells.astype(np.uint8)).resize((1024, 1024), Image.Resampling.NEAREST)
+    for cut in (126, 131, 195):
+        assert compared(art.crop((cut, cut, cut + 512, cut + 512)), art).outcome is ComparisonOutcome.SAME
+
+
+def test_slight_perspective_is_no_edit_and_hides_none() -> None:
+    original = scene(5, (400, 400))
+    slant = (1.03, 0.01, -8, -0.02, 1.03, -2, 0.0001, 0.00007)
+    copy = original.transform(original.size, Image.Transform.PERSPECTIVE, slant, Image.Resampling.BICUBIC)
+    copy = copy.crop((30, 30, 370, 370))
+    assert compared(copy, original).outcome is ComparisonOutcome.SAME
+    ImageDraw.Draw(copy).rectangle((100, 100, 140, 140), "red")
+    (region,) = compared(copy, original).regions
+    assert edges(region.image) == pytest.approx((100, 100, 140, 140), abs=8)
+
+
+def test_a_tile_that_was_cropped_to_fit_a_collage_is_a_copy() -> None:
+    wide, collage = ImageOps.autocontrast(scene(6, (560, 280))), Image.new("RGB", (840, 280))
+    for place, tile in enumerate((scene(7), wide, scene(8))):
+        collage.paste(ImageOps.fit(tile, (280, 280)), (280 * place, 0))
+    assert compared(collage, wide).outcome is ComparisonOutcome.CHANGED
+    assert compared(collage, scene(9, (560, 280))).outcome is ComparisonOutcome.DIFFERENT
