@@ -65,6 +65,10 @@ class WatermarkImpossibleError(MarkError):
     """An image cannot carry a watermark: it is too small, too elongated, too transparent or too noisy."""
 
 
+class WatermarkSizeError(WatermarkImpossibleError):
+    """An image is too small or too elongated to carry a watermark."""
+
+
 class AlreadyWatermarkedError(MarkError):
     """An image already has a watermark, which a new one must not replace. `code` is the 8 bytes that it carries."""
 

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from ..consensus.publication import FileState
-from ..media.errors import CertificateError, SigningError
+from ..media.errors import CertificateError, SigningError, WatermarkSizeError
 from ..media.files.temporary import temporary_folder
 from ..media.files.zip_archive import (
     ARCHIVE_STARTS,
@@ -38,7 +38,7 @@ from .api.base.upload_decoding import UploadDecoder
 from .client.asynchronous import AsyncNodeClient
 from .client.base.asyncio_bridge import in_thread
 from .client.base.checkpoint_status import MARGIN_BLOCKS
-from .client.base.errors import CheckFailedError, ClientError, NotFoundError, UsageError
+from .client.base.errors import CheckFailedError, ClientError, NotFoundError, NoWatermarkError, UsageError
 from .client.base.http import NodeRefused
 from .client.base.low_level_client import NodeApi
 from .client.marking.asynchronous import AsyncMarkingClient
@@ -68,6 +68,7 @@ CERTIFICATE_CHECK_SECONDS: Final = 60.0
 _ADVICE_OVER_HTTP: Final = (
     ("--source-type ", "source_type="),
     ("mark it without a watermark", "add watermark=false"),
+    ("pass options=MarkOptions(watermark_optional=True)", "watermark_optional=true"),
     ("mark it without another one", "add watermark=false"),
 )
 """Pairs of (old, new) text with which the advice in error messages is reworded for HTTP callers.
@@ -389,5 +390,10 @@ def _problem(error: ClientError, folder: str) -> ApiProblem:
     if isinstance(error, UsageError):
         for advice, over_http in _ADVICE_OVER_HTTP:
             message = message.replace(advice, over_http)
-        return ApiProblem(400, "image-refused", message, expected=error.expected, got=error.got)
+        # Released versions answer `image-refused` for an image that is too small.
+        is_unreadable = isinstance(error, NoWatermarkError) and not isinstance(
+            error.__cause__, WatermarkSizeError
+        )
+        code = "watermark-impossible" if is_unreadable else "image-refused"
+        return ApiProblem(400, code, message, expected=error.expected, got=error.got)
     return _retry_later(503, "busy", message)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from ...media.watermark.strength import WatermarkStrength
 from ..common.certificate_options import mark_signer_options, open_marker
 from ..common.failed_files import raise_failures, with_file_name
 from ..common.keyring import public_key
@@ -16,7 +17,7 @@ from ..common.options import api_option, data_dir_option, examples, folder_optio
 from ..common.output import emit, say, say_left_out
 from ..common.progress import bars
 from ..common.trusted_network import trusted_network
-from ..common.watermark_options import WatermarkCommand, watermark_options
+from ..common.watermark_options import OWN, WatermarkCommand, watermark_options
 
 if TYPE_CHECKING:
     from ...media.marks.generator_model import Model
@@ -63,6 +64,17 @@ if TYPE_CHECKING:
     "or Adobe's with 'trustmark'."
 )
 @click.option(
+    "--watermark-strength",
+    type=click.Choice([item.value for item in WatermarkStrength]),
+    help="A fainter watermark is harder to see, and a stronger one survives more edits. Not for TrustMarks.  "
+    "[default: normal]",
+)
+@click.option(
+    "--watermark-optional",
+    is_flag=True,
+    help="Mark an image that cannot carry a watermark without one, and say so in its manifest.",
+)
+@click.option(
     "--source-type",
     type=click.Choice(["generated", "composite"]),
     help="How the images were made: by a generator, or as a composite with generated parts, such as an edited photograph. "
@@ -86,6 +98,8 @@ def mark(
     model: Model | None,
     generator: str | None,
     watermark: WatermarkChoice,
+    watermark_strength: str | None,
+    watermark_optional: bool,
     source_type: str | None,
     remove_prompts: bool,
     mark_signer: MarkSigner,
@@ -108,6 +122,12 @@ def mark(
     from ...node.client.base.api_tokens import ask_node
     from ...node.client.marking.recognition import marking_folder
 
+    if (watermark_strength and watermark.watermark != OWN) or (
+        watermark_optional and not watermark.watermark
+    ):
+        raise click.UsageError(
+            "--watermark-strength and --watermark-optional need --watermark, and a TrustMark has only one strength."
+        )
     origin = Origin(
         network=trusted_network(network, data_dir),
         author=None if author is None else public_key(data_dir, author),
@@ -115,7 +135,10 @@ def mark(
         model=model,
     )
     options = MarkOptions(
-        source_type=None if source_type is None else SourceType(source_type), remove_prompts=remove_prompts
+        source_type=None if source_type is None else SourceType(source_type),
+        remove_prompts=remove_prompts,
+        watermark_strength=None if watermark_strength is None else WatermarkStrength(watermark_strength),
+        watermark_optional=watermark_optional,
     )
     watermarks = watermark.open()
     with (

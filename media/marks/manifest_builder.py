@@ -41,6 +41,8 @@ The manifest makes this seed public, so it must never be the seed from which a m
 """
 REPLACED_WATERMARK: Final = "replaced_watermark"
 """The JSON key, in facechain's entry of an edit's C2PA manifest, for the watermark code of the edit's source."""
+OMITTED_WATERMARK: Final = "watermark_omitted"
+"""The JSON key, in facechain's entry of a C2PA manifest, for the reason why a requested watermark was not added."""
 CONTENT: Final = "content"
 """The JSON key, in facechain's entry of a C2PA manifest, that declares the image a photograph with replaced faces."""
 MODEL: Final = "model"

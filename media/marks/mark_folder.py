@@ -192,8 +192,11 @@ class _MarkedFolder(ResultFolder):
     def _is_copy(self, marked: bytes, data: bytes) -> bool:
         """Return whether the file `marked` is a copy of the image `data` that was marked as AI-generated.
 
-        It must have a watermark exactly if this run adds watermarks. The code in that watermark does not
-        matter.
+        It must have a watermark exactly if this run adds watermarks, unless it could not get one. The code in
+        that watermark does not matter.
         """
         code = self._marker.watermark_of(marked) if self._has_watermarks else None
-        return (code is not None) == self._has_watermarks and self._marker.has_made(marked, data, code)
+        is_as_asked = (code is not None) == self._has_watermarks or self._marker.accepts_without_watermark(
+            marked
+        )
+        return is_as_asked and self._marker.has_made(marked, data, code)

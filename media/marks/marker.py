@@ -17,22 +17,24 @@ from typing import Any, Final, Self
 from PIL.Image import Image
 
 from ...consensus.base.hashing import sha256
-from ..errors import MarkError
+from ..errors import MarkError, WatermarkImpossibleError
 from ..formats.identification import AVIF, GIF, JPEG, PNG, TIFF, WEBP, Format, describe_bytes, format_of
 from ..metadata.jpeg_mpf_index import repair_mpf_index, with_index_of
 from ..pixels.perceptual_hashing import perceptual_hash
 from ..pixels.pixel_hashing import Pixels, decode_image
 from ..reencoding.edit_result import EditedFile
 from ..watermark.add_to_file import add_watermark
-from ..watermark.interface import BUILT_IN_WATERMARKS, Watermarks
+from ..watermark.interface import BUILT_IN_WATERMARKS, BuiltInWatermarks, Watermarks
 from ..watermark.reading import Found, read_in_edit, read_in_file
 from ..watermark.registration_code import WATERMARK, split_code, watermark_code
+from ..watermark.strength import WatermarkStrength
 from .anonymized_guard import anonymized_image_error
 from .c2pa_reader import C2paStore, open_context, read_store
 from .encode_image import Encoding, write_new_file
 from .generator_model import Model
 from .manifest_builder import (
     CONTENT,
+    OMITTED_WATERMARK,
     PERCEPTUAL_HASH_KEY,
     REPLACED_WATERMARK,
     SEED,
@@ -66,6 +68,17 @@ class MarkOptions:
     generated, unless its own metadata describes its synthetic origin more precisely.
     """
     remove_prompts: bool = False
+    watermark_strength: WatermarkStrength | None = None
+    """The strength of facechain's own watermark: `faint`, `normal` or `strong`. The default is `normal`."""
+    watermark_optional: bool = False
+    """Whether an image that cannot carry a watermark is marked without one. Its manifest then says so."""
+
+    def __post_init__(self) -> None:
+        if self.watermark_strength not in (None, *WatermarkStrength):
+            raise MarkError(
+                f"the watermark strength {self.watermark_strength!a} is not known",
+                hint=f"choose one of {', '.join(WatermarkStrength)}",
+            )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -84,6 +97,8 @@ class MarkedImageData:
     """For an unchanged file, the code in its watermark, if it has one."""
     seed: bytes | None = None
     """For an unchanged file, the seed from which its watermark's code was made, if its manifest has it."""
+    lacks_watermark: bool = False
+    """Whether a watermark was requested, but left out because the image cannot carry one."""
 
     @classmethod
     def of(cls, data: bytes, notes: tuple[str, ...], pixels: Pixels, registration: dict[str, str]) -> Self:
@@ -116,6 +131,7 @@ class Marker:
         self._watermarks = watermarks
         self._options = options or MarkOptions()
         self._own: OwnImages | None = None
+        self._omission: str | None = None
         self._context = open_context()
 
     def __call__(self, data: bytes, watermark: bytes | None = None, *, seed: bytes | None = None) -> bytes:
@@ -141,6 +157,12 @@ class Marker:
         self, data: bytes, watermark: bytes | None = None, *, seed: bytes | None = None
     ) -> MarkedImageData:
         """Mark an image like `mark`, and also return its pixels and hashes."""
+        try:
+            return self._mark_file(data, watermark, seed)
+        except WatermarkImpossibleError as error:
+            return self._without_watermark(error, lambda marker: marker.mark_file(data))
+
+    def _mark_file(self, data: bytes, watermark: bytes | None, seed: bytes | None) -> MarkedImageData:
         image_format = _markable_format(data, has_watermark=watermark is not None)
         pixels = decode_image(data)
         source = choose_source(data, self._options.source_type)
@@ -160,7 +182,7 @@ class Marker:
         if watermark is not None and watermark != existing_code:
             replaced = self._own_watermark(lambda: read_in_file(data, pixels, read_in_edit))
             written = written.then(
-                lambda file: add_watermark(file, watermark, self._watermarks, replaces=replaced)
+                lambda file: add_watermark(file, watermark, self._chosen_watermarks(), replaces=replaced)
             )
         if written.data is not data:
             pixels = decode_image(written.data)
@@ -192,14 +214,20 @@ class Marker:
         `watermark`, `seed` and the errors are as in `mark`. An opaque image with the built-in watermark is
         encoded only once, after the watermark is embedded.
         """
-        if image.mode != "RGB" or self._watermarks is not BUILT_IN_WATERMARKS:
+        watermarks = self._chosen_watermarks()
+        if image.mode != "RGB" or not isinstance(watermarks, BuiltInWatermarks):
             return self.mark_file(encoding.encode(image), watermark, seed=seed)
         replaced = (
             None
             if watermark is None
             else self._own_watermark(lambda: read_in_edit(_pixels_of(image, encoding)))
         )
-        written, shown = write_new_file(image, encoding, watermark, replaces=replaced)
+        try:
+            written, shown = write_new_file(
+                image, encoding, watermark, strength=watermarks.strength, replaces=replaced
+            )
+        except WatermarkImpossibleError as error:
+            return self._without_watermark(error, lambda marker: marker.mark_image(image, encoding))
         pixels = _pixels_of(shown, encoding)
         data, source = written.data, choose_source(written.data, self._options.source_type)
         written = written.then(lambda file: with_source(file, source))
@@ -265,6 +293,32 @@ class Marker:
             )
         except (MarkError, StopIteration, KeyError, TypeError, ValueError):
             return None
+
+    def accepts_without_watermark(self, marked: bytes) -> bool:
+        """Return whether a marked file says that it could not get a watermark, and this marker's options allow that."""
+        try:
+            store = read_store(marked, self._context) if self._options.watermark_optional else None
+        except MarkError:
+            return False
+        return store is not None and OMITTED_WATERMARK in next(store.says(REGISTRATION), {})
+
+    def _chosen_watermarks(self) -> Watermarks:
+        strength = self._options.watermark_strength
+        if strength is None or not isinstance(self._watermarks, BuiltInWatermarks):
+            return self._watermarks
+        return replace(self._watermarks, strength=strength)
+
+    def _without_watermark(
+        self, error: WatermarkImpossibleError, mark: Callable[[Marker], MarkedImageData]
+    ) -> MarkedImageData:
+        """Call `mark` with a marker that records why the watermark failed. Raise `error` if the options forbid that."""
+        if not self._options.watermark_optional:
+            raise error
+        other = copy.copy(self)
+        other._omission = error.message  # noqa: SLF001 - its own class
+        marked = mark(other)
+        note = f"It has no watermark, and its manifest says so: {error.message}."
+        return replace(marked, notes=(*marked.notes, note), lacks_watermark=True)
 
     def _own_watermark(self, search: Callable[[], Found | None]) -> bytes | None:
         """Return the code of the watermark that `search` finds in an image, if it is the provider's own."""
@@ -359,7 +413,8 @@ class Marker:
             hidden[SEED] = seed
         if replaced is not None:
             hidden[REPLACED_WATERMARK] = replaced
-        return describe_registration(data, pixels, self._origin, hidden)
+        omission = {} if self._omission is None else {OMITTED_WATERMARK: self._omission}
+        return describe_registration(data, pixels, self._origin, hidden) | omission
 
     def _is_own_manifest(self, store: C2paStore, registration: dict[str, str], *, is_marked: bool) -> bool:
         """Return whether a file's newest C2PA manifest was signed by this marker and has the expected content.

@@ -18,7 +18,7 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
-from ..errors import AlreadyWatermarkedError, WatermarkImpossibleError
+from ..errors import AlreadyWatermarkedError, WatermarkImpossibleError, WatermarkSizeError
 from ..pixels.pixel_hashing import Pixels
 from ..pixels.scaling import reduced, strips_of
 from .cancellation import cancelling_change
@@ -155,9 +155,9 @@ def check_readable(grey: Image.Image, code: bytes) -> None:
 
 
 def check_size(width: int, height: int) -> None:
-    """Raise WatermarkImpossibleError if an image is too small or too elongated to carry a watermark."""
+    """Raise WatermarkSizeError if an image is too small or too elongated to carry a watermark."""
     if min(width, height) < LEAST_SIDE or max(width, height) > ASPECT_RATIO_MAX * min(width, height):
-        raise WatermarkImpossibleError(
+        raise WatermarkSizeError(
             f"the image cannot carry a watermark: it is {width} x {height}, but needs at least {LEAST_SIDE} "
             f"pixels a side and may be at most {ASPECT_RATIO_MAX} times as long as wide",
             hint="mark it without a watermark",

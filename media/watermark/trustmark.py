@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from PIL import Image
 
-from ..errors import MarkError, MissingPackageError
+from ..errors import MarkError, MissingPackageError, WatermarkImpossibleError, WatermarkSizeError
 from ..pixels.pixel_hashing import Pixels
 from .registration_code import TRUSTMARKED
 from .trustmark_payload import code_in, payload_of
@@ -51,7 +51,7 @@ class TrustMarks:
     def check_size(self, width: int, height: int) -> None:
         """Raise MarkError if an image is too small to carry a TrustMark."""
         if min(width, height) < LEAST_SIDE:
-            raise MarkError(
+            raise WatermarkSizeError(
                 f"the image cannot carry a TrustMark: it is {width} x {height}, "
                 f"but needs at least {LEAST_SIDE} pixels a side",
                 hint="mark it without a watermark",
@@ -77,7 +77,7 @@ class TrustMarks:
             )
             if self.read(marked) == code:
                 return marked
-        raise MarkError(
+        raise WatermarkImpossibleError(
             "a TrustMark could not be read back from this image", hint="mark it without a watermark"
         )
 

@@ -20,6 +20,7 @@ from ....consensus.enums_and_permissions import PERMISSIONS, Kind
 from ....media.errors import MarkError
 from ....media.marks.generator_model import Model
 from ....media.pixels.pixel_hashing import MEDIA_TYPES
+from ....media.watermark.strength import WatermarkStrength
 from ..base.limits import CONFIRMATIONS_AWAITED_MAX
 from ..base.marking_interface import MarkChoices, MarkingPort, Sender
 from ..base.parameters import check_media_type, path_hash, query_flag, query_uint, read_body, read_hash
@@ -46,6 +47,16 @@ PARAMETERS: Final = (
         name="perceptual_hash", about="whether to register the perceptual hash; default: true", pattern=_FLAG
     ),
     Query(name="watermark", about="whether to add a watermark; default: true", pattern=_FLAG),
+    Query(
+        name="watermark_strength",
+        about="the watermark's strength; default: normal",
+        pattern=f"^({'|'.join(WatermarkStrength)})$",
+    ),
+    Query(
+        name="watermark_optional",
+        about="whether an image that cannot carry a watermark is marked without one; default: false",
+        pattern=_FLAG,
+    ),
     Query(name="remove_prompts", about="whether prompts are removed; default: false", pattern=_FLAG),
     Query(name="source_type", about="how the image was made", pattern="^(generated|composite)$"),
 )
@@ -113,6 +124,9 @@ def _choices(request: web.Request) -> MarkChoices:
     source = request.query.get("source_type")
     if source is not None and source not in tuple(SourceType):
         raise bad_request("source_type", expected=" or ".join(SourceType), got=source[:80])
+    strength = request.query.get("watermark_strength", WatermarkStrength.NORMAL)
+    if strength not in tuple(WatermarkStrength):
+        raise bad_request("watermark_strength", expected=" or ".join(WatermarkStrength), got=strength[:80])
     choices = MarkChoices(
         model=_model(request),
         publish=query_flag(request, "publish", default=False),
@@ -121,6 +135,8 @@ def _choices(request: web.Request) -> MarkChoices:
         options=MarkOptions(
             source_type=None if source is None else SourceType(source),
             remove_prompts=query_flag(request, "remove_prompts", default=False),
+            watermark_strength=WatermarkStrength(strength),
+            watermark_optional=query_flag(request, "watermark_optional", default=False),
         ),
         idempotency_key=_idempotency_key(request),
     )

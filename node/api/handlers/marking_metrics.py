@@ -22,6 +22,7 @@ _REASONS: Final = (
     "store-unavailable",
     "time-stamp-unavailable",
     "unauthorized-author",
+    "watermark-impossible",
 )
 """The error codes that are exported from the start, so that an alert sees their first occurrence as an increase."""
 

@@ -61,6 +61,10 @@ class UsageError(ClientError):
     exit_code = ExitCode.USAGE
 
 
+class NoWatermarkError(UsageError):
+    """An image cannot carry a watermark. With `MarkOptions(watermark_optional=True)`, it is marked without one."""
+
+
 class UnreachableError(ClientError):
     """No node answers at the address."""
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from ....consensus.publication import Publication
-from ....media.errors import CertificateError, MarkError, SigningError
+from ....media.errors import CertificateError, MarkError, SigningError, WatermarkImpossibleError
 from ....media.marks.generator_model import Model
 from ...settings.data_dir import DataDir
 from ..auditing.bulk_inputs import read_digest
@@ -25,7 +25,14 @@ from ..base.address import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
 from ..base.api_tokens import api_token
 from ..base.asyncio_bridge import in_thread
 from ..base.checkpoint_status import MARGIN_BLOCKS
-from ..base.errors import CheckFailedError, NotFoundError, RefusedError, UnreachableError, UsageError
+from ..base.errors import (
+    CheckFailedError,
+    NotFoundError,
+    NoWatermarkError,
+    RefusedError,
+    UnreachableError,
+    UsageError,
+)
 from ..base.low_level_client import POLL_SECONDS, NodeApi
 from ..base.responses import Receipt
 from ..submitting.key_succession import successors
@@ -227,12 +234,14 @@ class AsyncMarkingClient:
                 watermark.
             watermark: False for images that cannot take one: those below 256 pixels a side, or with
                 another provider's.
-            options: declares the image only partly generated, or removes prompts from a file's metadata.
+            options: declares the image only partly generated, removes prompts from a file's metadata, sets
+                the watermark's strength, or leaves the watermark out if the image cannot carry one.
             idempotency_key: any unique text. For a day, a call with the same key, image and arguments returns
                 the same file and registers nothing.
 
         Raises:
-            UsageError: the image cannot be marked, or an argument is wrong.
+            NoWatermarkError: the image cannot carry a watermark.
+            UsageError: the image cannot be marked for another reason, or an argument is wrong.
             BacklogFullError: too many images are waiting for the node.
             RefusedError: the manifest could not be signed.
             OSError: the registration could not be written.
@@ -413,6 +422,9 @@ def _client_errors() -> Iterator[None]:
         yield
     except (SigningError, CertificateError) as error:
         raise _converted(RefusedError, error) from error
+    except WatermarkImpossibleError as error:
+        advice = f"{error.hint}, or pass options=MarkOptions(watermark_optional=True)"
+        raise NoWatermarkError(error.message, advice=advice) from error
     except MarkError as error:
         raise _converted(UsageError, error) from error
     except ImageRejected as error:

@@ -86,7 +86,7 @@ def mark_and_queue(
         media_type=marked.pixels.media_type,
         pixel_hash=entry.record.pixel_hash,
         file_hash=entry.record.file_hash,
-        watermark=code,
+        watermark=None if marked.lacks_watermark else code,
         notes=marked.notes,
     )
     with queue.transaction() as db:

@@ -22,7 +22,7 @@ class MarkedImage:
     pixel_hash: bytes
     file_hash: bytes
     watermark: bytes | None
-    """The 8-byte watermark code in the pixels; None if no watermark was requested."""
+    """The 8-byte watermark code in the pixels; None if none was requested, or an optional one was left out."""
     notes: tuple[str, ...] = ()
     """Messages for the user about anything in the input image that was lost when it was marked."""
 
