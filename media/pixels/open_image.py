@@ -107,7 +107,7 @@ def _find_decoder(wanted: Format) -> None:
         raise ImageUnreadable(
             "image-library",
             expected=f"the Python package {wanted.package.replace('_', '-')}, which reads {wanted.name} files",
-            got="none installed",
+            got="none installed" + (" (pip install 'facechain-node[heic]')" if wanted is HEIC else ""),
         ) from None
     if wanted is HEIC and wanted.decoder not in Image.OPEN:
         package.register_heif_opener()

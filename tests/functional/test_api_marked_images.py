@@ -228,6 +228,18 @@ async def refusal(
     return status, error["code"], error["message"]
 
 
+async def test_an_unreadable_watermark_has_its_own_error_and_can_be_left_out(tmp_path: Path) -> None:
+    sticker, file = Image.new("RGBA", (256, 256)), io.BytesIO()
+    sticker.paste("red", (0, 0, 16, 16))
+    sticker.save(file, "PNG")
+    async with marking_node(tmp_path) as (served, token):
+        status, code, message = await refusal(served, token, "model=a", file.getvalue())
+        assert (status, code, "watermark_optional=true" in message) == (400, "watermark-impossible", True)
+        status, _, headers = await mark(served, token, "model=a&watermark_optional=true", file.getvalue())
+        assert (status, "It has no watermark" in headers["Facechain-Notes"]) == (200, True)
+        await served.get(headers["Facechain-Receipt"], headers=bearer(token))
+
+
 async def test_each_mistake_is_refused_and_registers_nothing(tmp_path: Path) -> None:
     async with marking_node(tmp_path) as (served, token):
         tokens = Tokens(tmp_path / "tokens")
@@ -243,6 +255,7 @@ async def test_each_mistake_is_refused_and_registers_nothing(tmp_path: Path) -> 
             ((token, "model=a&publish=no"), 400, "bad-request", "true or false"),
             ((token, "model=a&publish=true&perceptual_hash=false"), 400, "bad-request", "cannot be combined"),
             ((token, "model=a&source_type=camera"), 400, "bad-request", "generated or composite"),
+            ((token, "model=a&watermark_strength=3"), 400, "bad-request", "faint or normal or strong"),
             ((token, "model=a"), 400, "image-refused", "add watermark=false"),
             ((token, "model=a", b"no image"), 400, "image-refused", ""),
         ):

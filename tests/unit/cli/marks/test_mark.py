@@ -209,3 +209,17 @@ def test_options_reach_the_marker_and_what_is_not_kept_is_reported(
     assert "'digitalCapture' became 'compositeWithTrainedAlgorithmicMedia'" in note
     assert f"photograph.jpg: {note}" in shown.err
     assert prompt not in (folder / "out" / "photograph.jpg").read_bytes()
+
+
+def test_an_optional_watermark_is_left_out_where_it_is_impossible(
+    folder: Path, root: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    command = ["mark", str(folder / "a.png"), "--out", str(folder / "marked"), "--json"]
+    assert run([*command, "--watermark-optional"]) == 3
+    assert run([*command, "--watermark"]) == 3
+    capsys.readouterr()
+    for result, notes in (("marked", 1), ("found", 0)):
+        assert run([*command, "--watermark", "--watermark-optional", "--watermark-strength", "faint"]) == 0
+        (row,) = json.loads(capsys.readouterr().out)
+        assert (row["result"], len(row["notes"])) == (result, notes)
+    assert len(read_batch(folder / "marked").records) == 1

@@ -2,9 +2,7 @@
 
 import io
 import struct
-import sys
 import zlib
-from types import SimpleNamespace
 
 import pytest
 from PIL import Image
@@ -38,18 +36,13 @@ def test_a_size_that_no_memory_holds_is_refused_by_the_header() -> None:
 
 
 def test_the_reader_of_heic_is_made_known_when_it_is_needed(monkeypatch: pytest.MonkeyPatch) -> None:
-    def register_heif_opener() -> None:
-        """What the package does, which is no dependency: here with a reader that accepts nothing."""
-        Image.register_open("HEIF", Image.Image, lambda prefix: False)  # type: ignore[arg-type, return-value]
-
-    monkeypatch.setattr(Image, "OPEN", dict(Image.OPEN))
-    monkeypatch.setattr(Image, "ID", list(Image.ID))
-    module = SimpleNamespace(register_heif_opener=register_heif_opener)
-    monkeypatch.setitem(sys.modules, "pillow_heif", module)
+    heif = pytest.importorskip("pillow_heif", reason="the extra 'heic' is not installed")
+    file = io.BytesIO()
+    heif.from_pillow(Image.new("RGB", (64, 48), (200, 40, 40))).save(file)
+    monkeypatch.setattr(Image, "OPEN", {name: item for name, item in Image.OPEN.items() if name != "HEIF"})
+    monkeypatch.setattr(Image, "ID", [name for name in Image.ID if name != "HEIF"])
     for _ in range(2):
-        with pytest.raises(ImageUnreadable):
-            open_with_pillow(b"\x00\x00\x00\x10ftypheic\x00\x00\x00\x00")
-    assert "HEIF" in Image.OPEN
+        assert open_with_pillow(file.getvalue()).getpixel((63, 47)) == pytest.approx((200, 40, 40), abs=4)
 
 
 def test_damaged_metadata_turns_nothing() -> None:

@@ -28,6 +28,7 @@ from facechain.node.client import (
     MarkingClient,
     NodeClient,
     NotFoundError,
+    NoWatermarkError,
     RefusedError,
     UsageError,
 )
@@ -356,3 +357,26 @@ def test_an_outage_of_the_nodes_storage_delays_published_files_and_no_registrati
     with connect(node) as client:
         client.flush()
     assert any(node.config.objects.rglob(published.handle))
+
+
+def test_an_image_that_cannot_carry_a_watermark_has_its_own_error_or_is_registered_without_one(node, connect):
+    with connect(node) as client:
+        with pytest.raises(NoWatermarkError, match="watermark_optional=True"):
+            client.mark(TINY, "m")
+        marked = client.mark(TINY, "m", options=MarkOptions(watermark_optional=True))
+        client.flush()
+        assert client.receipt(marked).batch is not None
+    stated = next(read_store(marked.data, open_context()).says(REGISTRATION))
+    assert (marked.watermark, "watermark" in stated) == (None, False)
+    assert "it is 8 x 8" in stated["watermark_omitted"]
+    assert "It has no watermark" in marked.notes[0]
+
+
+def test_the_provider_chooses_the_strength_of_the_watermark(connect):
+    image, changes = portrait(), []
+    with connect() as client:
+        for strength in ("faint", "strong"):
+            marked = client.mark(image, "m", options=MarkOptions(watermark_strength=strength))
+            assert read(decode_image(marked.data)).code == marked.watermark
+            changes.append(np.subtract(Image.open(io.BytesIO(marked.data)), image, dtype=int).std())
+    assert changes[1] > 1.5 * changes[0]
