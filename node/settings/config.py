@@ -27,6 +27,7 @@ from .text_files import read_toml, unreadable_byte
 from .value_types import (
     BUCKET,
     CHAINWORK,
+    COMMAND,
     ENDPOINT,
     FLAG,
     KEY,
@@ -192,6 +193,11 @@ class NodeConfig:
     )
     mark_certificate_key: Path | None = _setting(
         None, PATH, "private key of that certificate, with mode 0600; default: certificate/key.pem"
+    )
+    mark_sign_command: str = _setting(
+        "",
+        COMMAND,
+        "a program that signs marked images, for example in an HSM; replaces mark_certificate_key",
     )
     mark_time_stamp: str = _setting(
         "", URL, "the RFC 3161 authority that time-stamps each marked image; if empty, none does"

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from ...consensus.base.exit_codes import ReportedError
+from ...media.errors import CertificateError
 from ...media.marks.signatures.certificate_files import FILE_BYTES_MAX, CertificateFiles, read_pem
 from ..keys.private_files import read_private_file
 
@@ -26,7 +27,7 @@ _log: Final = logging.getLogger(__name__)
 
 def is_certificate_named(config: NodeConfig) -> bool:
     """Return whether a setting names the marking certificate, its key or its signing command."""
-    return bool(config.mark_certificate or config.mark_certificate_key)
+    return bool(config.mark_certificate or config.mark_certificate_key or config.mark_sign_command)
 
 
 def has_certificate(config: NodeConfig) -> bool:
@@ -36,8 +37,10 @@ def has_certificate(config: NodeConfig) -> bool:
 
 def certificate_files(config: NodeConfig) -> CertificateFiles:
     """Return the files of the marking certificate. Raise CertificateError if both a key and a command are set."""
+    if config.mark_sign_command and config.mark_certificate_key:
+        raise CertificateError("set either mark_certificate_key or mark_sign_command, not both")
     chain, key = config.certificate_files
-    return private_certificate_files(chain, key)
+    return private_certificate_files(chain, None if config.mark_sign_command else key)
 
 
 def private_certificate_files(chain: Path, key: Path | None) -> CertificateFiles:

@@ -9,6 +9,8 @@ from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
 import aiohttp
+import pytest
+from cryptography.hazmat.primitives.serialization import load_der_public_key
 
 from facechain.consensus.base.signing import LedgerKey
 from facechain.media.marks import certificates
@@ -21,6 +23,7 @@ from facechain.node.upload_registration import MarkingClients, register
 from support.api import bearer, serve
 from support.chain import SUBMITTER, make_genesis
 from support.deadline import wait_until
+from support.hsm import Hsm
 from support.lone_node import LoneNode
 from support.marking import Listener, issued, signer_files
 from support.pictures import make_picture
@@ -127,3 +130,16 @@ async def test_a_token_whose_signing_command_fails_is_answered_without_its_outpu
         error = await node.post("/v1/images")
     assert (error["code"], "slot 7" in error["message"]) == ("signing-failed", False)
     assert "slot 7 is locked" in caplog.text
+
+
+@pytest.mark.hsm
+async def test_the_route_signs_with_a_certificate_whose_key_is_in_the_hsm(tmp_path, monkeypatch, caplog):
+    public, command = Hsm(tmp_path / "hsm", monkeypatch).new_key(2, "prime256v1")
+    made = issued(public=load_der_public_key(public.read_bytes()))
+    config = settings(tmp_path, made, mark_certificate_key=None, mark_sign_command=command)
+    assert diagnosis(config).state == "good"
+    async with marking_node(config) as node:
+        assert read_marks(await node.post(), roots=made.root)["manifest"]["state"] == "trusted"
+        monkeypatch.setenv("HSM_PIN", "0000")
+        assert (await node.post(number=2))["code"] == "signing-failed"
+    assert "CKR_PIN_INCORRECT" in caplog.text

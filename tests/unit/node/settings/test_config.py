@@ -84,6 +84,7 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         c2pa_tsa_trust = "/stamps.pem"
         mark_certificate = "/chain.pem"
         mark_certificate_key = "/key.pem"
+        mark_sign_command = "sign --label 'my key'"
         mark_time_stamp = "https://tsa.example/stamp"
         detector_url = "https://node.example"
         detector_certificate = "/chain.pem"
@@ -128,6 +129,7 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         c2pa_tsa_trust=Path("/stamps.pem"),
         mark_certificate=Path("/chain.pem"),
         mark_certificate_key=Path("/key.pem"),
+        mark_sign_command="sign --label 'my key'",
         mark_time_stamp="https://tsa.example/stamp",
         detector_url="https://node.example",
         detector_certificate=Path("/chain.pem"),
