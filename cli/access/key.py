@@ -225,7 +225,7 @@ def rotate(
 
     The old key cannot sign statements afterwards, and its registrations stay under its name. NEW cannot grant
     viewers access to the old key's private batches, so do that first. A node that mines needs NEW as its
-    mining key.
+    mining key. Restart marking clients with NEW: it registers the images that wait under the old key.
     """
     from ...consensus.base.signing import Purpose
     from ...consensus.enums_and_permissions import Kind

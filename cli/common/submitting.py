@@ -205,9 +205,16 @@ class SubmissionReporter:
         self._on_receipt(receipt)
         objects = receipt.objects
         if objects.get("failed"):
+            from ...node.client.submitting.file_upload import SUBMIT_LIST_AGAIN
+
+            retry = (
+                ""
+                if SUBMIT_LIST_AGAIN in objects["skipped"]
+                else ". To try again, run `facechain submit --resume`"
+            )
             say(
                 f"warning: {objects['failed']} of the files were not uploaded: {objects['skipped']}. "
-                "Their registration is not affected. To try again, run `facechain submit --resume`"
+                f"Their registration is not affected{retry}"
             )
         if objects.get("not_shared"):
             say(

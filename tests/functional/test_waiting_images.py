@@ -153,7 +153,11 @@ def test_a_resumed_list_says_why_its_files_are_not_uploaded(silent, data_dir, ca
         client.submit([make_picture(number).data for number in range(2)], key=SUBMITTER)
     assert run(["submit", "--resume", "--key", "sam"]) == 0
     said = capsys.readouterr().err
-    assert ("submit the same list again" in said, "does not exist" in said) == (True, False)
+    assert ("submit the same list again" in said, "does not exist" in said, "--resume" in said) == (
+        True,
+        False,
+        False,
+    )
 
 
 @pytest.mark.parametrize("is_node_down", [True, False])
@@ -162,6 +166,9 @@ def test_a_marked_image_that_is_erased_while_it_waits_is_never_uploaded(
 ):
     with connect(silent) as client:
         erased, kept = (mark(client, seed, publish=True) for seed in (1, 2))
+    damaged = data_dir / "outbox/marking" / ("0" * 64)
+    damaged.mkdir()
+    (damaged / "queue.sqlite").write_bytes(b"another key's queue is damaged" * 100)
     assert "outbox of key" in failure(capsys, "erase", erased.handle, "--key", "other")[1]
     done = output(
         capsys, "erase", erased.handle, "--key", "sam", "--api", silent if is_node_down else keeper.url

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -20,7 +20,7 @@ from ..base.checkpoint_status import MARGIN_BLOCKS
 from ..base.errors import CheckFailedError
 from ..base.low_level_client import POLL_SECONDS
 from ..submitting.pending_erasures import PendingErasures, WaitingImage
-from .queue import ImageQueue, open_queues, queue_folder
+from .queue import ImageQueue, open_queues, queue_folder, queue_folders
 from .queue_delivery import Courier, QueueKey
 
 if TYPE_CHECKING:
@@ -78,7 +78,12 @@ async def deliver_backlog(
 
 def queued_images(outbox: Outbox, target: WithdrawalTarget) -> list[WaitingImage]:
     """Return the entries of an image in the marking queues of an outbox, so that it can be erased."""
-    return [image for key, queue in open_queues(outbox.root.parent) for image in _entries(key, queue, target)]
+    found: list[WaitingImage] = []
+    for key, folder in queue_folders(outbox.root.parent):
+        # Nothing is uploaded from a damaged queue, so it must not prevent an erasure.
+        with suppress(OSError), closing(ImageQueue.open(folder, issues_numbers=False)) as queue:
+            found += _entries(key, queue, target)
+    return found
 
 
 def _entries(key: bytes, queue: ImageQueue, target: WithdrawalTarget) -> Iterator[WaitingImage]:

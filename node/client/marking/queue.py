@@ -133,9 +133,15 @@ def keys_with_backlog(data_dir: Path) -> tuple[bytes, ...]:
 
 def open_queues(data_dir: Path) -> Iterator[tuple[bytes, ImageQueue]]:
     """Open the queues of marked images in a data directory one at a time, and yield each with its public key."""
-    for path in sorted(queue_folder(data_dir, b"").glob(f"{'[0-9a-f]' * 64}/{DATABASE}")):
-        with closing(ImageQueue.open(path.parent, issues_numbers=False)) as queue:
-            yield bytes.fromhex(path.parent.name), queue
+    for key, folder in queue_folders(data_dir):
+        with closing(ImageQueue.open(folder, issues_numbers=False)) as queue:
+            yield key, queue
+
+
+def queue_folders(data_dir: Path) -> list[tuple[bytes, Path]]:
+    """Return the public key and the folder of each queue of marked images in a data directory."""
+    databases = sorted(queue_folder(data_dir, b"").glob(f"{'[0-9a-f]' * 64}/{DATABASE}"))
+    return [(bytes.fromhex(path.parent.name), path.parent) for path in databases]
 
 
 @asynccontextmanager

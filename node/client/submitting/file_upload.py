@@ -47,6 +47,8 @@ WHOLE_UPLOAD_CODES: Final = frozenset(
 )
 """Error codes with which a node rejects the upload as a whole, rather than one file. They end the upload."""
 
+SUBMIT_LIST_AGAIN: Final = "to upload them, let the program submit the same list again"
+
 Progress = Callable[[str, int, int], None]
 _File: TypeAlias = tuple[bytes, bytes]
 """An image file as its file hash and its bytes."""
@@ -116,7 +118,7 @@ async def read_again(draft: Draft) -> BatchFolder:
     if draft.is_list:
         raise ClientError(
             "a program passed these images as a list, and the outbox keeps only their hashes",
-            advice="to upload them, let the program submit the same list again",
+            advice=SUBMIT_LIST_AGAIN,
         )
     return await in_thread(read_batch, Path(draft.path), skip_damaged=True)
 
