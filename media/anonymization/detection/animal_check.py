@@ -24,7 +24,10 @@ CLOSE_UP: Final = 0.8
 CLOSE_UP_BONUS: Final = 0.1
 """Added to the confidence of a face that is higher than `CLOSE_UP` of the image's shorter side, which the detector underrates."""
 STEADY: Final = 0.8
-"""A detection is a person, whatever its skin, if the detector finds it again with this mean confidence."""
+"""A detection is a person, whatever its skin, if the detector finds it again with this mean confidence.
+
+If it does so only once, the detection is still covered.
+"""
 PLAIN: Final = 0.75
 """A detection of which this fraction is smooth has no fur. It may be a blurred, masked or painted face of any colour."""
 SKIN_TO_PAINT: Final = 0.25
@@ -33,6 +36,8 @@ SKIN_TO_COVER: Final = 0.12
 """A doubtful detection with a smaller fraction of smooth skin is taken for an animal or an object."""
 ROUGHNESS_MAX: Final = 0.012
 """A pixel of an aligned face crop is smooth if the fine detail around it is below this fraction of its brightness."""
+DARK: Final = 80
+"""Below this level (of 255), any pixel with more red than blue may be skin. Dark skin takes much of its hue from the light."""
 TINT_SPREAD: Final = 0.05
 """If the hues in a crop vary less than this, it is black and white or lit in one colour, and hue says nothing."""
 _FOREHEAD_TO_CHIN: Final = (slice(22, 56), slice(18, 46))
@@ -58,28 +63,28 @@ def judge_subject(image: Array, candidate: Candidate, second_opinions: Iterable[
     if confidence >= CLEAR:
         return Subject.PERSON
     smooth, skin = _surface(candidate.placement().cut(image, SIDE))
-    if (
-        smooth >= PLAIN
-        or (smooth if skin is None else skin) >= SKIN_TO_PAINT
-        or fmean(second_opinions) >= STEADY
-    ):
+    if smooth >= PLAIN or (smooth if skin is None else skin) >= SKIN_TO_PAINT:
         return Subject.PERSON
-    is_animal = skin is not None and skin < SKIN_TO_COVER and confidence < ANIMAL_CONFIDENCE_MAX
-    return Subject.ANIMAL if is_animal else Subject.UNKNOWN
+    opinions = list(second_opinions)
+    if fmean(opinions) >= STEADY:
+        return Subject.PERSON
+    is_weak = confidence < ANIMAL_CONFIDENCE_MAX and max(opinions) < STEADY
+    return Subject.ANIMAL if is_weak and skin is not None and skin < SKIN_TO_COVER else Subject.UNKNOWN
 
 
 def _surface(crop: Array) -> tuple[float, float | None]:
     """Return the fraction of an aligned face that is smooth, and the fraction that also has the hue of skin.
 
-    The second is None if hues cannot be judged. Both rest on ratios of colour values, so that they depend
-    little on how dark the skin is.
+    The second is None if hues cannot be judged.
     """
     levels = np.log(crop.astype(np.float32) + 20)
     redness, yellowness = levels[..., 0] - levels[..., 1], levels[..., 1] - levels[..., 2]
     brightness = levels.mean(axis=2)
     is_smooth = cv2.blur(np.abs(brightness - cv2.medianBlur(brightness, 3)), (3, 3)) < ROUGHNESS_MAX
-    is_skin = (
-        is_smooth & (redness > 0.12) & (redness < 0.9) & (yellowness > -0.1) & (yellowness < 1.2 * redness)
+    is_warm = (redness > 0.12) & (redness < 0.9) & (yellowness > -0.1) & (yellowness < 1.2 * redness)
+    is_dark = (crop.max(axis=2) < DARK) & (redness + yellowness > 0.05)
+    smooth, skin = (
+        float(part[_FOREHEAD_TO_CHIN].mean()) for part in (is_smooth, is_smooth & (is_warm | is_dark))
     )
-    smooth, skin = (float(pixels[_FOREHEAD_TO_CHIN].mean()) for pixels in (is_smooth, is_skin))
-    return smooth, skin if max(redness.std(), yellowness.std()) >= TINT_SPREAD else None
+    is_grey = np.median(np.ptp(crop[_FOREHEAD_TO_CHIN], axis=2)) <= 2  # such as a portrait on a coloured wall
+    return smooth, None if is_grey or max(redness.std(), yellowness.std()) < TINT_SPREAD else skin

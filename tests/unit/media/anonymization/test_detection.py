@@ -113,6 +113,7 @@ def sees_patch(confidence):
 
 
 FUR = painted((150, 100, 60), 0.4)
+DARK_IN_GREEN_LIGHT = np.where(np.arange(400)[:, None] < 140, painted((50, 50, 38), 0), FUR)
 
 
 @pytest.mark.parametrize(
@@ -127,6 +128,7 @@ FUR = painted((150, 100, 60), 0.4)
         (np.repeat(FUR[..., 1:2], 3, axis=2), 0.7, "normal", "covered"),
         (painted((210, 170, 150), 0), 0.7, "normal", "covered"),
         (painted((60, 38, 28), 0), 0.7, "normal", "covered"),
+        (DARK_IN_GREEN_LIGHT, 0.7, "normal", "covered"),
         (painted((60, 38, 28), 0), 0.89, "normal", "replaced"),
     ],
     ids=[
@@ -139,6 +141,7 @@ FUR = painted((150, 100, 60), 0.4)
         "black and white",
         "light skin",
         "dark skin",
+        "green light",
         "likely skin",
     ],
 )
