@@ -31,6 +31,7 @@ VIEWS_DEGREES: Final = (
 VIEW_RADIUS: Final = 2 * math.tan(math.radians(45) / 2)
 """Half the side of a view that reaches 45 degrees from its middle, in the stereographic projection."""
 CENTRAL: Final = 0.8
+"""Faces count only in this central fraction of a view's width and height. The views overlap enough for that."""
 VIEW_SIDE_MAX: Final = 4_096
 BENT_RADIANS: Final = math.radians(35)
 """A face that is further above or below the horizon is too stretched to be replaced."""

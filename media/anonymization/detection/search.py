@@ -54,6 +54,7 @@ ANIMAL_HEIGHT: Final = 40
 ANIMAL_HEIGHT_AMONG_PEOPLE: Final = 96
 """The same limit in an image with a clear face or a crowd, where most doubtful detections are half-hidden people."""
 CROWD: Final = 4
+"""An image with this many likely faces shows a crowd."""
 SECOND_ZOOMS: Final = (2 / 3, 1, 5 / 3)
 """The sizes, relative to an aligned crop, at which the detector looks again at a possible animal."""
 ANIMAL_WARNING: Final = (
@@ -71,7 +72,7 @@ The unit is pixels of the aligned face crop.
 RIVAL_MARGIN: Final = 0.05
 """Two detections of one face whose confidences differ by less than this are equally credible."""
 FILL_MARGIN: Final = 0.1
-"""How far the rectangle that hides a face extends beyond the face on each side, as a fraction of its size."""
+"""How far the box of a `Face` extends beyond the face on each side, as a fraction of its size."""
 
 
 class Sensitivity(StrEnum):
