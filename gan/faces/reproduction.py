@@ -81,7 +81,7 @@ def _generator(model: bytes, checkpoint: Path | None) -> LoadedGenerator:
 def _watermarked(image: Any, code: bytes, reader: TrustMarkReader) -> Iterator[Any]:
     """Yield watermarked copies of `image`, one for each kind of watermark that it may have been registered with.
 
-    The kinds are facechain's own, at each strength and as release 4f1e3ac embedded it, and TrustMark if its
+    The kinds are facechain's own, at each strength and as release 0.3.0 embedded it, and TrustMark if its
     models are available. `code` is the payload to embed.
     """
     for strength in WatermarkStrength:

@@ -184,7 +184,7 @@ class AnonymizationRecord:
 
     def encode(self) -> bytes:
         """Return the content of `anonymization.json`, in version 2 of its format."""
-        # Release 4f1e3ac recognises a folder of results by the text FORMAT_1. Without it, it would publish them.
+        # Release 0.3.0 recognises a folder of results by the text FORMAT_1. Without it, it would publish them.
         content = {"format": FORMAT, "extends": FORMAT_1, **_method_json(self.method)}
         if self.stand_in_sets:
             content["stand_in_sets"] = [

@@ -133,7 +133,7 @@ class RecordedFolder(ResultFolder):
     def unrecorded(self) -> list[str]:
         """Return the images in the folder that anonymization.json does not list.
 
-        An earlier release (commit 4f1e3ac) could leave such images behind when it was killed.
+        Release 0.3.0 could leave such images behind when it was killed.
         """
         source = FolderSource(self.path, follow_links=True)
         return [name for name in source.names if name not in self.entries and is_image(source, name)]

@@ -109,7 +109,7 @@ def mark_files(
 
 
 def _is_optional(image: FoundImage, error: Exception) -> bool:
-    """Return whether the fault lies with a file of a folder that release a9bab1c did not try to mark.
+    """Return whether the fault lies with a file of a folder that release 0.2.0 did not try to mark.
 
     That release took only the files with the suffix of a still image, and opened no archives.
     """

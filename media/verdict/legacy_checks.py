@@ -1,6 +1,6 @@
 """Old functions that check whether an image's metadata declares it AI-generated.
 
-They are kept for code written against an earlier release (commit a9bab1c). New code uses
+They are kept for code written against release 0.2.0. New code uses
 `rules.make_verdict`.
 """
 

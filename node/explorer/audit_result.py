@@ -109,8 +109,7 @@ def audit(snapshot: ChainSnapshot, upload: Upload, asked: Search | None = None) 
     """Look up an uploaded image by its hashes alone, and return the template values for the result page.
 
     No pixels are compared, so a similar registered image is never confirmed as the original. The explorer now
-    uses `check_upload` instead. This function is kept for code written against an earlier release (commit
-    a9bab1c).
+    uses `check_upload` instead. This function is kept for code written against release 0.2.0.
     """
     judgement = judge_hashes(
         snapshot, Subject(pixel_hash=upload.pixel_hash, file_hash=upload.file_hash), asked

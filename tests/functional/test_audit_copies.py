@@ -150,7 +150,7 @@ def test_a_node_of_the_first_release_is_asked_about_one_reading_after_another(
 
 
 class PartlySearchingNode(NodeApi):
-    """Answers as a node of commit a9bab1c does when the original is beyond its first 2 million images."""
+    """Answers as a node of release 0.2.0 does when the original is beyond its first 2 million images."""
 
     async def get(self, path: str, query: Any = None) -> Any:
         answer = await super().get(path, query)

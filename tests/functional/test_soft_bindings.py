@@ -110,7 +110,7 @@ async def test_each_unit_of_a_binding_finds_the_manifest_and_the_same_bytes_scor
     with marker() as mark:
         pictures = (describe(mark(source)),)
     write_objects(tmp_path, pictures)
-    (tmp_path / "manifests").write_bytes(pictures[0].file_hash.ljust(80, b"\0"))  # as commit a9bab1c had it
+    (tmp_path / "manifests").write_bytes(pictures[0].file_hash.ljust(80, b"\0"))  # as release 0.2.0 had it
     value = soft_binding(source)
     image, data, instance = value[:34], value[34:68], value[68:]
     async with serve(objects=tmp_path) as served:
@@ -186,7 +186,7 @@ async def test_a_watermark_counts_in_either_orientation_but_not_in_another_image
         other = encode_png(watermarked(2))
         assert read_watermarks(other, TrustMarkReader(None, print))["watermark"] == code.hex()
         assert await by_content(served, other) == []
-        # Commit a9bab1c watermarked the pixels as they are stored; now it is done as they are displayed.
+        # Release 0.2.0 watermarked the pixels as they are stored; now it is done as they are displayed.
         for form, stored in (("PNG", part), ("WEBP", part), ("PNG", part.rotate(90))):
             stored.save(buffer := io.BytesIO(), form, exif=exif, lossless=True)
             turned = buffer.getvalue()

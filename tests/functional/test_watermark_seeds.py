@@ -33,7 +33,7 @@ ONE, OTHER = bytes([1]) * 32, bytes([2]) * 32
 
 @cache
 def marked(seed, number, *, side=300, has_seed=True):
-    """Without the seed, it is a file as commit a9bab1c wrote it."""
+    """Without the seed, it is a file as release 0.2.0 wrote it."""
     with marker() as mark:
         data = portrait_file(seed[0] + 10 * number, side)
         return mark(data, watermark_code(seed, number), seed=seed if has_seed else None)

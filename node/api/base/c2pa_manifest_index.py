@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 FILE_NAME: Final = "manifests-2"
 EARLIER_FILE_NAME: Final = "manifests"
-"""The name that this index's file had in an earlier release (commit a9bab1c). Such a file is deleted when found."""
+"""The name that this index's file had in release 0.2.0. Such a file is deleted when found."""
 PARTS: Final = ("", "fetched")
 """The subfolders of the image folder to scan: the folder itself for uploads, and `fetched` for files from peers.
 

@@ -50,7 +50,7 @@ LOOKS_ASKED_MAX: Final = 32
 LOOKS_SCANNED_MAX: Final = 2_000_000
 """No longer used; kept so that code which imports it still works.
 
-In release a9bab1c, it limited the number of perceptual hashes compared in one search for similar images.
+In release 0.2.0, it limited the number of perceptual hashes compared in one search for similar images.
 """
 
 MATCHES_DEFAULT: Final = 10

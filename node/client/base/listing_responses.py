@@ -81,7 +81,7 @@ class ImageStatus:
     """The state of the image's file on the nodes, such as published or erased.
 
     If the file was registered several times, the oldest registration decides. None if the hash is not
-    registered, or if the node runs an older release (a9bab1c) that does not report the state.
+    registered, or if the node runs release 0.2.0, which does not report the state.
     """
     file_author: bytes | None = None
     """The key that first registered the image's file."""

@@ -414,7 +414,7 @@ class NodeApi(NodeSession):
         `references` maps each image's file hash to its thumbnail; see
         `media.matching.reference_thumbnail.make_reference`. `key` must be the first key that registered the
         images. Return how many of the thumbnails the node now has. The result is 0 if the node is too old to
-        store thumbnails (commit a9bab1c or earlier).
+        store thumbnails (release 0.2.0 or earlier).
         """
         from ...wire.reference_upload import REFERENCES_MAX, sign_references
 

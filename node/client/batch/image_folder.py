@@ -22,7 +22,7 @@ from .parallel_hashing import Progress, examine_each
 
 SKIPPED: Final = "to leave them out, add --skip-damaged"
 OPTIONAL_SUFFIXES: Final = tuple(IMAGE_SUFFIXES - SUFFIXES)
-"""A damaged GIF or APNG in a folder does not stop a batch, because release a9bab1c left these files out."""
+"""A damaged GIF or APNG in a folder does not stop a batch, because release 0.2.0 left these files out."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

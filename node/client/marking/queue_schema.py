@@ -42,7 +42,7 @@ CREATE TABLE IF NOT EXISTS results (
 );
 CREATE INDEX IF NOT EXISTS results_by_time ON results (time_ms);
 """
-"""Tables that release 4f1e3ac does not have. It ignores them, so the version of the database is unchanged."""
+"""Tables that release 0.3.0 does not have. It ignores them, so the version of the database is unchanged."""
 
 
 def prepare_database(connection: sqlite3.Connection, database: Path) -> None:

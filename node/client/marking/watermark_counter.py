@@ -45,7 +45,7 @@ class WatermarkCounter:
     def restart(self, db: sqlite3.Connection) -> None:
         """Give up the current seed, for all processes that share the queue. The next number gets a new one."""
         seed, free = db.execute("SELECT seed, free FROM counter").fetchone()
-        if seed is not None and free and not (self._folder / FILE).exists():  # release 4f1e3ac kept no record
+        if seed is not None and free and not (self._folder / FILE).exists():  # release 0.3.0 kept no record
             record_codes(self._folder, seed, range(free))
         db.execute("UPDATE counter SET seed = NULL")
         db.execute("DELETE FROM runs")

@@ -39,7 +39,7 @@ OLD_NODE_PUBLISHES: Final = (
 
 
 def is_too_old(status: NodeStatus) -> bool:
-    """Return whether a node runs a release (a9bab1c or earlier) that ignores unpublished batches and erasures."""
+    """Return whether a node runs a release (0.2.0 or earlier) that ignores unpublished batches and erasures."""
     return "uploads" not in status.content
 
 
@@ -51,7 +51,7 @@ async def find_public(client: NodeApi, folder: BatchFolder, chosen: Publication)
     """
     try:
         found = await client.find(list(folder.records.pixel_hashes()))
-    except (NotFoundError, RefusedError):  # release 7d22a30 has no bulk lookup
+    except (NotFoundError, RefusedError):  # release 0.1.0 has no bulk lookup
         return []
     shown = {
         FileState.PUBLISHED: Publication.PUBLISHED,

@@ -108,7 +108,7 @@ def one_pixel(colour: int) -> bytes:
 def test_digest_order_and_split_are_those_of_release_0_1_0(
     source: str, digest: str, order: tuple[str, ...], tmp_path: Path
 ) -> None:
-    """Recorded with release 0.1.0 (commit 7d22a30), so that its runs can be resumed."""
+    """Recorded with release 0.1.0, so that its runs can be resumed."""
     names = [f"{folder}/{number}.bmp" for folder in ("a", "a-b", "b") for number in range(8)]
     files = {name: one_pixel(number) for number, name in enumerate(names)}
     rows = [f"{name},person {number // 2}\n" for number, name in enumerate(names[:20])]

@@ -1,4 +1,4 @@
-"""The functions of commit a9bab1c that check a file and weigh its signals, under their old names."""
+"""The functions of release 0.2.0 that check a file and weigh its signals, under their old names."""
 
 import pytest
 from PIL.PngImagePlugin import PngInfo
