@@ -171,7 +171,7 @@ def test_what_a_program_left_is_resumed_by_the_command(
     assert (code, "its key is not known; name the key with --key" in err) == (3, True)
     (receipt,) = output(capsys, "submit", "--resume", "--key", "sam")["receipts"]
     assert (receipt["complete"], receipt["images"]) == (True, 1)
-    assert "1 images does not exist" in receipt["objects"]["skipped"]
+    assert "submit the same list again" in receipt["objects"]["skipped"]
 
 
 def test_a_sequence_number_that_was_taken_meanwhile_is_replaced(

@@ -27,6 +27,7 @@ from ..base.asyncio_bridge import in_thread
 from ..base.checkpoint_status import MARGIN_BLOCKS
 from ..base.errors import (
     CheckFailedError,
+    ClientError,
     NotFoundError,
     NoWatermarkError,
     RefusedError,
@@ -407,7 +408,7 @@ class AsyncMarkingClient:
         That includes the images of keys that were rotated to this client's key, once a node has named them.
         """
         parts = self._open
-        with suppress(UnreachableError, TimeoutError):
+        with suppress(ClientError, TimeoutError):
             async with asyncio.timeout(CLOSING_SECONDS):
                 await parts.courier.take_over()
         return await in_thread(parts.queue.count)

@@ -247,12 +247,16 @@ def test_each_watermark_leads_to_its_image_across_batches_and_clients(node, conn
         assert ([claim["file_hash"] for claim in found["claims"]], found["complete"]) == ([item.handle], True)
 
 
-def test_a_copied_data_directory_never_repeats_a_watermark(connect, tmp_path):
+def test_a_copied_or_restored_data_directory_never_repeats_a_watermark(connect, tmp_path):
     with connect() as client:
         client.mark(portrait(), "m")
-    shutil.copytree(tmp_path / "data", tmp_path / "copy")
+    for name in ("copy", "backup"):
+        shutil.copytree(tmp_path / "data", tmp_path / name)
     with connect() as client, connect(data_dir=tmp_path / "copy") as copy:
-        assert client.mark(portrait(), "m").watermark != copy.mark(portrait(), "m").watermark
+        codes = {client.mark(portrait(), "m").watermark, copy.mark(portrait(), "m").watermark}
+    shutil.copytree(tmp_path / "backup", tmp_path / "data", dirs_exist_ok=True)  # the files keep their inodes
+    with connect() as restored:
+        assert len({*codes, restored.mark(portrait(), "m").watermark}) == 3
 
 
 def test_a_backlog_waits_for_the_node_up_to_its_limit_and_then_leaves_the_outbox(
