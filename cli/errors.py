@@ -12,6 +12,7 @@ from typing import Final
 
 import click
 
+from ..media.system.packages import install_hint
 from ..node.client.base.errors import (
     GOT_CHARACTERS_MAX,
     CheckFailedError,
@@ -148,10 +149,7 @@ def _describe(error: BaseException) -> str:
     if isinstance(error, click.ClickException):
         return _describe_click(error)
     if isinstance(error, ModuleNotFoundError):
-        return (
-            f"the Python package {error.name!r} is not installed; "
-            f"install it with: pip install 'facechain-node[{_extra(error)}]'"
-        )
+        return f"the Python package {error.name!r} is not installed; {install_hint(_extra(error) or '')}"
     diagnostics = getattr(error, "diagnostics", None)
     if callable(diagnostics):
         return _one_line(str(diagnostics()))

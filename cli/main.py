@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from ..media.system.platforms import IS_POSIX, UnsupportedSystemError, use_utf8_output
 from .errors import ExitCode, report
 
 if TYPE_CHECKING:
@@ -218,6 +219,9 @@ COMMANDS: Final = {
 SPELLINGS: Final = {"anonymise": "anonymize"}
 """Maps alternative spellings, which the help does not list, to command names."""
 
+ON_WINDOWS: Final = ("detect", "audit", "verify", "read", "mark", "certificate", "anonymize")
+"""The commands that also work on Windows. The others need Linux or macOS."""
+
 
 class LazyGroup(click.Group):
     """A click group that imports each subcommand in `COMMANDS` on first use."""
@@ -237,8 +241,13 @@ class LazyGroup(click.Group):
         """Look up a subcommand, after replacing an alternative spelling such as `anonymise` by its main name.
 
         click derives environment variables from the name, so every spelling then reads the same variables.
+        Raises UnsupportedSystemError for a command that cannot run on this operating system.
         """
-        return super().resolve_command(ctx, [SPELLINGS.get(args[0], args[0]), *args[1:]])
+        name = SPELLINGS.get(args[0], args[0])
+        if not (IS_POSIX or ctx.resilient_parsing) and name in COMMANDS and name not in ON_WINDOWS:
+            hint = f"run it in WSL; on Windows itself, these commands work: {', '.join(ON_WINDOWS)}"
+            raise UnsupportedSystemError(f"'facechain {name}'", hint=hint)
+        return super().resolve_command(ctx, [name, *args[1:]])
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         """Complete a command name without importing any command. If no name matches, complete the options."""
@@ -318,7 +327,8 @@ def run(arguments: Sequence[str] | None = None) -> int:
     """Run one command line (default: the process's) and return the exit code; never raises for an error."""
     given = list(sys.argv[1:] if arguments is None else arguments)
     try:
-        result = facechain.main(args=given, prog_name="facechain", standalone_mode=False)
+        # Without arguments, click reads the process's, and expands `*.png` in them on Windows.
+        result = facechain.main(args=arguments, prog_name="facechain", standalone_mode=False)
     except SystemExit as system_exit:
         if system_exit.code == 1:  # click exits with 1 on a broken pipe, but our code 1 means "not found"
             return ExitCode.BROKEN_PIPE
@@ -330,6 +340,7 @@ def run(arguments: Sequence[str] | None = None) -> int:
 
 def main() -> None:
     """Run the command line and exit with its code. This is the `facechain` console script."""
+    use_utf8_output()
     code = run()
     gc.freeze()  # skips the garbage collection at exit, which takes a second once torch is loaded
     sys.exit(code)

@@ -7,8 +7,7 @@ opposite setting (`node/malloc_tuning.py`).
 
 from __future__ import annotations
 
-import ctypes
-from contextlib import suppress
+from ..media.system.resources import set_malloc_options
 
 M_TRIM_THRESHOLD = -1
 M_MMAP_THRESHOLD = -3
@@ -26,16 +25,9 @@ TRAINING_SETTINGS = ((M_MMAP_MAX, 0), (M_TRIM_THRESHOLD, 2**31 - 1))
 
 def keep_freed_memory() -> None:
     """Keep freed memory in the process for reuse. This has no effect with musl or on macOS."""
-    _set(SETTINGS)
+    set_malloc_options(SETTINGS)
 
 
 def keep_large_blocks() -> None:
     """Keep freed blocks of any size in the process, because every training step allocates them again."""
-    _set(TRAINING_SETTINGS)
-
-
-def _set(settings: tuple[tuple[int, int], ...]) -> None:
-    with suppress(AttributeError, OSError):
-        mallopt = ctypes.CDLL(None).mallopt
-        for option, value in settings:
-            mallopt(option, value)
+    set_malloc_options(TRAINING_SETTINGS)

@@ -7,9 +7,10 @@ fragments. In the benchmark `bench_node_memory`, a node used 489 MiB without thi
 
 from __future__ import annotations
 
-import ctypes
 import logging
 from typing import Final
+
+from ..media.system.resources import set_malloc_options
 
 M_TRIM_THRESHOLD: Final = -1
 M_MMAP_THRESHOLD: Final = -3
@@ -38,9 +39,7 @@ def tune_malloc() -> bool:
     Call this before starting threads. Return False if the C library lacks these settings (musl, macOS); the
     node then works but uses more memory.
     """
-    try:
-        mallopt = ctypes.CDLL(None).mallopt
-    except (AttributeError, OSError):
-        _log.debug("the C library has no mallopt: its default allocator settings are used")
-        return False
-    return all(mallopt(option, value) == 1 for option, value in SETTINGS)
+    is_tuned = set_malloc_options(SETTINGS)
+    if not is_tuned:
+        _log.debug("the C library's default allocator settings are used")
+    return is_tuned

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-import resource
+import sys
 from typing import Final
+
+from ..media.system.resources import allow_open_files, open_files_max
 
 WANTED: Final = 65_536
 """How many open files a node asks to be allowed. It asks for the system's hard limit instead if that is lower."""
@@ -16,12 +18,9 @@ API_CONNECTIONS_MAX: Final = 4_096
 
 def raise_limit() -> int:
     """Raise the soft limit of open files towards the hard limit, and return the resulting limit."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = WANTED if hard == resource.RLIM_INFINITY else min(WANTED, hard)
-    if soft == resource.RLIM_INFINITY or soft >= wanted:
-        return WANTED if soft == resource.RLIM_INFINITY else soft
-    resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-    return wanted
+    allow_open_files(WANTED)
+    limit = open_files_max()
+    return WANTED if limit == sys.maxsize else limit
 
 
 def api_connections_max() -> int:
@@ -29,7 +28,4 @@ def api_connections_max() -> int:
 
     Some descriptors are set aside for the rest of the node. The result is at least 16 and at most 4,096.
     """
-    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if soft == resource.RLIM_INFINITY:
-        return API_CONNECTIONS_MAX
-    return max(min(API_CONNECTIONS_MAX, soft - RESERVED_DESCRIPTORS), 16)
+    return max(min(API_CONNECTIONS_MAX, open_files_max() - RESERVED_DESCRIPTORS), 16)

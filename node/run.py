@@ -17,6 +17,7 @@ from pathlib import Path
 
 from ..consensus.params import Genesis
 from ..media.files.atomic_write import Durability, write_file
+from ..media.system.signals import call_on_signals, posix_signal
 from .api.base.marking_interface import MarkingPort
 from .api.base.node_interface import Registrar
 from .interpreter_tuning import tune_interpreter
@@ -43,7 +44,8 @@ def run_node(
     tune_malloc()
     raise_limit()
     tune_interpreter()
-    signal.signal(signal.SIGHUP, lambda *_: reopen_log_files())  # also while a large store is being opened
+    # The log can also be rotated while a large store is being opened.
+    signal.signal(posix_signal("SIGHUP"), lambda *_: reopen_log_files())
     with Node.open(config, genesis, keys, register=register, marking=marking) as node:
         asyncio.run(_serve(node))
 
@@ -51,9 +53,8 @@ def run_node(
 async def _serve(node: Node) -> None:
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, stop.set)
-    loop.add_signal_handler(signal.SIGHUP, reopen_log_files)
+    call_on_signals((signal.SIGTERM, signal.SIGINT), stop.set)
+    call_on_signals([posix_signal("SIGHUP")], reopen_log_files)
     path = node.config.data_dir / RUN_FILE
     started: asyncio.Future[ListenAddresses] = loop.create_future()
     started.add_done_callback(partial(_write_run_file, path, node))

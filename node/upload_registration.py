@@ -31,6 +31,7 @@ from ..media.files.zip_archive import (
     list_members,
     open_zip,
 )
+from ..media.system.packages import install_hint
 from .api.base.limits import RECEIPT_WAIT_SECONDS, RETRY_AFTER_SECONDS
 from .api.base.marking_interface import MarkingStatus
 from .api.base.problems import RULE_STATUS, ApiProblem
@@ -328,7 +329,7 @@ def _no_key() -> NoReturn:
 def _why_unavailable(error: Exception) -> str:
     """Explain why the node cannot mark images as AI-generated, in words that are safe to send to the HTTP caller."""
     if isinstance(error, ModuleNotFoundError):
-        return "this node cannot mark images; its operator must install facechain-node[c2pa]"
+        return f"this node cannot mark images; its operator must {install_hint('c2pa', for_others=True)}"
     if isinstance(error, FileNotFoundError):
         return (
             "this node has no certificate to sign images with; its operator sets mark_certificate and "

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from ...media.system.signals import call_on_signals
 from ...node.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
 from ..common.keyring import Passphrases, open_key
 from ..common.options import (
@@ -161,8 +162,7 @@ async def _witness(api: str, author: Author, data_dir: DataDir, **how: Any) -> N
 
     async with NodeApi(api, token=api_token(data_dir)) as client:
         work = asyncio.ensure_future(Witness(client, author, data_dir, **how).run())
-        for number in (signal.SIGTERM, signal.SIGINT):
-            asyncio.get_running_loop().add_signal_handler(number, work.cancel)
+        call_on_signals((signal.SIGTERM, signal.SIGINT), work.cancel)
         with suppress(asyncio.CancelledError):
             await work
 

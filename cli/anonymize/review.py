@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import signal
 import sys
 import threading
 from collections.abc import Iterable
@@ -13,6 +12,8 @@ from typing import TYPE_CHECKING
 
 import click
 
+from ...media.system.platforms import HAS_BUILT_IN_DESKTOP
+from ...media.system.signals import INTERRUPTS, call_on_signals
 from ..common.options import Command, file_option
 from ..common.output import say, say_left_out
 from ..common.submitting import bars
@@ -99,19 +100,17 @@ def _review(run: FolderRun, report: AnonymizationReport) -> AnonymizationReport:
 
 
 async def _serve(session: ReviewSession) -> None:
-    import asyncio
     import webbrowser
 
     from .review_server import ReviewServer
 
     server = ReviewServer(session)
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        asyncio.get_running_loop().add_signal_handler(number, server.finished.set)
+    call_on_signals(INTERRUPTS, server.finished.set)
     async with server.listening():
         say(f"Review the results at {server.url}")
         say("Anyone who has this address can see the originals. Ctrl-C ends the review.")
         say(f"Each decision is saved at once, in {session.folder.path}")
-        has_desktop = sys.platform == "darwin" or {"DISPLAY", "WAYLAND_DISPLAY"} & os.environ.keys()
+        has_desktop = HAS_BUILT_IN_DESKTOP or {"DISPLAY", "WAYLAND_DISPLAY"} & os.environ.keys()
         if has_desktop and sys.stderr.isatty():
             threading.Thread(target=webbrowser.open, args=(server.launch_url,), daemon=True).start()
         await server.finished.wait()

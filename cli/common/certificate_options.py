@@ -6,7 +6,6 @@ certificate that `facechain certificate new` saves in the data directory.
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -15,6 +14,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from ...media.system.command_lines import split_words
 from ...node.settings.data_dir import CHAIN_FILE, KEY_FILE, ROOT_FILE
 from ..errors import UsageError
 from .options import bundle_options, file_option
@@ -87,7 +87,7 @@ def open_marker(
 
     chain, key_file = _files(options, data_dir)
     try:
-        command = shlex.split(options.sign_command or "")
+        command = split_words(options.sign_command or "")
     except ValueError as error:
         raise UsageError(
             f"--sign-command cannot be split into arguments ({error})", advice="check its quotes"

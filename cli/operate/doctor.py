@@ -1,4 +1,4 @@
-"""`facechain doctor` finds problems with a node's files, settings and connections, and suggests how to fix them."""
+"""`facechain doctor` finds problems with a node's installation, files, settings and connections, and suggests how to fix them."""
 
 from __future__ import annotations
 
@@ -51,11 +51,11 @@ def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
 def _examine(settings: NodeConfig) -> list[DoctorFinding]:
     import time
 
-    from ...node.maintenance.doctor_checks import examine_files, examine_owner, examine_start
+    from ...node.maintenance.doctor_checks import examine_files, examine_opencv, examine_owner, examine_start
     from ...node.maintenance.find_and_stop_node import user_of
 
     try:
-        findings = list(examine_files(settings))
+        findings = [*examine_opencv(), *examine_files(settings)]
         user = user_of(settings.layout.store)
     except PermissionError:
         if findings := list(examine_owner(settings)):

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from ...media.system.packages import install_hint
 from ..common.options import examples, json_option
 from ..common.output import columns, emit
 
@@ -66,10 +67,7 @@ def _measured(backend: MiningBackend, seconds: float) -> dict[str, Any]:
         search = open_search(backend)
     except ModuleNotFoundError:
         extra = "producer" if backend is MiningBackend.CUDA else "mining"
-        return {
-            "backend": backend.value,
-            "missing": f"install it with: pip install 'facechain-node[{extra}]'",
-        }
+        return {"backend": backend.value, "missing": install_hint(extra)}
     prefix, tried, chunk = bytes(PREFIX_BYTES), 0, 1_000
     begun = now = time.perf_counter()
     while now - begun < seconds:

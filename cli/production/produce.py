@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from ...media.system.resources import usable_cores
 from ...node.interpreter_tuning import tuned_interpreter
 from ..common.certificate_options import mark_signer_options, open_marker
 from ..common.generator_options import (
@@ -441,10 +442,9 @@ def _engine(work: "RayWork | None", cluster: _EngineOptions) -> "Iterator[Engine
     if work is None:
         yield None
         return
-    import os
 
     from ...gan.batch.ray_engine import RayEngine, connected
 
-    count = cluster.workers or len(os.sched_getaffinity(0))
+    count = cluster.workers or usable_cores()
     with connected(workers=count, address=cluster.ray_address):
         yield RayEngine(work, workers=count)

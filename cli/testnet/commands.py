@@ -13,11 +13,12 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from ...media.system.processes import ProcessId
 from ..common.options import LongNameOption, examples, file_option, folder_option, json_option
 from ..common.output import columns, emit, say
 from ..errors import CheckFailedError, CommandError, NotFoundError, UsageError
 from .create import WALLET_KEYS
-from .process import ProcessId, facechain_command, interrupt_on_termination, run_if_killed, uninterrupted
+from .process import facechain_command, interrupt_on_termination, run_if_killed, uninterrupted
 from .state_file import NODE_PREFIX, node_names
 from .topology import DEFAULT_DEGREE, Topology
 

@@ -12,8 +12,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from ...media.system.processes import ProcessId
 from ..errors import RefusedError
-from .process import ProcessId
 from .state_file import RECORD_FILE, NetworkRecord, NodeRecord, node_names
 from .topology import DEFAULT_DEGREE, Topology, links
 

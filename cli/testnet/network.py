@@ -18,12 +18,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
+from ...media.system.processes import ProcessId, wait_for_end
+from ...media.system.signals import posix_signal
 from ..errors import CheckFailedError, CommandError, NotFoundError, RefusedError
 from .create import ADMINISTRATOR, PRODUCER, create_testnet
 from .fork_detection import Agreement
 from .placement_and_partitions import LOOPBACK, site_of
 from .polled_status import NodeSnapshot
-from .process import ProcessId, facechain_command, send, spawn, uninterrupted, wait_for_end
+from .process import facechain_command, send, spawn, uninterrupted
 from .state_file import FolderLock, NetworkRecord, NodeRecord
 
 START_SECONDS: Final = 60.0
@@ -297,19 +299,19 @@ class TrialNetwork:
 
     def kill(self, name: str) -> None:
         """Kill a node with SIGKILL, to simulate a crash. Its addresses stay recorded for a restart."""
-        self._end([name], signal.SIGKILL, KILL_SECONDS)
+        self._end([name], posix_signal("SIGKILL"), KILL_SECONDS)
 
     def restart(self, names: Sequence[str]) -> None:
         """Shut the named nodes down if they are running, and start them again at the same addresses."""
         for name in names:
             self.thaw(name)
         left = self._end(names, signal.SIGTERM, STOP_SECONDS)
-        self._end(left, signal.SIGKILL, KILL_SECONDS)
+        self._end(left, posix_signal("SIGKILL"), KILL_SECONDS)
         self.start(names)
 
     def freeze(self, name: str) -> None:
         """Suspend a node with SIGSTOP. Its connections stay open, but it does not respond."""
-        self._signal(name, signal.SIGSTOP)
+        self._signal(name, posix_signal("SIGSTOP"))
 
     def thaw(self, name: str) -> None:
         """Resume a suspended node with SIGCONT.
@@ -317,7 +319,7 @@ class TrialNetwork:
         The network may have been split or rejoined meanwhile, so the node is also told which peers are cut
         off.
         """
-        self._signal(name, signal.SIGCONT)
+        self._signal(name, posix_signal("SIGCONT"))
         if self.runs(name):
             self._site.divide(self.record, [name])
 
@@ -332,7 +334,7 @@ class TrialNetwork:
         self._end_witness()
         names = [node.name for node in self.nodes]
         killed = self._end(names, signal.SIGTERM, STOP_SECONDS)
-        left = self._end(killed, signal.SIGKILL, KILL_SECONDS)
+        left = self._end(killed, posix_signal("SIGKILL"), KILL_SECONDS)
         if left:
             raise CheckFailedError(f"test network: could not stop {', '.join(left)}")
         return killed
@@ -343,7 +345,7 @@ class TrialNetwork:
         process, child = self.record.witness, self._children.pop(WITNESS, None)
         if process is None:
             return
-        send(process, signal.SIGKILL, argument=str(self.record.wallet.root))
+        send(process, posix_signal("SIGKILL"), argument=str(self.record.wallet.root))
         wait_for_end([process], seconds=KILL_SECONDS)
         if child is not None:
             child.wait()

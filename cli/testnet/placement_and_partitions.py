@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import socket
-import sys
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Final, Protocol
 
+from ...media.system.platforms import IS_LINUX
 from ..errors import UnreachableError
 from .state_file import NetworkRecord, NodeRecord
 
@@ -114,7 +114,7 @@ async def _set_bans(node: NodeRecord, keys: set[str], token: str) -> None:
 
 def _free_address(number: int) -> str:
     """Return a currently free HOST:PORT for node `number` (from 1). On Linux, each node gets its own IP address."""
-    host = f"127.0.{number >> 8}.{number & 0xFF}" if sys.platform == "linux" else LOOPBACK
+    host = f"127.0.{number >> 8}.{number & 0xFF}" if IS_LINUX else LOOPBACK
     with socket.socket() as place:
         place.bind((host, 0))
         return f"{host}:{place.getsockname()[1]}"

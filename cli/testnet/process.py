@@ -7,64 +7,23 @@ PID is never signalled.
 from __future__ import annotations
 
 import os
-import select
 import signal
 import subprocess
 import sys
 import threading
-import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
+
+from ...media.system.processes import ENDED_STATES, START_TIME_FIELD, ProcessId, wait_for_end  # noqa: F401 - released under this path
+from ...media.system.signals import INTERRUPTS
 
 IMPORT_ROOT: Final = str(Path(__file__).parents[3])
 """The folder from which `facechain` was imported. It is put on the PYTHONPATH of child processes."""
 SETTINGS_PREFIX: Final = "FACECHAIN_"
 """Environment variables with this prefix would change a child's settings, so they are not passed on."""
-START_TIME_FIELD: Final = 22 - 3
-"""The index of a process's start time in /proc/PID/stat, counting from 0 after the command name.
-
-The manual proc(5) calls the start time field 22, and the first field after the command name field 3.
-"""
-ENDED_STATES: Final = frozenset("ZXx")
 _GUARD: Final = ("sh", "-c", 'read -r word && exit 0; exec "$@"', "sh")
-INTERRUPTS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-"""The signals that interrupt a foreground command."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ProcessId:
-    """A PID and its start time, which identify a process even after the PID is reused."""
-
-    pid: int
-    started_ticks: int
-    """The process's start time, in clock ticks since the machine booted."""
-
-    @classmethod
-    def of(cls, pid: int) -> ProcessId | None:
-        """Return the identity of the running process with this PID, or None if there is none."""
-        try:
-            text = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8", errors="replace")
-        except OSError:
-            return None
-        fields = text.rpartition(")")[2].split()  # skip the process name, which may contain anything
-        if fields[0] in ENDED_STATES:
-            return None
-        return cls(pid=pid, started_ticks=int(fields[START_TIME_FIELD]))
-
-    def is_running(self) -> bool:
-        """Return whether this process, and not a later one with the same PID, is running."""
-        return ProcessId.of(self.pid) == self
-
-    def runs(self, argument: str) -> bool:
-        """Return whether this process is running and has `argument` on its command line."""
-        try:
-            words = Path(f"/proc/{self.pid}/cmdline").read_bytes().split(b"\0")
-        except OSError:
-            return False
-        return os.fsencode(argument) in words and self.is_running()
 
 
 def facechain_command(*arguments: str) -> list[str]:
@@ -157,41 +116,9 @@ def interrupt_on_termination() -> Iterator[None]:
 def send(process: ProcessId, number: signal.Signals, *, argument: str) -> bool:
     """Send a signal to a process. Return False, and send none, unless it runs with `argument` on its command line.
 
-    A pidfd is opened before the check, so that the PID cannot be reused in between. SIGKILL goes to the whole
-    process group, so that no child survives.
+    SIGKILL goes to the whole process group, so that no child survives.
     """
-    try:
-        descriptor = os.pidfd_open(process.pid)
-    except OSError:
+    if not process.runs(argument):
         return False
-    try:
-        if not process.runs(argument):
-            return False
-        with suppress(ProcessLookupError):
-            if number is signal.SIGKILL and os.getpgid(process.pid) == process.pid:
-                os.killpg(process.pid, number)
-            else:
-                signal.pidfd_send_signal(descriptor, number)
-        return True
-    finally:
-        os.close(descriptor)
-
-
-def wait_for_end(processes: Iterable[ProcessId], *, seconds: float) -> tuple[ProcessId, ...]:
-    """Wait up to `seconds` for the processes to exit, and return those that are still running."""
-    deadline = time.monotonic() + seconds
-    left = [process for process in processes if process.is_running()]
-    while left and time.monotonic() < deadline:
-        try:
-            descriptor = os.pidfd_open(left[0].pid)
-        except OSError:
-            left.pop(0)
-            continue
-        try:
-            poll = select.poll()
-            poll.register(descriptor, select.POLLIN)  # readable once the process ended, reaped or not
-            poll.poll((deadline - time.monotonic()) * 1_000)
-        finally:
-            os.close(descriptor)
-        left = [process for process in left if process.is_running()]
-    return tuple(left)
+    process.send_signal(number)
+    return True

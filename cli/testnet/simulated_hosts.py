@@ -23,6 +23,8 @@ from pathlib import Path
 from typing import Final, Self
 
 from ...media.files.locks import FOLDER_FLAGS, acquire
+from ...media.system.platforms import IS_LINUX
+from ...media.system.users import is_root
 from ..errors import CheckFailedError, RefusedError, UsageError
 
 PROGRAMS: Final[Mapping[str, str]] = {
@@ -62,6 +64,8 @@ _NAME: Final = re.compile(rf"{PREFIX}(\d+)(-.+)?")
 
 def require(programs: Mapping[str, str] = PROGRAMS) -> None:
     """Check that this process can create network namespaces. Raises RefusedError with what is missing."""
+    if not IS_LINUX:
+        raise RefusedError("network namespaces need Linux", advice="leave out --namespaces")
     absent = [name for name in programs if shutil.which(name) is None]
     if absent:
         packages = " ".join(sorted({programs[name] for name in absent}))
@@ -69,7 +73,7 @@ def require(programs: Mapping[str, str] = PROGRAMS) -> None:
             f"network namespaces need programs that are not installed: {', '.join(absent)}",
             advice=f"on Debian and Ubuntu: apt-get install {packages}",
         )
-    if os.geteuid() != 0:
+    if not is_root():
         raise RefusedError("only root can create network namespaces", advice="run it with sudo")
     made = subprocess.run([*_ENTRY, _PROBE], capture_output=True, text=True, check=False)
     if made.returncode:

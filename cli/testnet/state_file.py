@@ -15,9 +15,9 @@ from typing import Any, Final, Self
 
 from ...media.files.atomic_write import Durability, write_file
 from ...media.files.locks import FOLDER_FLAGS, acquire
+from ...media.system.processes import ProcessId
 from ...node.settings.data_dir import DataDir
 from ..errors import NotFoundError, UsageError
-from .process import ProcessId
 
 FORMAT: Final = "facechain-testnet-3"
 RECORD_FILE: Final = "testnet.json"

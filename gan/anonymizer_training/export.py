@@ -17,6 +17,7 @@ from ...media.anonymization.face_crop import VALUES
 from ...media.anonymization.model_v2 import CODE, FORMAT, FORMAT_FILE
 from ...media.anonymization.onnx_network import PAINTER_FILE, PROBE_FILE
 from ...media.files.atomic_write import write_file
+from ...media.system.packages import install_hint
 from ..errors import MissingPackageError
 from .exported_generator import FaceSampler
 from .networks import Probe
@@ -28,9 +29,7 @@ OPSET: Final = 13
 def require_onnx() -> None:
     """Raise `MissingPackageError` if onnx, which saves the networks, is missing. Call this before hours of training."""
     if importlib.util.find_spec("onnx") is None:
-        raise MissingPackageError(
-            "the package onnx is not installed", hint="pip install 'facechain-node[onnx]'"
-        )
+        raise MissingPackageError("the package onnx is not installed", hint=install_hint("onnx"))
 
 
 def export_networks(probe: Probe, sampler: FaceSampler, folder: Path) -> None:

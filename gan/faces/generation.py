@@ -11,7 +11,6 @@ from __future__ import annotations
 import hashlib
 import io
 import itertools
-import os
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
@@ -25,6 +24,7 @@ from PIL import Image
 
 from ...consensus.latent_vectors import MAX_INDEX
 from ...media.files.atomic_write import write_atomically
+from ...media.system.resources import usable_cores
 from ..data.datasets import HALF_RANGE, Pixels
 from ..device import Device
 from ..errors import ConfigError
@@ -100,7 +100,7 @@ class Renderer:
         on_cpu = device.torch_device.type == "cpu"
         if on_cpu and not first_way:
             use_fast_cpu_layers(self._module)
-        self._workers = workers or (len(os.sched_getaffinity(0)) if on_cpu else 1)
+        self._workers = workers or (usable_cores() if on_cpu else 1)
 
     def render(self, indices: Sequence[int]) -> Iterator[tuple[int, Pixels]]:
         """Generate the images with these indices, which must ascend. Yield each index with its uint8 image (H, W, 3)."""

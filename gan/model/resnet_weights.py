@@ -9,6 +9,7 @@ from typing import Final
 from safetensors.torch import load_file
 from torch import Tensor
 
+from ...media.system.packages import install_hint
 from ..errors import CheckpointError, MissingPackageError
 
 REPOSITORY: Final = "timm/resnet18.a1_in1k"
@@ -40,7 +41,7 @@ def _download() -> Path:
     except ImportError as error:
         raise MissingPackageError(
             f"cannot download ResNet-18 without the package huggingface-hub ({error})",
-            hint=f"pip install 'facechain-node[pretrained]', or {by_hand}",
+            hint=f"{by_hand}, or {install_hint('pretrained')}",
         ) from error
     try:
         return Path(hf_hub_download(REPOSITORY, FILE, revision=REVISION))

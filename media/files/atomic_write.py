@@ -9,13 +9,23 @@ that a killed process leaves behind.
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from enum import IntEnum
+from functools import partial
 from pathlib import Path
 
+from ..system.file_access import (
+    allow_rename,
+    set_modified,
+    sync_descriptor,
+    sync_folder,
+    sync_path,
+    write_unnamed,
+)
 from .temporary import is_temporary, remove_abandoned, temporary_file, temporary_folder
+
+__all__ = ("Durability", "staged", "sync_folder", "write_atomically", "write_file")
 
 
 class Durability(IntEnum):
@@ -42,8 +52,7 @@ def staged(path: Path) -> Iterator[Path]:
     with _errors_naming(path), temporary_folder(path.parent) as folder:
         temporary = folder / path.name
         yield temporary
-        with temporary.open("rb") as file:
-            os.fsync(file.fileno())
+        sync_path(temporary)
         temporary.replace(path)
 
 
@@ -68,13 +77,15 @@ def write_file(
     """
     folder = os.path.dirname(path) or "."
     remove_abandoned(folder)
-    if durability is Durability.NONE and _write_unnamed(folder, path, content, mode, modified_s):
+    write = partial(_write_all, content, modified_s)
+    if durability is Durability.NONE and write_unnamed(folder, path, mode, write):
         return
     try:
         with temporary_file(folder, mode=mode) as (temporary, descriptor):
-            _write_all(descriptor, content, modified_s)
+            write(temporary, descriptor)
             if durability >= Durability.CONTENT:
-                os.fsync(descriptor)
+                sync_descriptor(descriptor)
+            allow_rename(descriptor)
             if replace:
                 os.replace(temporary, path)
             else:
@@ -85,43 +96,12 @@ def write_file(
         sync_folder(Path(folder))
 
 
-def _write_unnamed(folder: str, path: Path | str, content: bytes, mode: int, modified_s: int | None) -> bool:
-    """Write an unnamed file (O_TMPFILE) and link it into place once it is complete.
-
-    That takes a third of the work of a named temporary file, and a kill leaves nothing behind. Returns False,
-    with nothing changed, if the name is taken, the system lacks O_TMPFILE, or anything else fails. The caller
-    then uses a named temporary file, and reports any error.
-    """
-    if sys.platform != "linux":
-        return False
-    try:
-        descriptor = os.open(folder, os.O_TMPFILE | os.O_WRONLY | os.O_CLOEXEC, mode)
-        try:
-            _write_all(descriptor, content, modified_s)
-            # The path is absolute, so `src_dir_fd` is ignored; it makes Python call linkat(2), which follows the link.
-            os.link(f"/proc/self/fd/{descriptor}", path, src_dir_fd=descriptor)
-        finally:
-            os.close(descriptor)
-    except OSError:
-        return False
-    return True
-
-
-def _write_all(descriptor: int, content: bytes, modified_s: int | None) -> None:
+def _write_all(content: bytes, modified_s: int | None, path: str, descriptor: int) -> None:
     written = 0
     while written < len(content):  # a nearly full disk accepts a partial write first
         written += os.write(descriptor, memoryview(content)[written:])
     if modified_s is not None:
-        os.utime(descriptor, (modified_s, modified_s))
-
-
-def sync_folder(folder: Path) -> None:
-    """Make new names and renames in a folder durable."""
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+        set_modified(path, descriptor, modified_s)
 
 
 @contextmanager

@@ -8,6 +8,8 @@ from __future__ import annotations
 import os
 from typing import BinaryIO, Final
 
+from ..system.file_access import open_descriptor
+
 PIECE_BYTES: Final = 2**16
 
 
@@ -30,7 +32,7 @@ def read_file(path: str, max_bytes: int) -> bytes:
     A result longer than `max_bytes` shows the caller that the file is too large. For small files, this is
     three times as fast as `read_bounded`.
     """
-    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    descriptor = open_descriptor(path, os.O_RDONLY)
     try:
         wanted_bytes = min(os.fstat(descriptor).st_size, max_bytes) + 1
         data = os.read(descriptor, wanted_bytes)

@@ -91,7 +91,7 @@ class FolderSource:
         self._follow_links = follow_links
         self._error = error
         self._prefix = str(root / "_")[:-1]
-        self._skipped = None if skip is None else os.path.relpath(skip.resolve(), root.resolve())
+        self._skipped = None if skip is None else _name_inside(root, skip)
         self._litter: set[str] = set()
         self.refused: dict[str, FileRejected] = {}
         """The error for each link or special file that will not be read. These files are still listed in `names`."""
@@ -166,6 +166,12 @@ class FolderSource:
 
     def describe(self, name: str) -> str:
         return self._prefix + name
+
+
+def _name_inside(root: Path, path: Path) -> str | None:
+    """Return `path` relative to the folder `root`, with `/` as the separator. None if it lies elsewhere."""
+    root, path = root.resolve(), path.resolve()
+    return path.relative_to(root).as_posix() if path.is_relative_to(root) else None
 
 
 class ZipSource:

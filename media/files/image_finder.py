@@ -17,6 +17,7 @@ from typing import Final, NoReturn
 
 from ..errors import FileRejected
 from ..formats.identification import IMAGE_SUFFIXES, MAX_FILE_BYTES, format_of
+from ..system.file_access import valid_file_name
 from .file_names import NUMBERING_FILE
 from .file_sources import HEAD_BYTES, Source, read_path
 from .nested_archives import open_container
@@ -49,7 +50,8 @@ class FoundImage:
     def output_name(self) -> str:
         """The relative path for this image's output file. It cannot escape the output folder."""
         parts = (self.inside or self.given.name).split("/")
-        return "/".join(_shortened(part) for part in parts if part not in {"", ".", ".."}) or "image"
+        names = (valid_file_name(_shortened(part)) for part in parts if part not in {"", ".", ".."})
+        return "/".join(names) or "image"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -13,16 +13,18 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from ..system.file_access import NO_LINK_OR_WAIT, open_descriptor
+from ..system.users import access_bits, effective_uid, set_mode
 from .temporary import temporary_file
 
 
 def is_private(path: Path, found: os.stat_result) -> bool:
     """Return whether a secret at `path`, with the status `found`, is closed to other users or can be made so."""
-    mode = found.st_mode
+    mode = access_bits(found)
     if mode & stat.S_IRWXO or not mode & stat.S_IRWXG:
         return not mode & stat.S_IRWXO
     is_read_only = not mode & stat.S_IWGRP and not (mode & stat.S_IWUSR and os.access(path, os.W_OK))
-    is_lent_by_root = found.st_uid == 0 != os.geteuid()
+    is_lent_by_root = found.st_uid == 0 != effective_uid()
     return is_read_only or is_lent_by_root or _is_on_group_volume(path, found)
 
 
@@ -30,7 +32,7 @@ def make_private(path: Path, found: os.stat_result) -> bool:
     """Return `is_private`, after removing the group's access if it came with a group-writable volume."""
     if not is_private(path, found):
         return False
-    if found.st_mode & stat.S_IRWXG and _is_on_group_volume(path, found):
+    if access_bits(found) & stat.S_IRWXG and _is_on_group_volume(path, found):
         _close_to_group(path)
         if stat.S_ISDIR(found.st_mode):  # the files in it can no longer be recognised by their folder
             for name in os.listdir(path):  # noqa: PTH208
@@ -62,15 +64,15 @@ def _is_on_group_volume(path: Path, found: os.stat_result) -> bool:
     """Return whether `path` lies in a folder that its group may write in, and this process may change its mode."""
     folder = path.parent.stat()
     is_shared = folder.st_mode & (stat.S_IWGRP | stat.S_ISVTX) == stat.S_IWGRP  # unlike /tmp, which is sticky
-    return is_shared and os.geteuid() in {0, found.st_uid}
+    return is_shared and effective_uid() in {0, found.st_uid}
 
 
 def _close_to_group(path: Path) -> None:
     """Remove the group's permissions, unless `path` is a link or cannot be changed."""
     with suppress(OSError):
-        descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+        descriptor = open_descriptor(path, os.O_RDONLY | NO_LINK_OR_WAIT)
         try:
-            os.fchmod(descriptor, os.fstat(descriptor).st_mode & (stat.S_IRWXU | stat.S_IRWXO))
+            set_mode(descriptor, os.fstat(descriptor).st_mode & (stat.S_IRWXU | stat.S_IRWXO))
         finally:
             os.close(descriptor)
 

@@ -20,7 +20,8 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
-from .locks import lock
+from ..system.file_access import allow_rename, open_descriptor
+from ..system.file_locks import mark_in_use, taking_abandoned
 
 _NAME: Final = re.compile(r"\.facechain-[0-9a-f]{16}\.tmp")
 _FOLDER_SUFFIX: Final = ".d"
@@ -29,7 +30,7 @@ _FOLDER_SUFFIX: Final = ".d"
 The companion file is locked in place of the folder, because NFS cannot lock folders.
 """
 
-NEW_FILE: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
+NEW_FILE: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL
 
 
 @contextmanager
@@ -38,15 +39,15 @@ def temporary_file(parent: str, *, mode: int = 0o600) -> Iterator[tuple[str, int
     remove_abandoned(parent)
     while True:
         path = f"{parent}/.facechain-{secrets.token_hex(8)}.tmp"
-        descriptor = os.open(path, NEW_FILE, mode)
+        descriptor = open_descriptor(path, NEW_FILE, mode)
         try:
-            with suppress(OSError):  # on file systems without locks, the cleanup removes nothing either
-                lock(descriptor, wait=True)
+            mark_in_use(descriptor)
             if os.path.lexists(path):  # another process may have removed it before it was locked
                 yield path, descriptor
                 return
         finally:
             with suppress(OSError):
+                allow_rename(descriptor)
                 os.unlink(path)
             os.close(descriptor)
 
@@ -77,16 +78,6 @@ def remove_abandoned(parent: str) -> None:
     """
     with suppress(OSError):
         for name in filter(_NAME.fullmatch, os.listdir(parent)):
-            with suppress(OSError):  # it is in use, belongs to another user, or is gone
-                _remove_unless_held(f"{parent}/{name}")
-
-
-def _remove_unless_held(path: str) -> None:
-    descriptor = os.open(path, os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
-    try:
-        if os.fstat(descriptor).st_uid == os.geteuid():
-            lock(descriptor, wait=False)
-            shutil.rmtree(path + _FOLDER_SUFFIX, ignore_errors=True)
-            os.unlink(path)
-    finally:
-        os.close(descriptor)
+            path = f"{parent}/{name}"
+            with suppress(OSError), taking_abandoned(path):  # it may be in use, another user's, or gone
+                shutil.rmtree(path + _FOLDER_SUFFIX, ignore_errors=True)

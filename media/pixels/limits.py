@@ -66,7 +66,7 @@ def describe_rejection(code: str, expected: str, got: str) -> str:
     return {
         "image-size": f"the image's size is not supported: it must have {expected}, but has {got}",
         "image-damaged": f"the image is damaged: it must have {expected}, but has {got}",
-        "image-library": f"the image cannot be read without {expected}; install it",
+        "image-library": f"the image cannot be read without {expected}; {got}",
         "image-depth": f"the image is {got}; save it with {expected}",
     }.get(code, f"the file is {got}, but it must be {expected}")
 

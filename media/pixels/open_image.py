@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from ...consensus.base.errors import ConsensusError
 from ..formats.identification import AVIF, HEIC, PNG_SIGNATURE, Format, describe_bytes, format_of
+from ..system.packages import install_hint
 from .limits import describe_rejection
 
 if TYPE_CHECKING:
@@ -104,10 +105,11 @@ def _find_decoder(wanted: Format) -> None:
     try:
         package = importlib.import_module(wanted.package)
     except ImportError:
+        advice = install_hint("heic", for_others=True) if wanted is HEIC else "upgrade Pillow, or install it"
         raise ImageUnreadable(
             "image-library",
             expected=f"the Python package {wanted.package.replace('_', '-')}, which reads {wanted.name} files",
-            got="none installed" + (" (pip install 'facechain-node[heic]')" if wanted is HEIC else ""),
+            got=f"it is missing, so {advice}",
         ) from None
     if wanted is HEIC and wanted.decoder not in Image.OPEN:
         package.register_heif_opener()

@@ -20,6 +20,7 @@ from PIL import Image
 
 from ..errors import MarkError, MissingPackageError, WatermarkImpossibleError, WatermarkSizeError
 from ..pixels.pixel_hashing import Pixels
+from ..system.packages import install_hint
 from .registration_code import TRUSTMARKED
 from .trustmark_payload import code_in, payload_of
 
@@ -97,7 +98,7 @@ def open_trustmarks(folder: Path | None = None) -> TrustMarks:
     package = find_spec("trustmark")
     if package is None or package.origin is None:
         raise MissingPackageError(
-            "Adobe's package trustmark is not installed", hint="pip install 'facechain-node[trustmark]'"
+            "Adobe's package trustmark is not installed", hint=install_hint("trustmark")
         )
     models = folder or Path(package.origin).parent / "models"
     _check_present(models)  # before torch is loaded, which takes seconds

@@ -22,6 +22,7 @@ from ...consensus.enums_and_permissions import Kind, Role
 from ...consensus.publication import ERASURE_TAG, Erasure
 from ...consensus.state import StateView
 from ...consensus.statement import Statement
+from ...media.system.file_access import open_descriptor, sync_descriptor
 from ..store.interface import Reader
 from ..store.schema import Table
 
@@ -162,11 +163,11 @@ class ErasureIndex:
             return
         rows = [item.encode() for item in self._requests[self._saved :]]
         try:
-            with open(os.open(self._path, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as file:  # noqa: PTH123
+            with open(open_descriptor(self._path, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as file:  # noqa: PTH123
                 file.seek(-(file.seek(0, os.SEEK_END) % _ROW.size), os.SEEK_END)
                 file.write(b"".join((*rows, _ROW.pack(_SEARCHED, tip, b"", 0))))
                 file.flush()
-                os.fsync(file.fileno())
+                sync_descriptor(file.fileno())
         except OSError as error:
             _log.warning(
                 "%s cannot be written; the next start searches the blocks again: %s", self._path, error

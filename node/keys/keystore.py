@@ -12,7 +12,6 @@ The file of a key that stays in an HSM or a KMS has a third line, `Facechain-Sig
 key. It names the command that signs; see `command_key`.
 """
 
-import os
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -26,6 +25,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from ...consensus.base.ed25519 import PUBLIC_KEY_BYTES
 from ...consensus.base.exit_codes import ExitCode, ReportedError, format_error
 from ...consensus.base.signing import LedgerKey, NodeKey
+from ...media.system.users import real_uid
 from . import pkcs8
 from .command_key import CommandPrivateKey, parse_public_key
 from .private_files import create_private_file, make_private_directory, read_private_file
@@ -295,7 +295,7 @@ def _inspect(path: Path, text: str) -> KeyInfo:
 
 def _command_key(path: Path, text: str, public: bytes) -> CommandPrivateKey:
     """Return the key whose signing command a key file names. Another user's command is never run."""
-    if path.stat().st_uid not in {0, os.getuid()}:  # the real id, since root may be acting as the owner
+    if path.stat().st_uid not in {0, real_uid()}:  # the real id, since root may be acting as the owner
         raise KeyRefused(
             f"{path} names a signing command, but belongs to another user",
             advice="run facechain as that user",

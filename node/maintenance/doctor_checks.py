@@ -6,7 +6,6 @@ Each check reports what it found and, if something is wrong, how to fix it.
 from __future__ import annotations
 
 import errno
-import os
 import shlex
 import shutil
 import socket
@@ -15,6 +14,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from enum import StrEnum
 from functools import partial
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
 
@@ -23,6 +23,8 @@ from ...consensus.base.exit_codes import ReportedError
 from ...media.files.image_finder import join_names
 from ...media.files.permissions import how_to_close
 from ...media.marks.signatures.certificate_files import CertificateFiles
+from ...media.system.packages import installed_opencv, opencv_repair_hint
+from ...media.system.users import is_root
 from ..clock_health import future_tip_advice
 from ..index.chain_index import ChainReader
 from ..keys.keystore import SUFFIX, Keystore
@@ -111,6 +113,17 @@ def examine_files(config: NodeConfig) -> Iterator[DoctorFinding]:
     yield from _certificates(config)
 
 
+def examine_opencv() -> Iterator[DoctorFinding]:
+    """Check that exactly one package provides OpenCV's module `cv2`, and that the module's files are there."""
+    installed = installed_opencv()
+    names = " and ".join(f"{name} {version}" for name, version in installed.items())
+    if installed and getattr(find_spec("cv2"), "origin", None) is None:
+        found = f"the files of {names} are missing, so images cannot be compared or anonymised"
+        yield problem("OpenCV", found, opencv_repair_hint(installed))
+    elif len(installed) > 1:
+        yield warning("OpenCV", f"{names} overwrite each other's module cv2", opencv_repair_hint(installed))
+
+
 def examine_owner(config: NodeConfig) -> Iterator[DoctorFinding]:
     """Check that the user who owns the data directory can use the files in it."""
     root, owner = config.data_dir, owner_of(config.data_dir)
@@ -118,7 +131,7 @@ def examine_owner(config: NodeConfig) -> Iterator[DoctorFinding]:
         return
     if names := sorted(str(path.relative_to(root)) for path in unusable_by(owner, root)):
         is_needed = any(name.partition("/")[0] in _NEEDED for name in names)
-        runs_as_root = f"store/{LOCK_NAME}" in names and os.geteuid() == 0 and user_of(config.layout.store)
+        runs_as_root = f"store/{LOCK_NAME}" in names and is_root() and user_of(config.layout.store)
         yield (problem if is_needed and not runs_as_root else warning)(
             "owner",
             f"user {owner.uid} owns the data directory, but cannot use {join_names(names)}",

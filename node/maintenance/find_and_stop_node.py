@@ -8,14 +8,16 @@ from __future__ import annotations
 
 import json
 import os
-import select
 import signal
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
+from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
-from ...media.files import locks
+from ...media.system.file_access import open_descriptor
+from ...media.system.file_locks import lock, unlock
+from ...media.system.processes import ProcessId, wait_for_end
 from ..settings.data_dir import DataDir
 from ..store.instance_lock import LOCK_NAME
 from .errors import MaintenanceRefused
@@ -28,10 +30,10 @@ def user_of(store: Path) -> str | None:
     with _lock_file(store) as descriptor:
         if descriptor is None:
             return None
-        text = os.pread(descriptor, 32, 0).decode("ascii", "replace").strip()
+        text = os.read(descriptor, 32).decode("ascii", "replace").strip()
         number = int(text) if text.isdigit() else 0
         # Try the lock only as a last resort: a node that starts at that moment would fail to get it.
-        if not _has_open(number, descriptor) and _is_free(descriptor):
+        if _holder(number, descriptor) is None and _is_free(descriptor):
             return None
         return f"process {number}" if number else "another process"
 
@@ -58,25 +60,23 @@ def stop_node(store: Path, *, seconds: float) -> bool | None:
     if user is None:
         return None
     number = int(user.rpartition(" ")[2]) if user[-1].isdigit() else 0
-    with _lock_file(store) as lock, _process(number) as process:
-        if process is None or lock is None or not _has_open(number, lock):
-            raise MaintenanceRefused(
-                f"{store} is used by {user} on another machine or in another container; stop it where it "
-                "was started"
-            )
-        words = Path(f"/proc/{number}/cmdline").read_bytes().split(b"\0")
-        if not any(words[at : at + 2] == list(NODE_WORDS) for at in range(len(words))):
-            raise MaintenanceRefused(f"{store} is used by {user}, which is not a node")
-        signal.pidfd_send_signal(process, signal.SIGTERM)
-        poll = select.poll()
-        poll.register(process, select.POLLIN)  # readable once the process has ended
-        return bool(poll.poll(seconds * 1_000))
+    with _lock_file(store) as descriptor:
+        process = None if descriptor is None else _holder(number, descriptor)
+    if process is None:
+        raise MaintenanceRefused(
+            f"{store} is used by {user} on another machine or in another container; stop it where it "
+            "was started"
+        )
+    if NODE_WORDS not in pairwise(map(os.fsencode, process.arguments())):
+        raise MaintenanceRefused(f"{store} is used by {user}, which is not a node")
+    process.send_signal(signal.SIGTERM)
+    return not wait_for_end([process], seconds=seconds)
 
 
 @contextmanager
 def _lock_file(store: Path) -> Iterator[int | None]:
     try:
-        descriptor = os.open(store / LOCK_NAME, os.O_RDONLY | os.O_CLOEXEC)
+        descriptor = open_descriptor(store / LOCK_NAME, os.O_RDONLY)
     except FileNotFoundError:
         yield None
         return
@@ -88,36 +88,14 @@ def _lock_file(store: Path) -> Iterator[int | None]:
 
 def _is_free(descriptor: int) -> bool:
     try:
-        locks.lock(descriptor, wait=False, shared=True)
+        lock(descriptor, wait=False, shared=True)
     except OSError:
         return False
-    locks.unlock(descriptor)
+    unlock(descriptor)
     return True
 
 
-@contextmanager
-def _process(number: int) -> Iterator[int | None]:
-    """Yield a Linux pidfd for the process with id `number`, or None if it cannot be opened.
-
-    Unlike a process id, a pidfd cannot come to refer to another process.
-    """
-    try:
-        descriptor = os.pidfd_open(number) if number else None
-    except OSError:
-        descriptor = None
-    try:
-        yield descriptor
-    finally:
-        if descriptor is not None:
-            os.close(descriptor)
-
-
-def _has_open(number: int, lock: int) -> bool:
-    """Return whether the process with id `number` has the lock file open."""
-    wanted = os.fstat(lock)
-    for path in Path(f"/proc/{number}/fd").glob("*"):
-        with suppress(OSError):  # it was closed meanwhile
-            found = path.stat()
-            if (found.st_dev, found.st_ino) == (wanted.st_dev, wanted.st_ino):
-                return True
-    return False
+def _holder(number: int, descriptor: int) -> ProcessId | None:
+    """Return the process with id `number`, if it has the lock file open that `descriptor` refers to."""
+    process = ProcessId.of(number) if number else None
+    return process if process is not None and process.has_open(descriptor) else None

@@ -13,6 +13,8 @@ from pathlib import Path
 from typing import Final
 
 from ...media.files.atomic_write import sync_folder
+from ...media.system.file_access import open_descriptor, sync_descriptor
+from ...media.system.users import set_mode
 from ..store.errors import INTACT
 from ..store.lmdb_file_check import DATA_NAME, find_damage
 from .errors import MaintenanceRefused, StoreDamage
@@ -55,8 +57,7 @@ def compact(folder: Path) -> None:
 
 def require_disk_space(folder: Path, size_bytes: int) -> None:
     """Raise MaintenanceRefused if the disk of `folder` has less than `size_bytes` free."""
-    disk = os.statvfs(folder)
-    free = disk.f_bavail * disk.f_frsize
+    free = shutil.disk_usage(folder).free
     if free < size_bytes:
         raise MaintenanceRefused(
             f"{folder} has {free:,} bytes free, but the new file needs {size_bytes:,}; free some space"
@@ -65,9 +66,9 @@ def require_disk_space(folder: Path, size_bytes: int) -> None:
 
 def sync_file(path: Path) -> None:
     """Flush a file to disk, and make it accessible only to its owner."""
-    descriptor = os.open(path, os.O_RDWR)
+    descriptor = open_descriptor(path, os.O_RDWR)
     try:
-        os.fchmod(descriptor, FILE_MODE)
-        os.fsync(descriptor)
+        set_mode(descriptor, FILE_MODE)
+        sync_descriptor(descriptor)
     finally:
         os.close(descriptor)

@@ -7,12 +7,15 @@ therefore continues in a forked child.
 
 from __future__ import annotations
 
-import fcntl
 import os
 import signal
 from pathlib import Path
 from typing import Final
 
+from ...media.system.file_access import open_descriptor
+from ...media.system.file_locks import lock_byte
+from ...media.system.processes import fork
+from ...media.system.signals import posix_signal
 from ..store.errors import StoreBusy
 
 LOCK_FILE: Final = "lock.mdb"
@@ -37,7 +40,7 @@ def take_free_id(folder: Path) -> None:
     if os.getpid() != FIRST_PROCESS and not is_taken(folder, os.getpid()):
         return
     for _ in range(TRIES_MAX):
-        child = os.fork()
+        child = fork()
         if not child:
             if is_taken(folder, os.getpid()):
                 os._exit(_TAKEN)
@@ -51,11 +54,11 @@ def take_free_id(folder: Path) -> None:
 def is_taken(folder: Path, process_id: int) -> bool:
     """Return whether another process is reading the store under this process id."""
     try:
-        descriptor = os.open(folder / LOCK_FILE, os.O_RDWR | os.O_CLOEXEC)
+        descriptor = open_descriptor(folder / LOCK_FILE, os.O_RDWR)
     except OSError:
         return False
     try:
-        fcntl.lockf(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, process_id)
+        lock_byte(descriptor, process_id)
     except OSError:
         return True
     finally:
@@ -66,7 +69,7 @@ def is_taken(folder: Path, process_id: int) -> bool:
 def _wait(child: int) -> int:
     """Wait for a child process, forwarding SIGTERM and SIGHUP to it, and return its exit status."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # a terminal sends it to both
-    for number in (signal.SIGTERM, signal.SIGHUP):
+    for number in (signal.SIGTERM, posix_signal("SIGHUP")):
         signal.signal(number, lambda got, _frame: os.kill(child, got))
     _, status = os.waitpid(child, 0)
     code = os.waitstatus_to_exitcode(status)

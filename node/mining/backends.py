@@ -27,9 +27,9 @@ class MiningBackend(StrEnum):
     HASHLIB = "hashlib"
     """A Python loop over `hashlib.sha256`."""
     COMPILED = "compiled"
-    """Search for nonces with machine code generated for this CPU. Needs `facechain-node[mining]`."""
+    """Search for nonces with machine code generated for this CPU. Needs the extra `mining`."""
     CUDA = "cuda"
-    """Search for nonces with a kernel on an NVIDIA GPU. Needs `facechain-node[producer]`."""
+    """Search for nonces with a kernel on an NVIDIA GPU. Needs the extra `producer`."""
 
 
 COMPILERS: Final[Mapping[MiningBackend, str]] = MappingProxyType(

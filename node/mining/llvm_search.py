@@ -1,4 +1,4 @@
-"""Searches for nonces with machine code that LLVM generates for this CPU. Needs `facechain-node[mining]`.
+"""Searches for nonces with machine code that LLVM generates for this CPU. Needs the extra `mining`.
 
 This module picks the fastest SHA-256 implementation from :mod:`.sha256_llvm`, compiles it and calls it
 through ctypes, which releases the GIL during the search.

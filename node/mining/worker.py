@@ -22,6 +22,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from ...media.system.resources import lower_priority
 from .backends import MiningBackend, NonceSearchFunction, open_search
 from .search import NONCE_SPACE, PREFIX_BYTES, TARGET_BYTES, search
 
@@ -206,7 +207,7 @@ def speed_up(worker: Worker, backend: MiningBackend) -> None:
 def main(arguments: Sequence[str] = ()) -> None:
     """Run a worker process until its standard input closes."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    os.nice(NICENESS)
+    lower_priority(NICENESS)
     worker = Worker(sys.stdin.fileno(), sys.stdout.fileno(), *map(MiningBackend, arguments))
     try:
         worker.run()

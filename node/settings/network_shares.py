@@ -6,13 +6,17 @@ import logging
 from pathlib import Path
 from typing import Final
 
-MOUNT_TABLE: Final = Path("/proc/self/mounts")
+from ...media.system.resources import file_system_type
+
 SHARES: Final = frozenset(
     {
         "nfs",
         "nfs4",
         "cifs",
         "smb3",
+        "smbfs",
+        "afpfs",
+        "webdav",
         "9p",
         "afs",
         "ceph",
@@ -41,11 +45,5 @@ def warn_of_share(store: Path) -> None:
 
 def share_type(folder: Path) -> str | None:
     """Return the type of the network file system that `folder` is on. None if it is local, or that is unknown."""
-    try:
-        rows = [line.split() for line in MOUNT_TABLE.read_text(errors="replace").splitlines()]
-    except OSError:
-        return None
-    types = {Path(place.replace(r"\040", " ")): kind.removeprefix("fuse.") for _, place, kind, *_ in rows}
-    real = folder.resolve()
-    kind = next((types[place] for place in (real, *real.parents) if place in types), None)
+    kind = (file_system_type(folder) or "").removeprefix("fuse.")
     return kind if kind in SHARES else None

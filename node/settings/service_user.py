@@ -19,6 +19,17 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from ...media.system.users import (
+    become,
+    effective_groups,
+    effective_uid,
+    is_root,
+    is_root_acting_as_user,
+    open_in_folder,
+    real_gid,
+    set_owner,
+    walk_open_folders,
+)
 from .data_dir import DataDirError
 
 Access = Callable[[], AbstractContextManager[object]]
@@ -62,7 +73,7 @@ def acting_for_owner(root: Path, *, switch: bool = False, everywhere: bool = Fal
     Raises:
         DataDirError: the directory contains a link of another user, and the command cannot run as the owner.
     """
-    owner = owner_of(root) if _is_root() else None
+    owner = owner_of(root) if is_root() else None
     if owner is None:
         yield
         return
@@ -86,7 +97,7 @@ def acting_for_owner(root: Path, *, switch: bool = False, everywhere: bool = Fal
 
 def current_access() -> Access:
     """Return the rights that the process has now, so that it can go back to them inside a block of `access_to`."""
-    return partial(_as_user, _current_user()) if _has_switched() else nullcontext
+    return partial(_as_user, _current_user()) if is_root_acting_as_user() else nullcontext
 
 
 def access_to(path: Path) -> Access:
@@ -95,12 +106,12 @@ def access_to(path: Path) -> Access:
     While root acts as a data directory's owner, these are root's own rights, unless the owner could have
     redirected the path. Otherwise they are the present rights.
     """
-    if not _has_switched():
+    if not is_root_acting_as_user():
         return nullcontext
     places = (path, *path.absolute().parents, path.resolve(), *path.resolve().parents)
-    if any(_uid_of(place) == os.geteuid() for place in places):
+    if any(_uid_of(place) == effective_uid() for place in places):
         return current_access()
-    as_root = partial(_as_user, User(uid=0, gid=os.getgid()))
+    as_root = partial(_as_user, User(uid=0, gid=real_gid()))
     with as_root():
         is_safe = _foreign_link(path, frozenset()) is None
     return as_root if is_safe else current_access()
@@ -122,16 +133,9 @@ def unusable_by(owner: User, root: Path) -> Iterator[Path]:
                 yield path
 
 
-def _is_root() -> bool:
-    return hasattr(os, "geteuid") and os.geteuid() == 0
-
-
-def _has_switched() -> bool:
-    return hasattr(os, "geteuid") and os.getuid() == 0 != os.geteuid()
-
-
 def _current_user() -> User:
-    return User(uid=os.geteuid(), gid=os.getegid(), groups=tuple(os.getgroups()))
+    gid, groups = effective_groups()
+    return User(uid=effective_uid(), gid=gid, groups=groups)
 
 
 @contextmanager
@@ -139,18 +143,10 @@ def _as_user(user: User) -> Iterator[None]:
     """Give all threads of a process that root started the effective ids of `user`, until the block ends."""
     before = _current_user()
     try:
-        _become(user)
+        become(user.uid, user.gid, user.groups)
         yield
     finally:
-        _become(before)
-
-
-def _become(user: User) -> None:
-    os.seteuid(0)
-    if tuple(os.getgroups()) != user.groups:
-        os.setgroups(user.groups)
-    os.setegid(user.gid)
-    os.seteuid(user.uid)
+        become(before.uid, before.gid, before.groups)
 
 
 def _can_reach(owner: User, root: Path) -> bool:
@@ -198,7 +194,7 @@ def _inodes_of_root(root: Path, skip: frozenset[str]) -> Iterator[int]:
 def _hand_over(root: Path, owner: User, older: set[int], skip: frozenset[str]) -> None:
     """Give `owner` root's files and folders below `root`, except those whose inode numbers are in `older`."""
     with suppress(OSError):
-        for folder, below, names, descriptor in os.fwalk(root):
+        for folder, below, names, descriptor in walk_open_folders(root):
             for name in (*below, *names):
                 with suppress(OSError):  # it is gone, or root may not change owners here
                     _give(name, descriptor, owner, older)
@@ -214,9 +210,9 @@ def _give(name: str, folder: int, owner: User, older: set[int]) -> None:
         return is_plain and found.st_uid == 0 and found.st_ino not in older
 
     if is_new(os.stat(name, dir_fd=folder, follow_symlinks=False)):
-        descriptor = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=folder)
+        descriptor = open_in_folder(folder, name)
         try:
             if is_new(os.fstat(descriptor)):
-                os.fchown(descriptor, owner.uid, owner.gid)
+                set_owner(descriptor, owner.uid, owner.gid)
         finally:
             os.close(descriptor)

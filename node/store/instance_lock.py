@@ -12,7 +12,10 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final, Self
 
-from ...media.files import locks
+from ...media.files.locks import FILE_FLAGS
+from ...media.system.file_access import open_descriptor
+from ...media.system.file_locks import lock
+from ...media.system.processes import call_in_forked_children
 from .errors import StoreError, StoreLocked
 
 LOCK_NAME: Final = "instance.lock"
@@ -33,11 +36,11 @@ class InstanceLock:
         """Lock the store in `folder` without waiting. Raises StoreLocked if it is already in use."""
         path = folder / LOCK_NAME
         try:
-            descriptor = os.open(path, locks.FILE_FLAGS, 0o600)
+            descriptor = open_descriptor(path, FILE_FLAGS, 0o600)
         except OSError as error:
             raise StoreError(f"cannot write the lock file {path}: {error.strerror}") from error
         try:
-            locks.lock(descriptor, wait=False)
+            lock(descriptor, wait=False)
         except OSError as error:
             holder = _holder(descriptor)
             os.close(descriptor)
@@ -45,7 +48,7 @@ class InstanceLock:
                 raise StoreLocked(folder, holder=holder) from error
             raise StoreError(f"cannot lock {path}: {error.strerror}; use a local disk") from error
         os.ftruncate(descriptor, 0)
-        os.pwrite(descriptor, b"%d\n" % os.getpid(), 0)
+        os.write(descriptor, b"%d\n" % os.getpid())
         return cls(descriptor)
 
     def release(self) -> None:
@@ -73,15 +76,15 @@ def _release_in_child() -> None:
     A `flock` lasts until its last descriptor is closed, so the child would keep it alive after the parent
     died.
     """
-    for lock in tuple(_held):
-        lock.release()
+    for held in tuple(_held):
+        held.release()
 
 
-os.register_at_fork(after_in_child=_release_in_child)
+call_in_forked_children(_release_in_child)
 
 
 def _holder(descriptor: int) -> str:
-    text = os.pread(descriptor, _PID_BYTES_MAX, 0).decode("ascii", "replace").strip()
+    text = os.read(descriptor, _PID_BYTES_MAX).decode("ascii", "replace").strip()
     if not text.isdigit():
         return "another process"
     return "this process" if int(text) == os.getpid() else f"process {text}"

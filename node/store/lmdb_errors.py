@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import errno
-import os
-import resource
+import shutil
+import sys
 from pathlib import Path
 from typing import Final
 
 import lmdb
 
+from ...media.system.resources import file_bytes_max
 from .errors import INTACT, StoreBusy, StoreCorrupt, StoreError, StoreFull
 from .lmdb_file_check import DATA_NAME
 
@@ -64,8 +65,7 @@ def _text(error: lmdb.Error) -> str:
 
 
 def _has_room(folder: Path) -> bool:
-    disk = os.statvfs(folder)
-    if disk.f_bavail * disk.f_frsize < ROOM_BYTES_MIN:
+    if shutil.disk_usage(folder).free < ROOM_BYTES_MIN:
         return False
-    limit, _ = resource.getrlimit(resource.RLIMIT_FSIZE)
-    return limit == resource.RLIM_INFINITY or (folder / DATA_NAME).stat().st_size + ROOM_BYTES_MIN < limit
+    limit = file_bytes_max()
+    return limit == sys.maxsize or (folder / DATA_NAME).stat().st_size + ROOM_BYTES_MIN < limit

@@ -26,6 +26,7 @@ from cryptography.hazmat.primitives.ciphers.algorithms import ChaCha20
 from numpy.typing import NDArray
 from torch import Tensor
 
+from ....media.system.file_access import open_descriptor, sync_descriptor
 from ...errors import PrivacyError
 
 FOLDER = "secret"
@@ -140,8 +141,8 @@ class SecretFolder:
     def _write(self, name: str, data: bytes) -> None:
         path = self.path / name
         path.unlink(missing_ok=True)
-        handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        handle = open_descriptor(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         with os.fdopen(handle, "wb") as file:
             file.write(data)
             file.flush()
-            os.fsync(file.fileno())
+            sync_descriptor(file.fileno())

@@ -13,6 +13,7 @@ import cv2
 import numpy as np
 
 from ...errors import ConfigError, MissingPackageError
+from ...system.packages import install_hint
 from ..alignment import Array
 from .centerface import CenterFace
 from .search import FaceSearch, Sensitivity
@@ -107,7 +108,7 @@ def _cached_or_downloaded() -> Path:
     except ImportError as error:
         raise MissingPackageError(
             "cannot download the face detector without the package huggingface-hub",
-            hint=f"pip install 'facechain-node[pretrained]', or {_BY_HAND}",
+            hint=f"{_BY_HAND}, or {install_hint('pretrained')}",
         ) from error
     cached = list(
         Path(constants.HF_HUB_CACHE, f"models--{REPOSITORY.replace('/', '--')}").glob(f"snapshots/*/{FILE}")

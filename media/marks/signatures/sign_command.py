@@ -5,12 +5,12 @@ The program reads the bytes to sign from standard input, and writes the binary s
 
 from __future__ import annotations
 
-import shlex
 import subprocess
 from collections.abc import Sequence
 from typing import Final
 
 from ...errors import GOT_CHARACTERS_MAX, SigningError
+from ...system.command_lines import split_words
 
 COMMAND_SECONDS: Final = 60.0
 
@@ -22,7 +22,7 @@ def split_command(command: Sequence[str]) -> tuple[str, ...]:
         SigningError: the string has an unclosed quote.
     """
     try:
-        return tuple(shlex.split(command) if isinstance(command, str) else command)
+        return tuple(split_words(command) if isinstance(command, str) else command)
     except ValueError as error:
         raise SigningError(
             f"the signing command cannot be split into arguments ({error})", hint="check its quotes"

@@ -21,6 +21,7 @@ from ....consensus.base.hashing import HASH_BYTES, sha256
 from ....media.files.atomic_write import Durability, write_file
 from ....media.marks.iscc_parser import BODY_BYTES, IMAGE_CODE, UNIT_HEAD_BYTES, is_searchable, read_units
 from ....media.marks.manifest_parser import FINGERPRINT, Manifest, find_store, read_manifest
+from ....media.system.file_access import open_descriptor
 from ...image_store.hashed_files import FILE_MODE
 from ...image_store.s3_files import FILES_PER_STEP, BucketFiles
 from .limits import MANIFESTS_PER_STEP
@@ -154,11 +155,10 @@ class ManifestIndex:
         data = b"".join(rows)
         known = self._table()
         with suppress(OSError):  # if the disk is full, the images are rescanned after a restart
-            descriptor = os.open(self._root / FILE_NAME, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o666)
-            try:
-                os.pwrite(descriptor, data, known.size)
-            finally:
-                os.close(descriptor)
+            descriptor = open_descriptor(self._root / FILE_NAME, os.O_WRONLY | os.O_CREAT)
+            with os.fdopen(descriptor, "wb") as file:
+                file.seek(known.size)
+                file.write(data)
         self._rows = np.concatenate((known, _bytes(data).reshape(-1, ROW_BYTES)))
 
     def _changed(self) -> Iterator[tuple[str, int]]:

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from ....media.files.atomic_write import sync_folder
+from ....media.system.file_access import open_descriptor, sync_descriptor
 from ....media.watermark.registration_code import CODE_BYTES, watermark_code
 from ..submitting.outbox import PRIVATE_MODE
 
@@ -23,13 +24,15 @@ def record_codes(folder: Path, seed: bytes, numbers: range) -> None:
     """Record durably in a key's folder that the watermarks made from `seed` and `numbers` belong to that key."""
     for path in (*reversed(folder.parents[:3]), folder):
         path.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
-    with os.fdopen(os.open(folder / FILE, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600), "ab") as file:
+    with os.fdopen(
+        open_descriptor(folder / FILE, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600), "ab"
+    ) as file:
         size = file.seek(0, os.SEEK_END)
         if size % _ROW_BYTES:  # a power cut tore the last row
             file.truncate(size - size % _ROW_BYTES)
         file.write(watermark_code(seed, numbers[0]) + watermark_code(seed, numbers[-1]))
         file.flush()
-        os.fsync(file.fileno())
+        sync_descriptor(file.fileno())
     if not size:
         sync_folder(folder)
 

@@ -9,7 +9,6 @@ contradict it. An incomplete last line was never signed and is discarded.
 from __future__ import annotations
 
 import json
-import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -17,7 +16,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final, Self
 
 from ....media.files.atomic_write import sync_folder
-from ....media.files.locks import lock
+from ....media.system.file_access import sync_descriptor
+from ....media.system.file_locks import lock
 from ..base.errors import CheckFailedError
 from ..base.responses import AnswerError, Fields
 
@@ -101,7 +101,7 @@ class VoteLog:
             raise ValueError(f"this key already voted for {before.hash.hex()} at height {vote.height}")
         self._file.write(vote.encode())
         self._file.flush()
-        os.fsync(self._file.fileno())
+        sync_descriptor(self._file.fileno())
         self._votes[vote.height] = vote
 
 

@@ -75,7 +75,7 @@ def test_without_the_producer_nothing_is_started(
     assert run(["demo"]) == 5
     out, err = capsys.readouterr()
     assert out == ""
-    assert "pip install 'facechain-node[producer]'" in err
+    assert "install the extra 'producer' with: " in err
     assert err.count("\n") == 1
 
 

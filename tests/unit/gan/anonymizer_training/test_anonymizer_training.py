@@ -212,7 +212,7 @@ def test_too_few_people_are_refused(split, tmp_path):
 
 def test_a_missing_exporter_is_reported_before_training(data, tmp_path, monkeypatch):
     monkeypatch.setitem(sys.modules, "onnx", None)
-    with pytest.raises(MissingPackageError, match=r"facechain-node\[onnx\]"):
+    with pytest.raises(MissingPackageError, match="install the extra 'onnx'"):
         train_anonymizer(data, tmp_path / "run", detector, **STEPS)
     assert not (tmp_path / "run").exists()
 

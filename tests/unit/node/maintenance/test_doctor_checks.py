@@ -7,13 +7,13 @@ import sys
 from dataclasses import replace
 from pathlib import Path
 
+import psutil
 import pytest
 
 from facechain.node.maintenance import doctor_checks
 from facechain.node.maintenance.doctor_checks import CheckSeverity, examine_files, examine_start
 from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.maintenance.find_and_stop_node import stop_node, user_of
-from facechain.node.settings import network_shares
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.settings.value_types import Endpoint
@@ -121,8 +121,9 @@ def test_a_node_that_does_not_end_in_time_is_told(config: NodeConfig) -> None:
 def test_a_store_on_a_network_share_is_found(
     config: NodeConfig, tmp_path: Path, monkeypatch, kind, is_share
 ) -> None:
-    table = tmp_path / "mounts"
+    (tmp_path / "self").mkdir()
+    table = tmp_path / "self" / "mounts"
     table.write_text(f"server:/ {tmp_path} nfs rw 0 0\nsource {config.data_dir} {kind} rw 0 0\n")
-    monkeypatch.setattr(network_shares, "MOUNT_TABLE", table)
+    monkeypatch.setattr(psutil, "PROCFS_PATH", str(tmp_path))
     expected = (CheckSeverity.WARNING, f"the store is on a network share ({kind.removeprefix('fuse.')})")
     assert bad(config).get("file system", ())[:2] == (expected if is_share else ())

@@ -1,0 +1,101 @@
+"""Opens, syncs and names files in the way that the running system needs.
+
+Windows differs most: it translates line ends unless a file is opened as binary, cannot open a folder, cannot
+rename or remove an open file, and forbids some characters in names.
+"""
+
+import os
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from .platforms import IS_POSIX
+
+ONLY_FOLDER: Final[int] = getattr(os, "O_DIRECTORY", 0)
+"""The flag for `open_descriptor` that refuses anything but a folder."""
+NO_LINK_OR_WAIT: Final[int] = getattr(os, "O_NOFOLLOW", 0) | getattr(os, "O_NONBLOCK", 0)
+"""The flags for `open_descriptor` that refuse a symbolic link, and do not wait for the other end of a pipe."""
+
+_BINARY: Final[int] = getattr(os, "O_BINARY", 0)
+_UNNAMED: Final[int] = getattr(os, "O_TMPFILE", 0)
+_INVALID_ON_WINDOWS: Final = r'(?i)[\x00-\x1f<>:"|?*\\]|[. ]\Z|\A(?=(CON|PRN|AUX|NUL|COM\d|LPT\d) *(\.|\Z)).'
+
+
+def open_descriptor(path: Path | str, flags: int, mode: int = 0o666) -> int:
+    """Open a file as `os.open` does, but always in binary mode."""
+    return os.open(path, flags | _BINARY, mode)
+
+
+def sync_descriptor(descriptor: int) -> None:
+    """Write an open file to the disk, so that it survives a power cut."""
+    if IS_POSIX:
+        import fcntl
+
+        if full_sync := getattr(fcntl, "F_FULLFSYNC", 0):  # on macOS, fsync leaves data in the drive's cache
+            with suppress(OSError):  # some network shares lack it
+                fcntl.fcntl(descriptor, full_sync)
+                return
+    os.fsync(descriptor)
+
+
+def sync_path(path: Path) -> None:
+    """Write a closed file to the disk, so that it survives a power cut."""
+    with path.open("rb" if IS_POSIX else "rb+") as file:  # Windows syncs only what is open for writing
+        sync_descriptor(file.fileno())
+
+
+def sync_folder(folder: Path) -> None:
+    """Make new names and renames in a folder durable. Windows has no call for this, so there it does nothing."""
+    if IS_POSIX:
+        descriptor = os.open(folder, os.O_RDONLY | ONLY_FOLDER)
+        try:
+            sync_descriptor(descriptor)
+        finally:
+            os.close(descriptor)
+
+
+def allow_rename(descriptor: int) -> None:
+    """Let an open file be renamed or removed. Afterwards, the descriptor may only be closed.
+
+    Windows refuses both while the file is open, so there the descriptor is turned to the null device.
+    """
+    if not IS_POSIX:
+        with Path(os.devnull).open("rb") as nothing:
+            os.dup2(nothing.fileno(), descriptor, inheritable=False)
+
+
+def set_modified(path: str, descriptor: int, seconds: int) -> None:
+    """Set the modification time of the file `path`, which is open as `descriptor`, in Unix seconds."""
+    os.utime(descriptor if IS_POSIX else path, (seconds, seconds))
+
+
+def write_unnamed(folder: str, path: Path | str, mode: int, write: Callable[[str, int], None]) -> bool:
+    """Create a file without a name in `folder`, fill it with `write(path, descriptor)`, and then name it `path`.
+
+    That takes a third of the work of a named temporary file, and a kill leaves nothing behind. Returns False,
+    with nothing changed, if the name is taken, the system is not Linux, or anything else fails.
+    """
+    if not _UNNAMED:
+        return False
+    try:
+        descriptor = os.open(folder, _UNNAMED | os.O_WRONLY, mode)
+        try:
+            unnamed = f"/proc/self/fd/{descriptor}"
+            write(unnamed, descriptor)
+            # The path is absolute, so `src_dir_fd` is ignored; it makes Python call linkat(2), which follows the link.
+            os.link(unnamed, path, src_dir_fd=descriptor)
+        finally:
+            os.close(descriptor)
+    except OSError:
+        return False
+    return True
+
+
+def valid_file_name(name: str) -> str:
+    """Return a name that a file can have on this system. On Windows, `_` replaces each forbidden character.
+
+    A name from an archive could otherwise mean a drive (`C:a.png`) or a device (`NUL.png`).
+    """
+    return name if IS_POSIX else re.sub(_INVALID_ON_WINDOWS, "_", name)

@@ -1,0 +1,123 @@
+"""The system's means of locking files against other processes.
+
+Linux and macOS have `flock`. Windows has no such call for folders, but it refuses to remove a file that is
+open. There, an open marker file serves as the lock. Either kind of lock ends with its process.
+"""
+
+import errno
+import hashlib
+import os
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+from .file_access import NO_LINK_OR_WAIT
+from .platforms import IS_POSIX, UnsupportedSystemError
+
+RETRY_SECONDS: Final = 0.05
+"""The pause between attempts to create a marker file that another process holds."""
+
+RENAME_SECONDS_MAX: Final = 60
+"""On Windows, a temporary file that changed this recently may be closed only because it is about to be renamed."""
+
+
+def lock(descriptor: int, *, wait: bool, shared: bool = False) -> None:
+    """Lock an open file or folder with `flock`. Without `wait`, raise BlockingIOError if the lock is taken."""
+    if not IS_POSIX:
+        raise UnsupportedSystemError("locking an open file")
+    import fcntl
+
+    fcntl.flock(descriptor, (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | (0 if wait else fcntl.LOCK_NB))
+
+
+def unlock(descriptor: int) -> None:
+    """Release the `flock` of an open file or folder, also for the child processes that have inherited it."""
+    if IS_POSIX:
+        import fcntl
+
+        fcntl.flock(descriptor, fcntl.LOCK_UN)
+
+
+def lock_byte(descriptor: int, offset: int) -> None:
+    """Lock one byte of an open file until it is closed. Raise OSError if another process has locked that byte."""
+    if not IS_POSIX:
+        raise UnsupportedSystemError("locking a part of a file")
+    import fcntl
+
+    fcntl.lockf(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, offset)
+
+
+@contextmanager
+def lock_path(path: Path, flags: int, *, wait: bool, mode: int, forks_keep: bool) -> Iterator[None]:
+    """Lock a file or folder exclusively inside a `with` block. `media.files.locks.acquire` explains the arguments."""
+    if not IS_POSIX:
+        with _marker_file(path, wait=wait):
+            yield
+        return
+    descriptor = os.open(path, flags, mode)
+    try:
+        lock(descriptor, wait=wait)
+        try:
+            yield
+        finally:
+            if not forks_keep:
+                unlock(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+@contextmanager
+def _marker_file(path: Path, *, wait: bool) -> Iterator[None]:
+    """Lock `path` on Windows, by keeping a file that is named after it open in the user's temporary folder."""
+    digest = hashlib.sha256(os.fsencode(os.path.normcase(path.resolve()))).hexdigest()
+    marker = Path(tempfile.gettempdir(), f"facechain-{digest[:32]}.lock")
+    while True:
+        with suppress(OSError):  # this succeeds only if the process that made the file has ended
+            marker.unlink()
+        try:
+            held = marker.open("xb")
+            break
+        except (FileExistsError, PermissionError):  # the second while the file is being removed
+            if not wait:
+                raise BlockingIOError(errno.EAGAIN, "locked by another process", str(path)) from None
+            time.sleep(RETRY_SECONDS)
+    try:
+        yield
+    finally:
+        held.close()
+        with suppress(OSError):
+            marker.unlink()
+
+
+def mark_in_use(descriptor: int) -> None:
+    """Protect an open temporary file from `taking_abandoned`. On Windows, being open is enough."""
+    if IS_POSIX:
+        with suppress(OSError):  # on file systems without locks, nothing counts as abandoned either
+            lock(descriptor, wait=True)
+
+
+@contextmanager
+def taking_abandoned(path: str) -> Iterator[None]:
+    """Remove a temporary file whose process has ended, and run the `with` block to remove what belongs to it.
+
+    Raises OSError instead if the file is in use or belongs to another user.
+    """
+    file = Path(path)
+    if not IS_POSIX:
+        if time.time() - file.lstat().st_mtime < RENAME_SECONDS_MAX:
+            raise BlockingIOError(errno.EAGAIN, "changed recently", path)
+        file.unlink()
+        yield
+        return
+    descriptor = os.open(path, os.O_WRONLY | NO_LINK_OR_WAIT)
+    try:
+        if os.fstat(descriptor).st_uid != os.geteuid():
+            raise PermissionError(errno.EPERM, "belongs to another user", path)
+        lock(descriptor, wait=False)
+        yield
+        file.unlink()
+    finally:
+        os.close(descriptor)

@@ -1,0 +1,74 @@
+"""Makes the commands that add an extra to this installation of facechain, or repair its OpenCV.
+
+facechain is on no package index. A command that names it could therefore fetch a stranger's package, so
+these commands name only the packages that facechain needs, and the Python that is running.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+from contextlib import suppress
+from typing import Final
+
+from .command_lines import quote_word
+
+DISTRIBUTION: Final = "facechain-node"
+
+OPENCV_PACKAGES: Final = (
+    "opencv-contrib-python",
+    "opencv-python",
+    "opencv-contrib-python-headless",
+    "opencv-python-headless",
+)
+"""The packages that all install the module `cv2`, and so overwrite each other. The most complete comes first."""
+
+
+def install_hint(extra: str, *, for_others: bool = False) -> str:
+    """Return advice on how to install an extra, such as `c2pa`. It ends with a command that does so.
+
+    With `for_others`, it points to the manual instead. Use that for text which may leave this machine, such
+    as a report or an HTTP answer, because the command contains a local path.
+    """
+    packages = [] if for_others else _requirements(rf"([^;]+?) *; extra == ['\"]{re.escape(extra)}['\"]")
+    if not packages:
+        return f"install the extra '{extra}' (see 'Install facechain' in the manual)"
+    return f"install the extra '{extra}' with: {_pip('install', *packages)}"
+
+
+def installed_opencv() -> dict[str, str]:
+    """Return the version of each installed package that provides `cv2`, in the order of `OPENCV_PACKAGES`."""
+    from importlib import metadata
+
+    found = {}
+    for name in OPENCV_PACKAGES:
+        with suppress(metadata.PackageNotFoundError):
+            found[name] = metadata.version(name)
+    return found
+
+
+def opencv_repair_hint(installed: dict[str, str]) -> str:
+    """Return the commands that keep only the first of the `installed_opencv` packages, and restore its files."""
+    (name, version), *_ = installed.items()
+    lowest = next(iter(_requirements(r"opencv-python-headless>=([\d.]+)")), version)
+    version = max(version, lowest, key=lambda text: [int(number) for number in re.findall(r"\d+", text)])
+    return f"run: {_pip('uninstall', *installed)} and then: {_pip('install', f'{name}=={version}')}"
+
+
+def _requirements(pattern: str) -> list[str]:
+    """Return the first group of `pattern` for each of facechain's declared requirements that it matches."""
+    from importlib import metadata
+
+    with suppress(metadata.PackageNotFoundError):
+        matches = (re.fullmatch(pattern, line) for line in metadata.requires(DISTRIBUTION) or ())
+        return [match[1] for match in matches if match]
+    return []
+
+
+def _pip(action: str, *packages: str) -> str:
+    """Return a pip command for the running Python. An environment without pip was made by uv."""
+    from importlib.util import find_spec
+
+    python = quote_word(sys.executable)
+    program = f"{python} -m pip {action}" if find_spec("pip") else f"uv pip {action} --python {python}"
+    return " ".join((program, *map(quote_word, packages)))

@@ -1,0 +1,45 @@
+"""Tells Linux, macOS and Windows apart, and refuses what the running system cannot do."""
+
+import io
+import sys
+from typing import Final
+
+from ..errors import REFUSED, ExplainedError
+
+
+def _has_posix_calls() -> bool:
+    try:
+        import fcntl  # noqa: F401
+    except ImportError:
+        return False
+    return True
+
+
+if sys.platform == "win32":  # a literal, so that type checkers skip the calls that Windows lacks
+    IS_POSIX: Final = False
+else:
+    IS_POSIX: Final = _has_posix_calls()
+    """Whether the system has the calls of Linux and macOS, such as file locks, user ids and `fork`."""
+
+IS_LINUX: Final = IS_POSIX and sys.platform.startswith("linux")
+
+HAS_BUILT_IN_DESKTOP: Final = not IS_POSIX or sys.platform.startswith("darwin")
+"""Whether programs can show a window without an X11 or Wayland display, as on macOS and Windows."""
+
+
+class UnsupportedSystemError(ExplainedError):
+    """A command or function cannot run on this operating system."""
+
+    exit_code = REFUSED
+
+    def __init__(self, what: str, *, hint: str = "on Windows, run it in WSL") -> None:
+        """Report that `what`, such as the name of a command, needs Linux or macOS."""
+        super().__init__(f"{what} needs Linux or macOS", hint=hint)
+
+
+def use_utf8_output() -> None:
+    """On Windows, write redirected output as UTF-8. The default code page cannot represent every name."""
+    if not IS_POSIX:
+        for stream in (sys.stdout, sys.stderr):
+            if isinstance(stream, io.TextIOWrapper):
+                stream.reconfigure(encoding="utf-8", errors="backslashreplace")
