@@ -21,7 +21,7 @@ SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
 MAKEFLAGS += --no-print-directory --no-builtin-rules
 .DEFAULT_GOAL := help
-.PHONY: help demo docs test test-fast test-lowest simulate lint constraints bench check-store check-service check-io check-net check-containers check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
+.PHONY: help demo docs reference test test-fast test-lowest simulate lint constraints bench check-store check-service check-io check-net check-containers check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
 
 VENV := .venv
 BIN := $(VENV)/bin
@@ -80,6 +80,9 @@ test-fast: $(VENV)/.dev ## the unit tests that are not marked slow, without torc
 docs: $(VENV)/.dev ## build the manual into build/docs; a broken link fails the build
 	@$(BIN)/python -m sphinx --quiet --fresh-env --fail-on-warning --conf-dir docs --doctree-dir build/doctrees . build/docs
 	@echo 'make docs: open build/docs/index.html' >&2
+
+reference: $(VENV)/.dev ## write the manual's pages on commands, settings and the Python API from the code
+	@$(BIN)/python docs/site/reference.py
 
 test-lowest: $(BIN)/uv ## a network, a submission and an audit with the lowest versions that pyproject.toml allows
 	@$(BIN)/uv venv --quiet --clear --no-project --python 3.11 $(LOWEST)

@@ -1,19 +1,22 @@
-"""Sphinx extension that writes the reference of commands and settings from the code.
+"""Writes the manual's pages on commands, settings and the Python API from the code. `make reference` runs it.
 
-A page asks for a part with a comment line, such as `<!-- generated: commands -->`.
+Each page begins with a part that is written by hand. Everything after the line `MARKER` is replaced.
 """
 
 import re
 from collections.abc import Callable, Iterator
-from typing import Any, Final
+from pathlib import Path
+from typing import Final
 
 import click
+from python_reference import as_markdown, python_api
 
 from facechain.cli.main import COMMANDS, facechain, load
 from facechain.node.settings.config import SETTINGS, NodeConfig, render_config
 
+DOCS: Final = Path(__file__).parents[1]
 HELP_COLUMNS: Final = 96
-PLACEHOLDER: Final = re.compile(r"^<!-- generated: (\w+) -->$", re.MULTILINE)
+MARKER: Final = "<!-- `make reference` writes the rest of this page from the code. Do not edit it here. -->\n"
 
 
 def commands() -> Iterator[str]:
@@ -45,34 +48,27 @@ def settings() -> Iterator[str]:
     defaults = dict(re.findall(r"^(\w+) = (.*)$", render_config(NodeConfig()), re.MULTILINE))
     del defaults["data_dir"]  # it depends on the user who builds the manual
     for key, setting in SETTINGS.items():
-        about = _as_text(setting.metadata["about"])
+        about = as_markdown(setting.metadata["about"])
         yield f"\n## `{key}`\n\n{about[0].upper()}{about[1:].rstrip('.')}.\n"
-        yield f"- Value: {_as_text(setting.metadata['kind'].expected)}"
+        yield f"- Value: {as_markdown(setting.metadata['kind'].expected)}"
         if key in defaults:
             yield f"- Default: `{defaults[key]}`"
 
 
-def _as_text(text: str) -> str:
-    return re.sub(r"([*<])", r"\\\1", text)
+PAGES: Final[dict[str, Callable[[], Iterator[str]]]] = {
+    "commands.md": commands,
+    "settings.md": settings,
+    "python.md": python_api,
+}
 
 
-PARTS: Final[dict[str, Callable[[], Iterator[str]]]] = {"commands": commands, "settings": settings}
+def renewed(name: str) -> str:
+    """Return the text that a page must have for the current code."""
+    introduction, _ = (DOCS / name).read_text("utf-8").split(MARKER)
+    lines = "\n".join(PAGES[name]()).strip().splitlines()
+    return f"{introduction}{MARKER}\n" + "".join(f"{line.rstrip()}\n" for line in lines)
 
 
-def fill_in(_application: Any, _page: str, source: list[str]) -> None:
-    """Replace the placeholders of a page before Sphinx parses it."""
-    source[0] = PLACEHOLDER.sub(lambda found: "\n".join(PARTS[found[1]]()), source[0])
-
-
-def drop_module_docstring(_application: Any, what: str, _name: str, *rest: Any) -> None:
-    """Leave out the docstrings of packages, which describe their parts to contributors."""
-    if what == "module":
-        *_, lines = rest
-        lines.clear()
-
-
-def setup(application: Any) -> dict[str, bool]:
-    """Register the extension with Sphinx."""
-    application.connect("source-read", fill_in)
-    application.connect("autodoc-process-docstring", drop_module_docstring)
-    return {"parallel_read_safe": True}
+if __name__ == "__main__":
+    for page in PAGES:
+        (DOCS / page).write_text(renewed(page), "utf-8")
