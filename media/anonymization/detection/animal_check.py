@@ -18,16 +18,16 @@ from ..alignment import Array
 from ..face_crop import SIDE
 from .candidates import CLEAR, Candidate
 
-ANIMAL_CONFIDENCE_MAX: Final = 0.85
-"""A detection of at least this confidence is covered or replaced, whatever it looks like."""
+WEAK: Final = ((0.75, 0.7), (0.85, 0.5))
+"""Pairs of a first confidence, and the best confidence on looking again.
+
+Only a detection that stays below both values of a pair can be taken for an animal.
+"""
 CLOSE_UP: Final = 0.8
 CLOSE_UP_BONUS: Final = 0.1
 """Added to the confidence of a face that is higher than `CLOSE_UP` of the image's shorter side, which the detector underrates."""
 STEADY: Final = 0.8
-"""A detection is a person, whatever its skin, if the detector finds it again with this mean confidence.
-
-If it does so only once, the detection is still covered.
-"""
+"""A detection is a person, whatever its skin, if the detector finds it again with this mean confidence."""
 PLAIN: Final = 0.75
 """A detection of which this fraction is smooth has no fur. It may be a blurred, masked or painted face of any colour."""
 SKIN_TO_PAINT: Final = 0.25
@@ -68,7 +68,7 @@ def judge_subject(image: Array, candidate: Candidate, second_opinions: Iterable[
     opinions = list(second_opinions)
     if fmean(opinions) >= STEADY:
         return Subject.PERSON
-    is_weak = confidence < ANIMAL_CONFIDENCE_MAX and max(opinions) < STEADY
+    is_weak = any(confidence < first and max(opinions) < again for first, again in WEAK)
     return Subject.ANIMAL if is_weak and skin is not None and skin < SKIN_TO_COVER else Subject.UNKNOWN
 
 

@@ -2,8 +2,8 @@
 
 `--labelled` is a folder of photographs whose `boxes.json` lists each one's faces as [left, top, width, height]. A face is
 found if its middle lies in a detection of 0.6 to 4 times its size, and a detection is false if it finds no face. The boxes of
-`deface` get the same margin as ours. Thresholds were chosen on the first, third, fifth… file of each folder, so only the
-others are measured.
+`deface` get the same margin as ours. Only the second, fourth, sixth… file of each folder is measured, which leaves the
+others for choosing thresholds.
 """
 
 import json
