@@ -77,8 +77,9 @@ def _is_method(node: ast.stmt) -> bool:
 
 def _field(name: str, node: ast.stmt, text: str) -> str:
     code = f"{name}: {ast.unparse(node.returns)}" if isinstance(node, Function) else ast.unparse(node)
+    code = code.removeprefix("self.").removesuffix(" = field(repr=False)")
     about = textwrap.indent(_docstring(text), "  ").strip()
-    return f"- `{code.removeprefix('self.')}`" + (f": {about}" if about else "")
+    return f"- `{code}`" + (f": {about}" if about else "")
 
 
 def _function(node: Function, text: str) -> str:

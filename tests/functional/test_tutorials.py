@@ -1,4 +1,4 @@
-"""The tutorials work as they are written, in a real shell, and print what they show.
+"""The README and the tutorials work as they are written, in a real shell, and print what they show.
 
 How a page is read:
 
@@ -27,9 +27,10 @@ from huggingface_hub import try_to_load_from_cache
 from facechain.cli.testnet.network import TrialNetwork
 from facechain.media.anonymization.detection import yunet
 from support.deadline import wait_until
-from support.photographs import YUNET
+from support.photographs import YUNET, file_of, scene
 
-TUTORIALS = Path(__file__).parents[2] / "docs" / "tutorials"
+ROOT = Path(__file__).parents[2]
+TUTORIALS = ROOT / "docs" / "tutorials"
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 ANY_TEXT = r"(?:.|\n(?=  ))*?"
 """What `…` stands for. A wrapped line continues with an indent."""
@@ -45,8 +46,8 @@ class Step:
     exit_code: int = 0
 
 
-def steps_of(name: str) -> list[Step]:
-    parts = BLOCK.split((TUTORIALS / f"{name}.md").read_text("utf-8"))
+def steps_of(name: str, folder: Path = TUTORIALS) -> list[Step]:
+    parts = BLOCK.split((folder / f"{name}.md").read_text("utf-8"))
     steps: list[Step] = []
     for before, language, block, after in zip(
         parts[:-1:3], parts[1::3], parts[2::3], parts[3::3], strict=True
@@ -182,6 +183,21 @@ def test_anonymize(tmp_path: Path) -> None:
             if has_detector or not re.search("preview/|public/", step.commands):
                 reader.follow(step)
     assert (tmp_path / "anonymize-tutorial/preview/contact-sheet.html").exists() == has_detector
+
+
+def test_readme(tmp_path: Path) -> None:
+    """The reader brings the two files that the page asks for. Without the detector, `anonymize` gets `--aligned`."""
+    has_detector = provide_detector(tmp_path / "hub")
+    for name, kind in (("images/cat.png", "PNG"), ("photos/party.jpg", "JPEG")):
+        (tmp_path / name).parent.mkdir()
+        (tmp_path / name).write_bytes(file_of(scene(256, 256), kind))
+    with terminal(tmp_path) as reader:
+        for step in steps_of("README", ROOT):
+            if not has_detector:
+                step.commands = step.commands.replace("facechain anonymize", "facechain anonymize --aligned")
+            reader.follow(step)
+    assert (tmp_path / "public/contact-sheet.html").exists()
+    assert not (tmp_path / "facechain-testnet").exists()
 
 
 def test_a_line_that_was_not_printed_is_noticed() -> None:

@@ -25,7 +25,7 @@ def test_every_exit_code_is_documented() -> None:
 
 @pytest.mark.slow
 def test_the_commands_in_the_readme_have_the_options_that_it_shows() -> None:
-    lines = re.findall(r"^    facechain ([^#\n]+)", README, re.MULTILINE)
+    lines = re.findall(r"(?:^(?=.* --)|`)facechain ([^`\n]+)", README, re.MULTILINE)
     assert lines
     for line in lines:
         first, *words = line.split()
@@ -34,6 +34,11 @@ def test_the_commands_in_the_readme_have_the_options_that_it_shows() -> None:
             command = command.commands[words.pop(0)]
         known = {name for option in command.params for name in (*option.opts, *option.secondary_opts)}
         assert {word for word in words if word.startswith("--")} <= known, line
+
+
+def test_no_example_is_hidden_from_the_test_that_runs_them() -> None:
+    """`tests/functional/test_tutorials.py` runs the fenced blocks, and not the indented ones."""
+    assert re.findall(r"^    facechain .*", README, re.MULTILINE) == []
 
 
 def test_the_readme_is_short() -> None:
