@@ -21,7 +21,7 @@ SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
 MAKEFLAGS += --no-print-directory --no-builtin-rules
 .DEFAULT_GOAL := help
-.PHONY: help demo docs reference test test-fast test-lowest simulate lint constraints bench check-store check-service check-io check-net check-containers check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
+.PHONY: help demo docs reference test test-fast test-lowest simulate lint lint-systems constraints bench check-store check-service check-io check-net check-containers check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
 
 VENV := .venv
 BIN := $(VENV)/bin
@@ -84,9 +84,9 @@ docs: $(VENV)/.dev ## build the manual into build/docs; a broken link fails the 
 reference: $(VENV)/.dev ## write the manual's pages on commands, settings and the Python API from the code
 	@$(BIN)/python docs/site/reference.py
 
-test-lowest: $(BIN)/uv ## a network, a submission and an audit with the lowest versions that pyproject.toml allows
+test-lowest: $(BIN)/uv ## a network, an audit, marking, detecting and anonymising with the lowest versions that pyproject.toml allows
 	@$(BIN)/uv venv --quiet --clear --no-project --python 3.11 $(LOWEST)
-	@$(BIN)/uv pip install --quiet --python $(LOWEST) --resolution lowest-direct .
+	@$(BIN)/uv pip install --quiet --python $(LOWEST) --resolution lowest-direct '.[c2pa,heic,mining,pretrained]'
 	@$(LOWEST)/bin/python tests/lowest/check_lowest.py
 
 simulate: $(VENV)/.dev ## whole nodes through faults and attacks on a virtual clock, SEEDS=200 runs from SEED on
@@ -102,6 +102,11 @@ lint: $(VENV)/.dev ## ruff, mypy --strict, import contracts, Dockerfile; all of 
 	check hadolint docker/Dockerfile; \
 	if [ -n "$$failed" ]; then echo "make lint: failed:$$failed" >&2; exit 1; fi; \
 	echo 'make lint: clean' >&2
+
+lint-systems: $(VENV)/.dev ## mypy --strict for macOS and for Windows (minutes the first time)
+	@for platform in darwin win32; do \
+	  $(BIN)/mypy --platform $$platform --cache-dir .mypy_cache/$$platform; \
+	done
 
 constraints: $(BIN)/uv ## take the newest releases into constraints.txt; PACKAGES=… those alone. Then run make lint test
 	@$(BIN)/uv pip compile --quiet --universal --python-version 3.11 --extra producer --extra dev \

@@ -1,6 +1,6 @@
-"""A key, a network, two nodes, a submission and an audit, with the packages of the interpreter that runs this.
+"""Runs two nodes, and submits, audits, marks, detects and anonymises, with the packages of the running interpreter.
 
-`make test-lowest` runs it with the lowest versions that pyproject.toml declares for a validator. It goes the way of a
+`make test-lowest` runs it with the lowest versions that pyproject.toml declares, without torch. It goes the way of a
 user: it needs the installed package and the standard library, and nothing of the other tests. Every process that it
 starts has ended when it ends.
 """
@@ -8,6 +8,8 @@ starts has ended when it ends.
 from __future__ import annotations
 
 import json
+import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -20,12 +22,14 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
+import pillow_heif
 from PIL import Image
 
 COMMAND = (sys.executable, "-I", "-W", "error::ResourceWarning", "-m", "facechain.cli")
 WAIT_SECONDS = 300.0
 POLL_SECONDS = 0.2
 FACES = 3
+EXTRAS = ("c2pa", "heic", "mining", "pretrained")
 
 
 class StepError(Exception):
@@ -45,9 +49,9 @@ def main() -> int:
 
 
 def packages() -> list[str]:
-    """Name what a validator requires, each with its installed version."""
-    wanted = [text for text in requires("facechain-node") or () if "extra ==" not in text]
-    names = [text.split(">")[0].strip() for text in wanted]
+    """Name what the base package and `EXTRAS` require, each with its installed version."""
+    pattern = rf"([\w-]+)[^;]*(; extra == '({'|'.join(EXTRAS)})')?"
+    names = [match[1] for text in requires("facechain-node") or () if (match := re.fullmatch(pattern, text))]
     return [f"{name} {version(name)}" for name in names]
 
 
@@ -69,18 +73,65 @@ def run_steps(root: Path) -> None:
         height = status(mining)["height"]
         wait("the second node has the blocks of the first", lambda: status(other)["height"] >= height)
         facechain("audit", root / "faces" / "0.png", "--api", f"http://{other['api']}", data=first)
+        mark_and_detect(root, first, where)
+    anonymize(root, first)
 
 
-def facechain(*arguments: object, data: Path) -> None:
-    """Run a command to its end; StepError unless its exit code is 0."""
-    words = [*map(str, arguments), "--data-dir", str(data)]
+def mark_and_detect(root: Path, data: Path, where: tuple[str, str]) -> None:
+    """Mark and register an image in each format, then detect each by its manifest, and a copy by its watermark."""
+    images, marked = root / "images", root / "marked"
+    images.mkdir()
+    for number, suffix in enumerate(("png", "jpg", "webp")):
+        soft_picture(number).save(images / f"{number}.{suffix}")
+    facechain("certificate", "new", "Lowest", data=data)
+    facechain("mark", images, "--out", marked, "--watermark", "--author", "alice", *where, data=data)
+    facechain("submit", "--batch", marked, "--key", "alice", "--wait", 1, *where, data=data)
+    for image in images.iterdir():
+        answer = facechain("detect", marked / image.name, *where, data=data)
+        expect("Lowest" in answer, f"detect names the signer of {image.name}")
+    with Image.open(marked / "0.png") as image:
+        Image.fromarray(np.asarray(image)).save(root / "copy.jpg", quality=85)
+    answer = facechain("detect", root / "copy.jpg", "--json", *where, data=data)
+    signals = {signal["layer"]: signal for signal in json.loads(answer)["layers"]}
+    expect(bool(signals["watermark"]["sure"]), "detect finds the watermark in a re-encoded copy")
+
+
+def anonymize(root: Path, data: Path) -> None:
+    """Paint new faces into aligned crops, and search a HEIC photograph without a face with the real detector."""
+    crops, photograph = root / "crops", root / "landscape.heic"
+    crops.mkdir()
+    soft_picture(4).resize((128, 128)).save(crops / "crop.png")
+    facechain("anonymize", crops, "--out", root / "painted", "--aligned", data=data)
+    with Image.open(crops / "crop.png") as before, Image.open(root / "painted" / "crop.png") as after:
+        expect(before.tobytes() != after.tobytes(), "anonymize changes the crop")
+    pillow_heif.from_pillow(soft_picture(5)).save(photograph)
+    detector = ("--detector", file) if (file := os.environ.get("FACECHAIN_TEST_YUNET")) else ()
+    facechain("anonymize", photograph, "--out", root / "public", *detector, data=data)
+    expect(any((root / "public").glob("landscape.*")), "anonymize writes the photograph")
+
+
+def expect(holds: bool, what: str) -> None:
+    """Raise StepError unless something holds."""
+    if not holds:
+        raise StepError(f"expected: {what}")
+
+
+def facechain(*arguments: object, data: Path) -> str:
+    """Run a command to its end and return its stdout; StepError unless its exit code is 0."""
+    words = list(map(str, arguments))
     print(f"== facechain {' '.join(words)}", file=sys.stderr, flush=True)
     done = subprocess.run(
-        [*COMMAND, *words], capture_output=True, text=True, timeout=WAIT_SECONDS, check=False
+        [*COMMAND, *words],
+        env=os.environ | {"FACECHAIN_DATA_DIR": str(data)},
+        capture_output=True,
+        text=True,
+        timeout=WAIT_SECONDS,
+        check=False,
     )
     print(done.stdout, done.stderr, sep="", end="", file=sys.stderr, flush=True)
     if done.returncode != 0:
         raise StepError(f"facechain {words[0]} ended with {done.returncode}, see above")
+    return done.stdout
 
 
 @contextmanager
@@ -131,6 +182,12 @@ def draw(folder: Path) -> None:
     pixels = np.random.default_rng(1).integers(0, 256, (FACES, 32, 32, 3), dtype=np.uint8)
     for number, picture in enumerate(pixels):
         Image.fromarray(picture).save(folder / f"{number}.png")
+
+
+def soft_picture(seed: int) -> Image.Image:
+    """Return a picture of soft colours, large enough for a watermark."""
+    colours = np.random.default_rng(seed).integers(40, 216, (12, 12, 3), dtype=np.uint8)
+    return Image.fromarray(colours).resize((384, 384), Image.Resampling.BICUBIC)
 
 
 if __name__ == "__main__":
