@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
+from .embedding_v1 import STRONGEST
 from .error_correction import encode
-from .high_pass import LumaPlane, blurred, fold, unfold
+from .high_pass import LumaPlane, blurred, fold, normalized_detail, unfold
 from .reading import search
-from .visibility import hidden_amplitude
 from .wave_pattern import TILE, Carriers, carriers_of
 
 if TYPE_CHECKING:
@@ -47,7 +47,7 @@ def _fitted_pattern(view: View, carriers: Carriers) -> LumaPlane:
     """Fit a watermark with these wave amplitudes to a straightened image, by alternating least squares."""
     view = view.corrected()
     shape, signs = view.light.shape, carriers.view(np.float32)
-    envelope = hidden_amplitude(view.light)
+    envelope = np.sqrt(normalized_detail(view.light)[1].clip(0, STRONGEST)) / 2
     response = np.abs(
         fold(_high_pass(unfold(carriers, TILE, (3 * TILE, 3 * TILE)))[TILE:-TILE, TILE:-TILE], TILE)
     )

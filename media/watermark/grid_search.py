@@ -32,6 +32,8 @@ CROP_SIDE_MAX: Final = 256
 """An image that was resized to at most this side is searched as a small crop, with `geometric_search` too."""
 WINDOW: Final = 330
 """The largest width and height, in pixels, of the parts of a resized image that are searched one by one."""
+WINDOWS_MAX: Final = 6
+"""The most windows that are searched along one side of an image, so that a very long image takes no longer."""
 PERIODS: Final = (52, 124)
 """The shortest and longest step of the watermark's grid that is searched for in a resized image, in pixels."""
 STRETCH_MAX: Final = 1.35
@@ -96,9 +98,10 @@ def placements_in(grey: Image, side: int, least_agreement: float) -> Iterator[Pl
 
 def _windows(detail: LumaPlane) -> Iterator[tuple[int, int, LumaPlane]]:
     """Yield (left, top, pixels) for windows that cover an image and overlap by about half."""
+    counts = (min(max(1, math.ceil(2 * length / WINDOW - 1.2)), WINDOWS_MAX) for length in detail.shape)
     tops, lefts = (
-        np.linspace(0, max(0, length - WINDOW), max(1, math.ceil(2 * length / WINDOW - 1.2)), dtype=int)
-        for length in detail.shape
+        np.linspace(0, max(0, length - WINDOW), count, dtype=int)
+        for length, count in zip(detail.shape, counts, strict=True)
     )
     for top, left in product(tops, lefts):
         yield left, top, detail[top : top + WINDOW, left : left + WINDOW]

@@ -4,9 +4,10 @@ import numpy as np
 import pytest
 from PIL import Image, ImageDraw
 
-from facechain.media.errors import MarkError
+from facechain.media.errors import AlreadyWatermarkedError, MarkError
 from facechain.media.watermark import read
-from facechain.media.watermark.embedding import embed
+from facechain.media.watermark.embedding import embed, without_watermark
+from facechain.media.watermark.embedding_v1 import embed_v1
 from support.portrait import make_portrait, picture_of, pixels_of, saved_as_jpeg
 
 CODE = bytes.fromhex("fedcba9876543210")
@@ -55,3 +56,21 @@ def test_pictures_that_are_too_small_or_too_long_are_refused(size):
 def test_a_dense_texture_gets_a_watermark_that_is_strong_enough():
     noise = np.random.default_rng(1).integers(0, 2, (400, 400, 1), np.uint8).repeat(3, axis=2) * 255
     assert read(embed(pixels_of(Image.fromarray(noise)), CODE)).code == CODE
+
+
+def test_line_art_on_white_paper_is_watermarked():
+    drawing = Image.new("RGB", (512, 512), "white")
+    for x, y, radius in np.random.default_rng(2).integers((0, 0, 5), (512, 512, 60), (120, 3)).tolist():
+        ImageDraw.Draw(drawing).circle((x, y), radius, outline="black", width=3)
+    assert read(saved_as_jpeg(picture_of(embed(pixels_of(drawing), CODE)), 75)).code == CODE
+
+
+@pytest.mark.slow
+def test_a_new_watermark_replaces_the_named_one_in_an_enlarged_crop_and_no_other():
+    new, marked = bytes(8), embed_v1(picture_of(make_portrait(512)), CODE)
+    with pytest.raises(AlreadyWatermarkedError) as caught:
+        embed(pixels_of(marked), new, replaces=bytes(range(8)))
+    assert caught.value.code == CODE
+    cleared = without_watermark(pixels_of(marked.crop((40, 60, 460, 480)).resize((640, 640))), CODE)
+    assert read(cleared) is None
+    assert read(saved_as_jpeg(picture_of(embed(cleared, new)).crop((90, 20, 560, 490)), 75)).code == new
