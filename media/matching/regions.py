@@ -80,7 +80,7 @@ def _plain_share(luma: Array) -> float:
     return float(1 - counts.sum() / len(luma))
 
 
-def _mapped(placement: Placement, corners: Array) -> Array:
+def _mapped(placement: Array, corners: Array) -> Array:
     points = placement @ corners
     mapped: Array = points / points[2]
     return mapped

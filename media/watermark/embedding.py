@@ -10,17 +10,17 @@ import io
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
+from functools import cache
 from types import MappingProxyType
 from typing import Final
 
 import cv2
 import numpy as np
-from numpy.typing import NDArray
 from PIL import Image
 
 from ..errors import AlreadyWatermarkedError, WatermarkImpossibleError, WatermarkSizeError
 from ..pixels.pixel_hashing import Pixels
-from ..pixels.scaling import reduced, strips_of
+from ..pixels.scaling import reduced
 from .cancellation import cancelling_change
 from .embedding_v1 import (  # noqa: F401 - released under this module's path
     FLAT_SHARES,
@@ -96,6 +96,8 @@ AGREEMENT_PER_CLARITY: Final = 8.0
 CANCELLATIONS_MAX: Final = 4
 """How often a replaced watermark is searched for and cancelled, since an image can show it in several places."""
 
+STRIP_ROWS: Final = 64
+"""The watermark is added to this many rows at a time, which bounds the memory for a large image."""
 DITHER: Final = (
     np.array([(0, 8, 2, 10), (12, 4, 14, 6), (3, 11, 1, 9), (15, 7, 13, 5)], np.float32) + 0.5
 ) / 16
@@ -182,13 +184,9 @@ def _marked(pixels: Pixels, code: bytes, strength: WatermarkStrength, replaces: 
     while True:
         change = limited(amplitude, change_max) * waves
         marked = _add(small, change)
-        grey, gain = grey_of(marked), gain * GAIN_STEP
-        trials = [
-            trial
-            for trial in trials
-            if gain <= min(trial.gain_max * allowance, GAIN_MAX / base)
-            and _clarity_after(trial, grey, carriers, tile, light.shape) < LEAST_CLARITY
-        ]
+        gain *= GAIN_STEP
+        trials = [trial for trial in trials if gain <= min(trial.gain_max * allowance, GAIN_MAX / base)]
+        trials = _failed_trials(trials, grey_of(marked), carriers, tile, light.shape)
         if not trials:
             return marked if small is pixels else _add(pixels, change)
         if ESSENTIAL_TRIAL in trials:
@@ -215,20 +213,28 @@ def _closest_carriers(present: Carriers, code: bytes) -> Carriers:
     return carriers_of(encode(word))
 
 
-def _clarity_after(
-    trial: _Trial, grey: Image.Image, carriers: Carriers, tile: int, shape: tuple[int, ...]
-) -> float:
-    """Make a test copy of a watermarked grey image, and return the signal-to-noise ratio of the watermark's bits.
+def _failed_trials(
+    trials: list[_Trial], grey: Image.Image, carriers: Carriers, tile: int, shape: tuple[int, ...]
+) -> list[_Trial]:
+    """Make test copies of a watermarked grey image, and return the trials in which too little of the watermark is left.
 
     For a cropped copy, five quarters are measured, and the second worst counts.
     """
-    file = io.BytesIO()
-    grey.reduce(trial.reduction).save(file, "JPEG", quality=trial.quality)
-    copy = Image.open(file).resize((shape[1], shape[0]), Image.Resampling.BICUBIC, reducing_gap=1.5)
-    detail = faint_detail(np.asarray(copy, np.float32))
-    if not trial.is_cropped:
-        return _clarity(fold(detail, tile), carriers)
-    return sorted(_clarity(fold(quarter, tile), carriers) for quarter in _quarters(detail))[1]
+
+    @cache
+    def detail_of_copy(quality: int, reduction: int) -> LumaPlane:
+        file = io.BytesIO()
+        grey.reduce(reduction).save(file, "JPEG", quality=quality)
+        copy = Image.open(file).resize((shape[1], shape[0]), Image.Resampling.BICUBIC, reducing_gap=1.5)
+        return faint_detail(np.asarray(copy, np.float32))
+
+    def clarity(trial: _Trial) -> float:
+        detail = detail_of_copy(trial.quality, trial.reduction)
+        if not trial.is_cropped:
+            return _clarity(fold(detail, tile), carriers)
+        return sorted(_clarity(fold(quarter, tile), carriers) for quarter in _quarters(detail))[1]
+
+    return [trial for trial in trials if clarity(trial) < LEAST_CLARITY]
 
 
 def _quarters(detail: LumaPlane) -> Iterator[LumaPlane]:
@@ -240,24 +246,20 @@ def _quarters(detail: LumaPlane) -> Iterator[LumaPlane]:
 
 
 def _clarity(measured: Carriers, embedded: Carriers) -> float:
+    """Return the signal-to-noise ratio of a watermark's bits, or less if its synchronisation waves are too faint."""
     bits = (measured / local_amplitudes(measured))[:DATA].view(np.float32) * embedded[:DATA].view(np.float32)
     return min(float(bits.mean() / (bits.std() + 1e-9)), pilot_correlation(measured) / AGREEMENT_PER_CLARITY)
 
 
 def _add(pixels: Pixels, change: LumaPlane) -> Pixels:
     """Resize a change of brightness to the image's size, and add it equally to R, G and B."""
-    plane, scale = Image.fromarray(change), change.shape[0] / pixels.height
-    changed, top = io.BytesIO(), 0
-    for strip in strips_of(pixels, len(DITHER)):
-        box = (0, top * scale, plane.width, min(plane.height, (top + strip.height) * scale))
-        steps = _dithered(np.asarray(plane.resize(strip.size, Image.Resampling.BICUBIC, box)))
-        changed.write(cv2.add(np.asarray(strip), cv2.merge([steps] * 3), dtype=cv2.CV_8U).tobytes())
-        top += strip.height
+    rgb = np.frombuffer(pixels.rgb, np.uint8).reshape(pixels.height, pixels.width, 3)
+    tall = cv2.resize(change, (change.shape[1], pixels.height), interpolation=cv2.INTER_CUBIC)
+    thresholds = np.tile(DITHER, (STRIP_ROWS // len(DITHER), -(-pixels.width // len(DITHER))))
+    changed = io.BytesIO()
+    for top in range(0, pixels.height, STRIP_ROWS):
+        strip = rgb[top : top + STRIP_ROWS]
+        exact = cv2.resize(tall[top : top + STRIP_ROWS], strip.shape[1::-1], interpolation=cv2.INTER_CUBIC)
+        steps = np.floor(exact + thresholds[: len(strip), : pixels.width]).astype(np.int16)
+        changed.write(cv2.add(strip, cv2.merge([steps] * 3), dtype=cv2.CV_8U).tobytes())
     return replace(pixels, rgb=changed.getvalue())
-
-
-def _dithered(change: LumaPlane) -> NDArray[np.int16]:
-    height, width = change.shape
-    thresholds = np.tile(DITHER, (-(-height // len(DITHER)), -(-width // len(DITHER))))[:height, :width]
-    rounded: NDArray[np.int16] = np.floor(change + thresholds).astype(np.int16)
-    return rounded

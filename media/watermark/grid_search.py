@@ -49,8 +49,8 @@ POWER_MAX: Final = 6.0
 GRIDS_PER_WINDOW: Final = 3
 GRIDS_MAX: Final = 6
 """How many of the likeliest grids in an image are tested for the watermark's synchronisation waves."""
-CLEAR_SCORE: Final = 12
-"""A grid with this score is unlikely to be chance, so it is worth a slower test for the synchronisation waves."""
+WIDE_SEARCH_MARGIN: Final = 0.6
+"""How much more clearly the synchronisation waves must show at a high resolution, where a false lead costs more time."""
 GRID_POINTS: Final = np.array(
     [(1, 0), (0, 1), (1, 1), (1, -1), (2, 0), (0, 2), (2, 1), (1, 2), (2, -1), (1, -2)], np.float32
 )
@@ -88,8 +88,10 @@ def placements_in(grey: Image, side: int, least_agreement: float) -> Iterator[Pl
     if side <= CROP_SIDE_MAX:
         poses, _ = likely_poses(spectrum_of(detail))
         guesses.insert(0, (0, np.eye(2, dtype=np.float32) * TILE / poses[0, 0], 0, 0, detail))
-    for score, grid, left, top, window in guesses:
-        agreement, to_window = _synchronise(window, grid, in_parts=score >= CLEAR_SCORE)
+    else:
+        least_agreement += WIDE_SEARCH_MARGIN
+    for _, grid, left, top, window in guesses:
+        agreement, to_window = _synchronise(window, grid)
         if agreement >= least_agreement:
             height, width = window.shape
             corners = to_image @ np.array([(left, left + width), (top, top + height), (1, 1)])
@@ -127,7 +129,8 @@ def _autocorrelation(window: LumaPlane) -> LumaPlane:
         ((1 - np.abs(lags) / length).clip(0) ** 0.5).astype(np.float32) for length in window.shape
     )
     around = correlation.take(lags, axis=0, mode="wrap").take(lags, axis=1, mode="wrap")
-    return around * down[:, None] * across
+    weighted: LumaPlane = around * down[:, None] * across
+    return weighted
 
 
 def _band(shape: tuple[int, ...]) -> NDArray[np.bool_]:
@@ -160,7 +163,7 @@ def _distorted_grids(correlation: LumaPlane) -> Grids:
     fits = (np.abs(distortion.real) <= math.log(STRETCH_MAX)) & (np.abs(distortion.imag) <= SHEAR_MAX)
     fits &= first.real >= np.abs(first.imag)
     grids = np.stack([first.real, second.real, first.imag, second.imag], axis=1)[fits]
-    return grids.reshape(-1, 2, 2).astype(np.float32)
+    return np.asarray(grids.reshape(-1, 2, 2), np.float32)
 
 
 def _shifts_of(grids: Grids, points: LumaPlane) -> LumaPlane:
@@ -197,24 +200,14 @@ def _refined(correlation: LumaPlane, grid: Grids) -> tuple[float, Grids]:
     return float(scores.max()), grid
 
 
-def _synchronise(window: LumaPlane, grid: Grids, *, in_parts: bool) -> tuple[float, Matrix]:
+def _synchronise(window: LumaPlane, grid: Grids) -> tuple[float, Matrix]:
     """Find the orientation and starting point at which the watermark's synchronisation waves fit a grid best.
 
     Return their correlation in standard deviations, and the map from the pattern's pixels to the window's.
-    With `in_parts`, squares of 2x2 tiles are also tested alone: under perspective, a grid fits only locally.
     """
     matrix = np.eye(3)
     matrix[:2, :2] = grid / TILE
     upright, matrix = warped(window, matrix)
-    starts = (range(0, length - TILE, TILE) for length in upright.shape)
-    parts = [upright[top : top + 2 * TILE, left : left + 2 * TILE] for top, left in product(*starts)]
-    fits = map(_fit_pilots, [upright, *parts] if in_parts else [upright])
-    agreement, to_upright = max(fits, key=lambda fit: fit[0])
-    return agreement, matrix @ to_upright
-
-
-def _fit_pilots(upright: LumaPlane) -> tuple[float, Matrix]:
-    """Test the synchronisation waves in all orientations and shifts, and return the best (correlation, map)."""
     waves = PILOT_WAVES[:, ::-1] @ ORIENTATIONS.transpose(0, 2, 1)
     pilots = tile_spectrum(upright, TILE)[waves[..., 1], waves[..., 0]] * PILOTS.conj()
     sizes = np.abs(pilots) + 1e-9
@@ -226,4 +219,4 @@ def _fit_pilots(upright: LumaPlane) -> tuple[float, Matrix]:
     orientation = np.eye(3)
     orientation[:2, :2] = ORIENTATIONS[turn]
     agreement = float(sums.max()) / math.sqrt(float((np.abs(pilots[turn]) ** 2).sum()) / 2 + 1e-9)
-    return agreement, orientation @ shifting(across * TILE / SHIFTS, down * TILE / SHIFTS)
+    return agreement, matrix @ orientation @ shifting(across * TILE / SHIFTS, down * TILE / SHIFTS)

@@ -12,7 +12,6 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from ..pixels.scaling import strips_of
 from .wave_pattern import WAVES, Carriers
 
 if TYPE_CHECKING:
@@ -54,11 +53,8 @@ def grey_of(pixels: Pixels) -> Image:
     """Convert pixels to a greyscale Pillow image."""
     from PIL import Image
 
-    grey, top = Image.new("L", (pixels.width, pixels.height)), 0
-    for strip in strips_of(pixels):
-        grey.paste(strip.convert("L"), (0, top))
-        top += strip.height
-    return grey
+    rgb = np.frombuffer(pixels.rgb, np.uint8).reshape(pixels.height, pixels.width, 3)
+    return Image.fromarray(cv2.cvtColor(rgb, cv2.COLOR_RGB2GRAY))
 
 
 def working_copy(grey: Image, side: int = SIDE) -> LumaPlane:
@@ -78,9 +74,9 @@ def faint_detail(light: LumaPlane) -> LumaPlane:
     """
     detail = np.zeros_like(light)
     for kernel in (*SLOPES, *CURVATURES):
-        difference = cv2.filter2D(light, -1, kernel)
-        size = cv2.sqrt(difference * difference + np.float32(NOISE))
-        size *= cv2.sqrt(size)
+        difference = np.asarray(cv2.filter2D(light, -1, kernel), np.float32)
+        size = np.sqrt(difference * difference + np.float32(NOISE))
+        size *= np.sqrt(size)
         detail += cv2.filter2D(difference / size, -1, kernel[::-1, ::-1])
     return detail
 
