@@ -221,7 +221,9 @@ class Dialer:
                 await self._hub.serve(connection, dial.endpoint, dial.kind)
         except Exception:  # noqa: BLE001 - one connection must not stop the dialer
             _log.exception("internal error while serving peer %s", host_and_port(*dial.endpoint))
-        if time.monotonic() - served < STEADY_SECONDS:
+        # If another connection to that node was kept instead, its address works and must still be passed on.
+        is_replaced = self._hub.is_connected_to(connection.peer.node_key)
+        if time.monotonic() - served < STEADY_SECONDS and not is_replaced:
             self._book.on_failure(*dial.endpoint, before=failures_before, is_online=bool(self._hub.links))
 
     def _on_failure(self, dial: Dial, error: WireError) -> None:

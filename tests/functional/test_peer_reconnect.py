@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -76,5 +77,9 @@ async def test_of_two_that_both_ends_opened_the_smaller_key_s_stays_unless_the_o
             await second.until(lambda: dialed(second) == [(host, port)])
             await first.until(lambda: dialed(first) == [None])
         else:
-            await second.until(lambda: (entry := book.get((host, port))) and entry.failures)
+            await second.until(lambda: (entry := book.get((host, port))) and entry.last_success_ms)
+            await second.until(
+                lambda: f"dial {host}:{port}" not in {task.get_name() for task in asyncio.all_tasks()}
+            )
             assert (len(dialed(first)), dialed(second)) == (1, [None])
+            assert not book.get((host, port)).failures, "the address works, so it may be passed on"
