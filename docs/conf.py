@@ -4,6 +4,9 @@ The source folder is the whole checkout, so that a link to a model card or to CO
 as in the repository.
 """
 
+import re
+from typing import Any
+
 project = "facechain"
 root_doc = "docs/index"
 include_patterns = ["*.md", *(f"{folder}/**.md" for folder in ("docs", "gan", "media", "tests"))]
@@ -18,3 +21,19 @@ html_title = "facechain manual"
 html_extra_path = ["site/root"]
 html_copy_source = False
 html_show_copyright = False
+
+
+def add_menu(_application: Any, page: str, source: list[str]) -> None:
+    """Make the site's menu from the lists of links on two pages, which so stay plain Markdown in a checkout."""
+    if page.startswith("tests/"):  # linked from the page on testing, and not in the menu
+        source[0] = f"---\norphan: true\n---\n{source[0]}"
+    if page in {"docs/index", "docs/decisions"}:
+        for title, section in re.findall(r"^#+ (.+)\n([^#]*)", source[0], re.MULTILINE):
+            if entries := re.findall(r"^- \[(.+)\]\((.+)\.md\)$", section, re.MULTILINE):
+                lines = "".join(f"{text.replace('`', '')} <{target}>\n" for text, target in entries)
+                source[0] += f"\n```{{toctree}}\n:hidden:\n:caption: {title}\n\n{lines}```\n"
+
+
+def setup(application: Any) -> None:
+    """Register `add_menu` with Sphinx."""
+    application.connect("source-read", add_menu)

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-FOLDERS = ("docs", "tests", "gan", "node", "docker")
+FOLDERS = ("docs", "tests", "gan", "media", "node", "docker")
 PAGES = [*ROOT.glob("*.md"), *(page for folder in FOLDERS for page in (ROOT / folder).rglob("*.md"))]
 LINK = re.compile(r"\]\(([^)\s]+)\)")
 HEADING = re.compile(r"^#+ (.+)$", re.MULTILINE)
@@ -34,6 +34,13 @@ def broken(page: Path) -> Iterator[str]:
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_every_link_leads_somewhere(page: Path) -> None:
     assert list(broken(page)) == []
+
+
+def test_the_index_leads_to_every_page_of_the_manual() -> None:
+    docs = ROOT / "docs"
+    lists = "".join((docs / name).read_text("utf-8") for name in ("index.md", "decisions.md"))
+    pages = {page.relative_to(docs).as_posix() for page in docs.rglob("*.md")}
+    assert pages - set(LINK.findall(lists)) == {"index.md"}
 
 
 def test_a_broken_link_is_seen(tmp_path: Path) -> None:

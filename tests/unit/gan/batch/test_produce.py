@@ -206,8 +206,8 @@ def test_embedded_generator_is_small_complete_and_described() -> None:
     assert loaded.path.stat().st_size <= MAX_EMBEDDED_BYTES
     start, _ = open_generator(EARLIER / f"{dict(stages[1].details)['start_sha256']}.safetensors")
     assert start.digest.hex() == loaded.config.start_sha256
-    card = (ASSETS / "MODEL_CARD.md").read_text()
-    parts = " ".join(line for line in card.splitlines() if len(line) == 64 and line.isalnum())
+    recipe = (ASSETS / "recipe.sh").read_text()
+    parts = " ".join(word for word in recipe.split() if len(word) == 64 and word.isalnum())
     assert hash_of_parts(parts) == start.config.start_sha256
     assert (EARLIER / f"{parts.split()[0]}.safetensors").is_file()
     assert stages[1].artifact == loaded.digest
