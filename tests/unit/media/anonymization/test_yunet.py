@@ -78,7 +78,7 @@ def test_another_file_and_a_missing_package_are_named(tmp_path, monkeypatch):
     with pytest.raises(ConfigError, match=hashlib.sha256(b"other").hexdigest()):
         open_detector(tmp_path / "other.onnx")
     monkeypatch.setitem(sys.modules, "huggingface_hub", None)
-    with pytest.raises(MissingPackageError, match=r"\[pretrained\]"):
+    with pytest.raises(MissingPackageError, match="install the extra 'pretrained'"):
         open_detector()
 
 
