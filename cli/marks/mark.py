@@ -111,7 +111,6 @@ def mark(
 
     The command writes a copy of each image with a signed C2PA manifest. The pixels stay the same unless you
     ask for a watermark, and existing manifests are kept. If you run it again, it continues where it stopped.
-
     In an edit of one of your own images, --watermark replaces the old watermark. If the data directory does
     not know that watermark, the node at --api is asked whether it is --author's.
     """
@@ -122,12 +121,7 @@ def mark(
     from ...node.client.base.api_tokens import ask_node
     from ...node.client.marking.recognition import marking_folder
 
-    if (watermark_strength and watermark.watermark != OWN) or (
-        watermark_optional and not watermark.watermark
-    ):
-        raise click.UsageError(
-            "--watermark-strength and --watermark-optional need --watermark, and a TrustMark has only one strength."
-        )
+    _check_watermark_options(watermark, watermark_strength, is_optional=watermark_optional)
     origin = Origin(
         network=trusted_network(network, data_dir),
         author=None if author is None else public_key(data_dir, author),
@@ -155,6 +149,13 @@ def mark(
             on_left_out=say_left_out,
         )
     _print(report, as_json=as_json)
+
+
+def _check_watermark_options(choice: WatermarkChoice, strength: str | None, *, is_optional: bool) -> None:
+    if (strength and choice.watermark != OWN) or (is_optional and not choice.watermark):
+        raise click.UsageError(
+            "--watermark-strength and --watermark-optional need --watermark, and a TrustMark has only one strength."
+        )
 
 
 def _print(report: MarkReport, *, as_json: bool) -> None:

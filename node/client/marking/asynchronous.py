@@ -136,16 +136,12 @@ class AsyncMarkingClient:
             raise UsageError("backlog_max, backlog_bytes_max and confirmations must be at least 1")
         self.address = address or os.environ.get(API_VARIABLE) or DEFAULT_API
         self._key = key
-        self._certificate = certificate
-        self._certificate_key = certificate_key
-        self._sign_command = sign_command
-        self._time_stamp_url = time_stamp_url
-        self._token = token
-        self._network = network
+        self._certificate, self._certificate_key = certificate, certificate_key
+        self._sign_command, self._time_stamp_url = sign_command, time_stamp_url
+        self._token, self._network = token, network
         self._keep_references = keep_references
         self._limits = BacklogLimits(images=backlog_max, file_bytes=backlog_bytes_max)
-        self._confirmations = confirmations
-        self._sign_in_advance = sign_in_advance
+        self._confirmations, self._sign_in_advance = confirmations, sign_in_advance
         self._stack = AsyncExitStack()
         self._parts: _Resources | None = None
         self._marking: set[asyncio.Task[MarkedImage]] = set()
@@ -248,10 +244,22 @@ class AsyncMarkingClient:
             OSError: the registration could not be written.
         """
         parts = self._open
-        if publish and not perceptual_hash:
-            raise UsageError("A published image cannot be registered without its perceptual hash")
-        publication = Publication.UNPUBLISHED if perceptual_hash else Publication.PRIVATE
+        with _client_errors():
+            request = MarkRequest(
+                model=Model.of(model),
+                format=format,
+                quality=quality,
+                publication=_publication(publish=publish, perceptual_hash=perceptual_hash),
+                watermark=watermark,
+                options=options,
+                idempotency_key=idempotency_key,
+            )
+        task = asyncio.create_task(self._mark(parts, image, request))
+        self._marking.add(task)
+        task.add_done_callback(self._marking.discard)
+        return await task
 
+    async def _mark(self, parts: _Resources, image: Markable, request: MarkRequest) -> MarkedImage:
         loop = asyncio.get_running_loop()
 
         def ask_node(question: Callable[[NodeApi], Coroutine[Any, Any, bool]]) -> bool:
@@ -261,18 +269,9 @@ class AsyncMarkingClient:
             from ....media.marks.manifest_builder import Origin
 
             with _client_errors():
-                request = MarkRequest(
-                    model=Model.of(model),
-                    format=format,
-                    quality=quality,
-                    publication=Publication.PUBLISHED if publish else publication,
-                    watermark=watermark,
-                    options=options,
-                    idempotency_key=idempotency_key,
-                )
                 origin = Origin(network=parts.author.network_id, author=self._key.public, model=request.model)
                 own = KeyImages(parts.queue.folder, self._key.public, ask_node, parts.queue)
-                marker = parts.marker.using(origin, options).recognizing(own)
+                marker = parts.marker.using(origin, request.options).recognizing(own)
                 return mark_and_queue(
                     image,
                     request,
@@ -282,10 +281,7 @@ class AsyncMarkingClient:
                     keep_references=self._keep_references,
                 )
 
-        task = asyncio.create_task(in_thread(work))
-        self._marking.add(task)
-        task.add_done_callback(self._marking.discard)
-        marked = await task
+        marked = await in_thread(work)
         await parts.courier.sign_in_advance()
         if reason := parts.courier.missing_role:
             return replace(marked, notes=(*marked.notes, f"Its registration waits: {reason}."))
@@ -412,6 +408,14 @@ class AsyncMarkingClient:
             async with asyncio.timeout(CLOSING_SECONDS):
                 await parts.courier.take_over()
         return await in_thread(parts.queue.count)
+
+
+def _publication(*, publish: bool, perceptual_hash: bool) -> Publication:
+    if publish and not perceptual_hash:
+        raise UsageError("A published image cannot be registered without its perceptual hash")
+    if publish:
+        return Publication.PUBLISHED
+    return Publication.UNPUBLISHED if perceptual_hash else Publication.PRIVATE
 
 
 @contextmanager

@@ -116,11 +116,7 @@ async def erase(
     later = sum(item.request not in requests for item in withheld)
     if not requests and not later:
         raise RefusedError(f"nothing was erased: {'; '.join(dict.fromkeys(warnings))}", advice=WHO_MAY)
-    sent = [await author.say(client, Kind.CANCEL, item.payload(), wait=0, timeout=0) for item in requests]
-    for item in withheld:
-        if item.request in requests:
-            statement = sent[requests.index(item.request)].id
-            await in_thread(item.erasures.keep_sent, item.file_hash, item.request, statement)
+    sent = await _send(client, author, requests, withheld)
     if wait:
         sent = [
             await client.wait(item.id, confirmations=wait, timeout_seconds=deadline - clock())
@@ -132,6 +128,18 @@ async def erase(
         warnings=(*dict.fromkeys(warnings), *([OLD_NODE] if is_old_node else [])),
         waiting=later,
     )
+
+
+async def _send(
+    client: NodeApi, author: Author, requests: list[Erasure], withheld: list[WaitingImage]
+) -> list[StatementStatus]:
+    """Sign and send erasure requests. Note those for waiting images in their outbox, so that it does not repeat them."""
+    sent = [await author.say(client, Kind.CANCEL, item.payload(), wait=0, timeout=0) for item in requests]
+    for item in withheld:
+        if item.request in requests:
+            statement = sent[requests.index(item.request)].id
+            await in_thread(item.erasures.keep_sent, item.file_hash, item.request, statement)
+    return sent
 
 
 async def _withhold(images: list[WaitingImage]) -> list[WaitingImage]:
