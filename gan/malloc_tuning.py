@@ -7,18 +7,12 @@ opposite setting (`node/malloc_tuning.py`).
 
 from __future__ import annotations
 
-from ..media.system.resources import set_malloc_options
+from ..media.system.resources import KEEP_FREED_MEMORY as SETTINGS
+from ..media.system.resources import M_MMAP_THRESHOLD as M_MMAP_THRESHOLD  # noqa: PLC0414 - released under this path
+from ..media.system.resources import M_TRIM_THRESHOLD, set_malloc_options
 
-M_TRIM_THRESHOLD = -1
-M_MMAP_THRESHOLD = -3
 M_MMAP_MAX = -4
 """The `M_` constants are parameter numbers of mallopt(3)."""
-SETTINGS = ((M_MMAP_THRESHOLD, 2**25), (M_TRIM_THRESHOLD, 2**29))
-"""Allocator settings that make glibc reuse freed memory.
-
-Blocks below 32 MiB (the limit of older glibc) come from the heap. The heap shrinks only when 512 MiB are
-free.
-"""
 TRAINING_SETTINGS = ((M_MMAP_MAX, 0), (M_TRIM_THRESHOLD, 2**31 - 1))
 """Allocator settings for training: all blocks come from the heap, which shrinks only when 2 GiB are free."""
 

@@ -57,6 +57,12 @@ class FileRejected(ExplainedError):
         super().__init__(what, expected=expected or "", got=got or "", hint=advice or "")
 
 
+class OutOfMemoryError(ExplainedError):
+    """There is not enough memory to work on an image."""
+
+    exit_code = REFUSED
+
+
 class MarkError(ExplainedError):
     """A mark of an image's origin, such as a C2PA manifest or a watermark, cannot be added or read."""
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from ..common.certificate_options import mark_signer_options, open_marker
+from ..common.engine_options import EngineOptions, engine_options
 from ..common.failed_files import raise_failures
 from ..common.generator_options import folders_are_people_option
 from ..common.options import data_dir_option, examples, json_option
@@ -29,6 +30,13 @@ if TYPE_CHECKING:
     from ..common.certificate_options import MarkSigner
 
 
+class _PathOrUrl(click.Path):
+    """A local path as for `click.Path`, or an `s3://` URL, which stays a text."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        return value if str(value).startswith("s3://") else super().convert(value, param, ctx)
+
+
 @click.command(
     short_help="Replace the faces in photographs with synthetic ones.",
     epilog=examples(
@@ -37,6 +45,7 @@ if TYPE_CHECKING:
         "facechain anonymize photos/ --out public/ --no-replace --cover blur --sensitivity high",
         "facechain anonymize photos.zip --out public/ --detector yunet.onnx --mark",
         "facechain anonymize portraits/ --out public/ --stand-ins generated/",
+        "facechain anonymize s3://photos/raw --out s3://photos/public --engine ray --ray-address HOST:PORT",
         "facechain anonymize crops/ --out public/ --aligned --no-steering",
         "facechain anonymize crops/ --out public/ --aligned --k 10",
     ),
@@ -46,10 +55,13 @@ if TYPE_CHECKING:
     metavar="PHOTO|FOLDER|ZIP...",
     nargs=-1,
     required=True,
-    type=click.Path(path_type=Path, exists=True),
+    type=_PathOrUrl(path_type=Path, exists=True),
 )
 @click.option(
-    "--out", type=click.Path(path_type=Path, file_okay=False), required=True, help="Folder for the results."
+    "--out",
+    type=_PathOrUrl(path_type=Path, file_okay=False),
+    required=True,
+    help="Folder or s3:// URL for the results.",
 )
 @face_options
 @click.option(
@@ -84,12 +96,13 @@ if TYPE_CHECKING:
 @review_options
 @click.option("--mark", is_flag=True, help="Sign each result with a C2PA manifest (needs the extra 'c2pa').")
 @mark_signer_options
+@engine_options("Worker processes. [default: one per processor, as far as the memory allows]")
 @data_dir_option
 @json_option
 def anonymize(
     *,
-    photos: tuple[Path, ...],
-    out: Path,
+    photos: tuple[Path | str, ...],
+    out: Path | str,
     faces: FaceOptions,
     no_steering: bool,
     k: int | None,
@@ -101,6 +114,7 @@ def anonymize(
     decisions: Path | None,
     mark: bool,
     mark_signer: MarkSigner,
+    cluster: EngineOptions,
     data_dir: DataDir,
     as_json: bool,
 ) -> None:
@@ -110,6 +124,7 @@ def anonymize(
     and correct the results with --review before you publish. Hair, body, clothes and the place stay recognisable.
 
     `facechain submit --batch` registers the folder of results privately. The command is also spelled `anonymise`.
+    Photographs and results may also be in S3 (extra 's3').
     """
     from ...media.anonymization.covers import Cover
     from ...media.anonymization.painter import FacePainter
@@ -117,16 +132,16 @@ def anonymize(
     from ...media.marks.manifest_builder import Origin
 
     fits_k = faces.aligned and not (no_steering or faces.no_replace or keep_credit or review or decisions)
-    _check_k(k, fits_k=fits_k and len(photos) == 1, folders_are_people=folders_are_people)
-    if not mark and (mark_signer.certificate or mark_signer.sign_command or mark_signer.time_stamp):
-        raise UsageError("a certificate or a time stamp is used only for marks", advice="add --mark")
+    is_local = cluster.engine == "local" and all(isinstance(path, Path) for path in (*photos, out))
+    _check_k(k, fits_k=fits_k and is_local and len(photos) == 1, folders_are_people=folders_are_people)
+    _check_signer(mark_signer, mark=mark)
     if stand_ins and faces.aligned:
         raise UsageError("--stand-ins needs the face detector", advice="leave out --aligned")
     painter = FacePainter(weights)
     with open_marker(mark_signer, Origin(), data_dir) if mark else nullcontext() as marker:
         if k is not None:
-            people = _read_people(photos[0], folders_are_people=folders_are_people)
-            _release(people, out, k=k, marker=marker, painter=painter, as_json=as_json)
+            people = _read_people(Path(photos[0]), folders_are_people=folders_are_people)
+            _release(people, Path(out), k=k, marker=marker, painter=painter, as_json=as_json)
             return
         finder = faces.open_detector()
         portraits = None if stand_ins is None else _read_stand_ins(stand_ins, finder)
@@ -140,15 +155,22 @@ def anonymize(
             replace=not faces.no_replace,
             keep_credit=keep_credit,
         )
-        report = run_and_review(photos, out, anonymizer, data_dir, decisions, opens_page=review)
+        report = run_and_review(
+            photos, out, anonymizer, data_dir, decisions, cluster=cluster, opens_page=review
+        )
     _print(report, as_json=as_json)
+
+
+def _check_signer(signer: MarkSigner, *, mark: bool) -> None:
+    if not mark and (signer.certificate or signer.sign_command or signer.time_stamp):
+        raise UsageError("a certificate or a time stamp is used only for marks", advice="add --mark")
 
 
 def _check_k(k: int | None, *, fits_k: bool, folders_are_people: bool) -> None:
     if k is not None and not fits_k:
         raise UsageError(
             "--k needs --aligned and one folder or zip archive, and cannot go with --no-steering, --no-replace, "
-            "--keep-credit, --review or --decisions"
+            "--keep-credit, --review, --decisions, Ray or S3"
         )
     if folders_are_people and k is None:
         raise UsageError("--folders-are-people is used only with --k")

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from ...media.anonymization.review.review_folder import ReviewFolder
     from ...media.anonymization.review_session import ReviewSession
     from ...node.settings.data_dir import DataDir
+    from ..common.engine_options import EngineOptions
 
 
 def review_options(command: Command) -> Command:
@@ -42,18 +43,21 @@ def review_options(command: Command) -> Command:
 
 
 def run_and_review(
-    photos: Iterable[Path],
-    out: Path,
+    photos: Iterable[Path | str],
+    out: Path | str,
     anonymizer: Anonymizer,
     data_dir: DataDir,
     decisions: Path | None,
     *,
+    cluster: EngineOptions,
     opens_page: bool,
 ) -> AnonymizationReport:
     """Anonymise photographs with their saved and given decisions. With `opens_page`, then let a person review them."""
     from ...media.anonymization import ALIGNED
     from ...media.anonymization.anonymize_folder import open_run
+    from ...media.anonymization.parallel.scheduling import Workers
 
+    workers = Workers(count=cluster.workers, engine=cluster.engine, ray_address=cluster.ray_address)
     # A data set of aligned crops may have millions of files, and has no search to save.
     is_wanted = anonymizer.detector is not ALIGNED or anonymizer.marker is not None
     private = _review_folder(
@@ -61,12 +65,12 @@ def run_and_review(
     )
     with open_run(photos, out, anonymizer, private, say_left_out) as run:
         with bars() as progress:
-            report = run.finish_all(progress)
+            report = run.finish_all(progress, workers)
         return _review(run, report) if opens_page and report.files else report
 
 
 def _review_folder(
-    data_dir: DataDir, out: Path, decisions: Path | None, *, is_needed: bool, is_wanted: bool
+    data_dir: DataDir, out: Path | str, decisions: Path | None, *, is_needed: bool, is_wanted: bool
 ) -> ReviewFolder | None:
     """Return the private folder, in the data directory, for the review of the results in `out`.
 
@@ -74,12 +78,14 @@ def _review_folder(
     """
     from ...media.anonymization.review.review_folder import ReviewFolder, review_folder_for
     from ...media.errors import ConfigError
+    from ...media.files.s3_folders import location_of
     from ...node.settings.data_dir import PRIVATE_MODE
 
-    folder = ReviewFolder(review_folder_for(out, data_dir.root / "reviews"), decisions)
+    target = location_of(out)
+    folder = ReviewFolder(review_folder_for(target, data_dir.root / "reviews"), decisions)
     if is_needed or is_wanted or os.access(folder.path, os.F_OK):
         with suppress(*(() if is_needed else (ConfigError, OSError))):
-            folder.check_outside(out)
+            folder.check_outside(target)
             data_dir.root.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
             folder.path.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
             return folder if is_needed or os.access(folder.path, os.W_OK) else None

@@ -11,6 +11,7 @@ import click
 from ...media.system.resources import usable_cores
 from ...node.interpreter_tuning import tuned_interpreter
 from ..common.certificate_options import mark_signer_options, open_marker
+from ..common.engine_options import EngineOptions, engine_options
 from ..common.generator_options import (
     batch_seed,
     checkpoint_option,
@@ -120,15 +121,6 @@ class _BatchOptions:
         return [GUESSABLE_SEED] if is_guessable and (self.private or self.encrypt) else []
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _EngineOptions:
-    """The options that choose whether images are generated in this process or on a Ray cluster."""
-
-    engine: str
-    workers: int | None
-    ray_address: str | None
-
-
 @click.command(
     cls=WatermarkCommand,
     epilog=examples(
@@ -190,16 +182,7 @@ class _EngineOptions:
     "generator of 256 pixels."
 )
 @mark_signer_options
-@click.option(
-    "--engine",
-    type=click.Choice(("local", "ray")),
-    default="local",
-    help="Compute here, or on the workers of a Ray cluster (extra 'ray'). The result is the same.",
-)
-@click.option(
-    "--workers", type=click.IntRange(1), default=None, help="Ray workers. [default: one per processor]"
-)
-@click.option("--ray-address", default=None, help="Ray cluster to join. [default: one on this machine]")
+@engine_options("Ray workers. [default: one per processor]", note=" The result is the same.")
 @click.option(
     "--private",
     is_flag=True,
@@ -238,7 +221,6 @@ class _EngineOptions:
     "encrypt",
     "model_statement",
 )
-@bundle_options("cluster", _EngineOptions, "engine", "workers", "ray_address")
 @bundle_options("reference", _FilterOptions, "faces", "filter_kind", "false_match_rate", "holdout_share")
 @target_options
 @tuned_interpreter()  # tunes the interpreter for torch's and scikit-learn's many objects, and for two threads
@@ -248,7 +230,7 @@ def produce(
     out: Path,
     reference: _FilterOptions,
     store_url: str | None,
-    cluster: _EngineOptions,
+    cluster: EngineOptions,
     expression: bool,
     is_marked: bool,
     watermark: "WatermarkChoice",
@@ -434,7 +416,7 @@ def _ray_work(
 
 
 @contextmanager
-def _engine(work: "RayWork | None", cluster: _EngineOptions) -> "Iterator[Engine | None]":
+def _engine(work: "RayWork | None", cluster: EngineOptions) -> "Iterator[Engine | None]":
     """Yield an engine that generates the images of `work` on a Ray cluster, which is joined or started for it.
 
     If `work` is None, yield None, so that the images are generated in this process.
@@ -443,7 +425,8 @@ def _engine(work: "RayWork | None", cluster: _EngineOptions) -> "Iterator[Engine
         yield None
         return
 
-    from ...gan.batch.ray_engine import RayEngine, connected
+    from ...gan.batch.ray_engine import RayEngine
+    from ...media.workers.ray_cluster import connected
 
     count = cluster.workers or usable_cores()
     with connected(workers=count, address=cluster.ray_address):

@@ -8,10 +8,7 @@ enter Ray's object store.
 
 from __future__ import annotations
 
-import logging
-import os
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -20,9 +17,10 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
+from ...media.workers.ray_cluster import connected as connected  # noqa: PLC0414 - released under this path
 from ..data.datasets import Pixels
 from ..device import open_device
-from ..errors import CheckpointError, ConfigError, MissingPackageError
+from ..errors import CheckpointError
 from ..faces.generation import Renderer
 from ..model.checkpoints import load_generator
 from .engine import Candidates, OnDone, apply_release_filter
@@ -60,8 +58,11 @@ class RayEngine:
         self._workers = workers
 
     def candidates(self, blocks: range) -> Iterator[Candidates]:
-        import ray
+        import ray.data
 
+        context = ray.data.DataContext.get_current()
+        context.enable_progress_bars = False
+        context.print_on_execution_start = False
         rows = ray.data.from_items([{"block": block} for block in blocks], override_num_blocks=len(blocks))
         rendered = rows.map_batches(
             _RenderingWorker,
@@ -142,40 +143,3 @@ def _encode_part(work: RayWork, part: dict[str, Any]) -> EncodedImages:
         for data in encoded.files:
             store.put(data)
     return encoded
-
-
-@contextmanager
-def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
-    """Provide a Ray cluster for the duration of a `with` statement.
-
-    Connect to the cluster at `address`. Without an address, start a local one with `workers` processes.
-
-    Raises:
-        MissingPackageError: Ray is not installed.
-        ConfigError: no cluster answers.
-    """
-    os.environ.setdefault("RAY_USAGE_STATS_ENABLED", "0")
-    try:
-        import ray
-        import ray.data
-    except ImportError as error:
-        raise MissingPackageError(
-            f"Ray is not installed ({error})", hint="pip install 'facechain-node[ray]', or leave --engine out"
-        ) from error
-    try:
-        if address is None:
-            ray.init(
-                num_cpus=workers, include_dashboard=False, log_to_driver=False, logging_level=logging.ERROR
-            )
-        else:
-            ray.init(address=address, log_to_driver=False, logging_level=logging.ERROR)
-    except Exception as error:  # Ray raises a plain Exception when its processes take too long to start
-        where = address or "started here"
-        raise ConfigError(f"no Ray cluster answers ({where}: {str(error).splitlines()[0]})") from error
-    context = ray.data.DataContext.get_current()
-    context.enable_progress_bars = False
-    context.print_on_execution_start = False
-    try:
-        yield
-    finally:
-        ray.shutdown()

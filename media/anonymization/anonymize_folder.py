@@ -2,11 +2,13 @@
 
 An image that fails is not written. Running again on the same folder skips the finished photographs, and adds
 the others. Only a correction or a new mark replaces a file. The module `photograph_job` does the work on one
-photograph, and `recorded_folder` maintains the list of results and the contact sheet.
+photograph, `parallel` spreads it over processes, and `recorded_folder` maintains the list of results and the
+contact sheet.
 """
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
@@ -14,13 +16,17 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ...consensus.base.hashing import sha256
-from ..errors import ConfigError, ExplainedError
+from ..errors import ConfigError, ExplainedError, OutOfMemoryError
 from ..files.image_finder import FoundImage, LeftOut, open_images
+from ..files.s3_folders import S3Path, location_of
 from ..pixels.limits import ImageRejected
 from .alignment import Box
 from .covers import Cover
 from .painter import shipped_painter
-from .photograph_job import Anonymizer, FinishedPhotograph, PhotographJob, finish_photograph
+from .parallel.local_workers import WorkerDiedError
+from .parallel.s3_results import S3Results
+from .parallel.scheduling import Drawn, Workers, draw_all
+from .photograph_job import Anonymizer, FinishedPhotograph, PhotographJob, mark_photograph
 from .record import SHEET_FILE
 from .recorded_folder import RecordedFolder
 from .recorded_folder import check_empty as check_empty  # noqa: PLC0414 - released under this path
@@ -40,7 +46,7 @@ class AnonymizedFile:
     """A photograph and the anonymised file that was made from it."""
 
     source: str
-    result: Path
+    result: Path | S3Path
     faces: tuple[CoveredFace, ...]
     is_marked: bool
     notes: tuple[str, ...]
@@ -75,7 +81,7 @@ class AnonymizationReport:
 
     files: tuple[AnonymizedFile, ...]
     failed: tuple[RefusedFile, ...]
-    contact_sheet: Path | None
+    contact_sheet: Path | S3Path | None
     """Path of the HTML page that shows the anonymised images for checking; None if the output folder has none."""
 
     @property
@@ -98,6 +104,9 @@ def anonymize_files(
     keep_credit: bool = False,
     decisions: Path | str | None = None,
     review_folder: Path | str | None = None,
+    workers: int | None = None,
+    engine: str = "local",
+    ray_address: str | None = None,
     on_progress: Callable[[str, int, int], object] = lambda *_: None,
     on_left_out: Callable[[LeftOut], object] | None = None,
 ) -> AnonymizationReport:
@@ -106,9 +115,9 @@ def anonymize_files(
     A photograph whose result is already in `out` counts as finished, so an interrupted call can be repeated.
 
     Args:
-        paths: one or several images, folders and zip archives. Links to files in a folder are followed.
+        paths: one or several images, folders, zip archives and `s3://` URLs. Links to files are followed.
         out: a new or empty folder, or one with earlier results of the same `detector` and `steer`. Results
-            keep their relative names.
+            keep their relative names. It may be an `s3://` URL.
         detector: finds the faces. Get one from `open_detector`, or pass `ALIGNED` for aligned face crops.
         steer: as in `anonymize_image`.
         marker: signs each result with a face as partly generated; see `facechain.media.marks.open_marker`.
@@ -120,6 +129,9 @@ def anonymize_files(
         decisions: a decisions file, which corrects single photographs. Earlier results are rewritten to match.
         review_folder: a private folder that remembers decisions and how each result was made. By default
             there is none, or with `decisions` one beside that file. With it, `marker` also signs earlier results.
+        workers: the number of worker processes. By default all cores work, unless `detector` is your own.
+        engine: `"ray"` runs the workers on a Ray cluster, instead of `"local"`.
+        ray_address: the Ray cluster to join. By default one is started on this machine.
         on_progress: called with the name of the step, the number of the image and the total.
         on_left_out: called for each folder or archive that also has non-image files. Those are never copied.
 
@@ -138,8 +150,9 @@ def anonymize_files(
     )
     review_folder = review_folder or (decisions and f"{decisions}.review")
     review = None if review_folder is None else ReviewFolder(review_folder, decisions)
+    pool = Workers(count=workers, engine=engine, ray_address=ray_address)
     with open_run(paths, out, anonymizer, review, on_left_out) as run:
-        return run.finish_all(on_progress)
+        return run.finish_all(on_progress, pool)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -151,20 +164,35 @@ class FolderRun:
     anonymizer: Anonymizer
     review: ReviewFolder | None
 
-    def finish_all(self, on_progress: Callable[[str, int, int], object]) -> AnonymizationReport:
+    def finish_all(
+        self, on_progress: Callable[[str, int, int], object], workers: Workers | None = None
+    ) -> AnonymizationReport:
         """Bring the result of every photograph up to date. One failure does not stop the rest."""
-        files: list[AnonymizedFile] = []
-        failed = list(self._unknown_names())
-        for number, image in enumerate(self.images, 1):
-            on_progress("anonymize", number, len(self.images))
-            try:
-                job = self.job(image)
-                files.append(self.store(image, job, finish_photograph(job, self.anonymizer)))
-            except (ExplainedError, ImageRejected) as error:
-                failed.append(RefusedFile(source=image.name, error=error.with_traceback(None)))
+        results: dict[int, AnonymizedFile | RefusedFile] = {}
+        with draw_all(self.images, self.job, self.anonymizer, workers or Workers()) as outcomes:
+            for number in range(1, len(self.images) + 1):
+                on_progress("anonymize", number, len(self.images))
+                at, outcome = next(outcomes)
+                results[at] = self._finish(self.images[at], outcome)
+        self.folder.flush()
+        ordered = [*self._unknown_names(), *(results[at] for at in sorted(results))]
         has_sheet = any(map(self.folder.has, self.folder.entries)) or self.folder.unrecorded()
-        sheet = self.folder.path / SHEET_FILE if has_sheet else None
-        return AnonymizationReport(files=tuple(files), failed=tuple(failed), contact_sheet=sheet)
+        return AnonymizationReport(
+            files=tuple(item for item in ordered if isinstance(item, AnonymizedFile)),
+            failed=tuple(item for item in ordered if isinstance(item, RefusedFile)),
+            contact_sheet=self.folder.location / SHEET_FILE if has_sheet else None,
+        )
+
+    def _finish(self, image: FoundImage, outcome: Callable[[], Drawn]) -> AnonymizedFile | RefusedFile:
+        """Sign and save the result that `outcome` returns, or describe the error that it raises."""
+        try:
+            job, done = outcome()
+            return self.store(image, job, mark_photograph(job, done, self.anonymizer.marker))
+        except (ExplainedError, ImageRejected) as error:
+            error.__cause__ = error.__context__ = None  # their tracebacks would keep the photograph in memory
+            return RefusedFile(source=image.name, error=error.with_traceback(None))
+        except (MemoryError, WorkerDiedError) as error:
+            return RefusedFile(source=image.name, error=_memory_error(error))
 
     def job(self, image: FoundImage) -> PhotographJob:
         """Read a photograph, and what is known about its result. Raise TargetExistsError if its name is taken."""
@@ -173,16 +201,18 @@ class FolderRun:
             if name not in self.folder.entries or self.folder.is_taken_by_another(image):
                 raise self.folder.taken_error(image)
             earlier = self.folder.read_result(image), self.folder.entries[name]
+        job = PhotographJob(
+            photograph=photograph, earlier=earlier, needs_mark=self.anonymizer.marker is not None
+        )
         if self.review is None:
-            return PhotographJob(photograph=photograph, earlier=earlier)
+            return job
         states = self.review.states(name) if earlier else ()
         known = {state.entry.file_hash for state in states}
         if earlier and earlier[1].file_hash not in known and sha256(earlier[0]) not in known:
             # The result may have been corrected elsewhere, and older decisions must not undo that.
             self.review.saved.pop(name, None)
-        decisions = self.review.decisions(name)
-        return PhotographJob(
-            photograph=photograph, earlier=earlier, states=states, decisions=decisions, may_rewrite=True
+        return dataclasses.replace(
+            job, states=states, decisions=self.review.decisions(name), may_rewrite=True
         )
 
     def store(self, image: FoundImage, job: PhotographJob, done: FinishedPhotograph | None) -> AnonymizedFile:
@@ -206,7 +236,7 @@ class FolderRun:
             self.review.saved[name] = done.state.decisions
         return AnonymizedFile(
             source=image.name,
-            result=self.folder.path / name,
+            result=self.folder.location / name,
             faces=recorded_faces(done.entry),
             is_marked=done.is_marked,
             notes=done.notes,
@@ -229,23 +259,33 @@ class FolderRun:
                 yield RefusedFile(source=name, error=error)
 
 
+def _memory_error(cause: MemoryError | WorkerDiedError) -> ExplainedError:
+    died = "the worker process ended on this image, probably for lack of memory"
+    return OutOfMemoryError(
+        "there is not enough memory for this image" if isinstance(cause, MemoryError) else died,
+        hint="shrink the image or free some memory, and run the command again",
+    )
+
+
 @contextmanager
 def open_run(
-    paths: Iterable[Path | str] | Path | str,
-    out: Path | str,
+    paths: Iterable[Path | S3Path | str] | Path | str,
+    out: Path | S3Path | str,
     anonymizer: Anonymizer,
     review: ReviewFolder | None = None,
     on_left_out: Callable[[LeftOut], object] | None = None,
 ) -> Iterator[FolderRun]:
     """Find the photographs in `paths`, and lock the folder of results `out`, for the time of a `with` block."""
-    folder = RecordedFolder(out, anonymizer.method)
+    target, method = location_of(out), anonymizer.method
+    folder = S3Results(target, method) if isinstance(target, S3Path) else RecordedFolder(target, method)
+    sources = list(map(location_of, [paths] if isinstance(paths, Path | str) else paths))
     if anonymizer.stand_ins is not None:
         folder.stand_in_sets[anonymizer.stand_ins.digest] = anonymizer.stand_ins.file_hashes
     if review is not None:
-        review.check_outside(folder.path)
+        review.check_outside(target)
     with (
         folder.opened(),
         nullcontext() if review is None else review.opened(),
-        open_images(paths, skip=folder.path, follow_links=True, on_left_out=on_left_out) as images,
+        open_images(sources, skip=target, follow_links=True, on_left_out=on_left_out) as images,
     ):
         yield FolderRun(images=images, folder=folder, anonymizer=anonymizer, review=review)

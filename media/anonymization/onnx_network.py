@@ -22,8 +22,11 @@ class OnnxNetwork:
     """A callable ONNX neural network with one output. It is thread-safe, and runs one call at a time."""
 
     def __init__(self, content: bytes) -> None:
-        self._lock = threading.Lock()
+        self._content, self._lock = content, threading.Lock()
         self._network = cv2.dnn.readNetFromONNX(np.frombuffer(content, np.uint8))
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return OnnxNetwork, (self._content,)
 
     def __call__(self, **inputs: Floats) -> Floats:
         with self._lock:

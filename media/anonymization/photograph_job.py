@@ -1,7 +1,7 @@
 """Brings the anonymised image of one photograph up to date: makes it, corrects it, marks it or leaves it alone.
 
-`finish_photograph` reads and writes no file. Its job and its answer are plain values, so it can run in
-another process.
+`finish_photograph` reads and writes no file. Its first step, `draw_photograph`, needs no signing key, and its job
+and answer are plain values, so it can run in another process.
 """
 
 from __future__ import annotations
@@ -82,6 +82,8 @@ class PhotographJob:
     states: tuple[ResultState, ...] = ()
     """How the latest versions of the result were made, newest first, as far as that is known."""
     decisions: PhotographDecisions | None = None
+    needs_mark: bool = False
+    """Whether the result is to be signed with a C2PA manifest."""
     may_rewrite: bool = False
     """Whether an earlier result may be rewritten to add a C2PA manifest."""
     needs_state: bool = False
@@ -109,6 +111,11 @@ def finish_photograph(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPho
         ImageRejected: the photograph cannot be read.
         ExplainedError: the decisions do not fit the photograph, or the result cannot be marked.
     """
+    return mark_photograph(job, draw_photograph(job, anonymizer), anonymizer.marker)
+
+
+def draw_photograph(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPhotograph | None:
+    """Do all of `finish_photograph` except signing the result."""
     decisions, earlier, notes = job.decisions, job.earlier and job.earlier[0], tuple[str, ...]()
     if job.earlier is None:
         data, state, notes = _first_result(job.photograph, anonymizer)
@@ -128,14 +135,8 @@ def finish_photograph(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPho
         seen = {None, state.unmarked_hash, state.entry.file_hash.hex()}
         is_checked = decisions.is_checked and decisions.result_hash in seen
     entry = replace(state.entry, is_checked=is_checked and is_recorded)
-    if anonymizer.marker is not None and entry.has_faces and find_store(data) is None:
-        if not is_recorded:
-            return None
-        marked = anonymizer.marker.for_replaced_faces(entry.method.model, entry.method.stand_ins).mark(data)
-        data, notes = marked.data, (*notes, *marked.notes)
-        entry = replace(entry, file_hash=sha256(data))
     is_marked = find_store(data) is not None
-    if earlier and entry.has_faces and not is_marked and find_store(earlier) is not None:
+    if earlier and entry.has_faces and not (is_marked or job.needs_mark) and find_store(earlier) is not None:
         notes += (MARK_LOST,)
     return FinishedPhotograph(
         entry=entry,
@@ -143,6 +144,26 @@ def finish_photograph(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPho
         data=None if data == earlier else data,
         is_marked=is_marked,
         notes=notes,
+    )
+
+
+def mark_photograph(
+    job: PhotographJob, done: FinishedPhotograph | None, marker: Marker | None
+) -> FinishedPhotograph | None:
+    """Sign what `draw_photograph` returned, if it has faces and no mark. Return None if another program edited it."""
+    if done is None or marker is None or done.is_marked or not done.entry.has_faces:
+        return done
+    data, entry = done.data or (job.earlier and job.earlier[0]), done.entry
+    if not data or sha256(data) != entry.file_hash:
+        return None
+    marked = marker.for_replaced_faces(entry.method.model, entry.method.stand_ins).mark(data)
+    entry = replace(entry, file_hash=sha256(marked.data))
+    return FinishedPhotograph(
+        entry=entry,
+        state=done.state and replace(done.state, entry=entry),
+        data=marked.data,
+        is_marked=True,
+        notes=(*done.notes, *marked.notes),
     )
 
 
@@ -196,7 +217,7 @@ def _earlier_state(
     if not is_known and not is_result_of(result, state.entry if state else entry, job.photograph):
         return None
     is_marked = find_store(result) is not None
-    lacks_mark = anonymizer.marker is not None and entry.has_faces and not is_marked
+    lacks_mark = job.needs_mark and entry.has_faces and not is_marked
     if lacks_mark and not job.may_rewrite:
         return None
     if state is not None:

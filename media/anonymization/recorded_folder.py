@@ -38,10 +38,15 @@ def check_empty(folder: Path) -> None:
     Those might be original photographs, which would then be published along with the anonymised ones.
     """
     if folder.exists() and not all(is_system_file(item.name) for item in folder.iterdir()):
-        raise TargetExistsError(
-            f"{folder} contains other files, which must not be mixed with the results",
-            hint="choose a new or empty folder for --out",
-        )
+        raise not_empty_error(folder)
+
+
+def not_empty_error(folder: object) -> TargetExistsError:
+    """Return the error for an output folder that has files, but no list of anonymised images."""
+    return TargetExistsError(
+        f"{folder} contains other files, which must not be mixed with the results",
+        hint="choose a new or empty folder for --out",
+    )
 
 
 class RecordedFolder(ResultFolder):
@@ -110,16 +115,21 @@ class RecordedFolder(ResultFolder):
         self._rewrite()
         self._is_appending = False
 
+    def flush(self) -> None:
+        """Make sure that every added image has reached `location`. In a local folder, each does so at once."""
+
     def _load(self) -> None:
         file = self.path / RECORD_FILE
         if not file.exists():
             check_empty(self.path)
             return
-        record = AnonymizationRecord.decode(read_path(str(file), RECORD_BYTES_MAX), str(file))
+        record = AnonymizationRecord.decode(
+            read_path(str(file), RECORD_BYTES_MAX), str(self.location / RECORD_FILE)
+        )
         earlier = record.method
         if (earlier.detector, earlier.is_steered) != (self.method.detector, self.method.is_steered):
             raise TargetExistsError(
-                f"{self.path} contains results that were made with other options "
+                f"{self.location} contains results that were made with other options "
                 f"(detector: {earlier.detector}; steering: {'on' if earlier.is_steered else 'off'})",
                 hint="use the same options, or choose another --out",
             )

@@ -106,7 +106,8 @@ class ReviewSession:
             job = replace(run.job(image), needs_state=True)
             if job.earlier is None:
                 raise FileRejected(
-                    f"{run.folder.path / name} was deleted", advice="run the command again to make it anew"
+                    f"{run.folder.location / name} was deleted",
+                    advice="run the command again to make it anew",
                 )
             file_hash, entry = sha256(job.earlier[0]).hex(), job.earlier[1]
             if decisions is not None:
@@ -138,7 +139,7 @@ class ReviewSession:
             "result": file_hash,
             "cover": self._run.anonymizer.cover,
             "areas": list(map(_area_json, state.areas)),
-            "notes": [*edited, *entry.warnings, *self._files[self._run.folder.path / name].notes],
+            "notes": [*edited, *entry.warnings, *self._files[self._run.folder.location / name].notes],
         }
 
     def _image(self, name: str) -> FoundImage:

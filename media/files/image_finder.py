@@ -21,6 +21,7 @@ from ..system.file_access import valid_file_name
 from .file_names import NUMBERING_FILE
 from .file_sources import HEAD_BYTES, Source, read_path
 from .nested_archives import open_container
+from .s3_folders import S3Path, S3Source
 from .zip_archive import ARCHIVE_STARTS, is_archive_name
 
 SHOWN_MAX: Final = 20
@@ -40,7 +41,7 @@ class FoundImage:
     name: str
     """The path shown in messages, including the enclosing folder or archive."""
     given: Path
-    """The path that the user gave: the image itself, or the folder or archive that contains it."""
+    """The path that the user gave: the image itself, or the folder or archive that contains it. In S3, its key."""
     inside: str = ""
     """The image's path inside the folder or archive `given`; empty if `given` is the image itself."""
     read: Callable[[], bytes]
@@ -58,7 +59,7 @@ class FoundImage:
 class LeftOut:
     """The files of one folder or archive that were skipped, as paths relative to it."""
 
-    path: Path
+    path: Path | S3Path
     others: tuple[str, ...]
     """Files that are not images."""
     litter: tuple[str, ...]
@@ -67,9 +68,9 @@ class LeftOut:
 
 @contextmanager
 def open_images(
-    paths: Iterable[Path | str] | Path | str,
+    paths: Iterable[Path | S3Path | str] | Path | str,
     *,
-    skip: Path | None = None,
+    skip: Path | S3Path | None = None,
     follow_links: bool = False,
     keep_bombs: bool = False,
     on_left_out: Callable[[LeftOut], object] | None = None,
@@ -78,39 +79,39 @@ def open_images(
     """Yield a list of all images in the given paths. They can be read until the `with` block ends.
 
     Args:
-        paths: one path or several. Folders and zip archives are searched; any other path is taken for an image.
+        paths: one path or several. Folders, zip archives and an `S3Path` are searched; any other is an image.
         skip: a folder that is not searched, such as the command's output folder.
         follow_links: follow symbolic links to files inside a folder.
         keep_bombs: an archive in a folder that exceeds the limits fails alone, instead of the whole folder.
         on_left_out: called for each folder or archive in which files were skipped.
         error: the exception class that `read` raises.
     """
+    open_local = partial(
+        open_container, keep_broken=True, keep_bombs=keep_bombs, follow_links=follow_links, error=error
+    )
     with ExitStack() as stack:
         images: list[FoundImage] = []
-        for path in map(Path, [paths] if isinstance(paths, Path | str) else paths):
-            if not is_folder_or_archive(path):
+        for each in [paths] if isinstance(paths, Path | str) else paths:
+            path = each if isinstance(each, S3Path) else Path(each)
+            given = Path(path.key) if isinstance(path, S3Path) else path
+            if isinstance(path, Path) and not is_folder_or_archive(path):
                 images.append(FoundImage(name=str(path), given=path, read=partial(_read_file, path, error)))
                 continue
             try:
-                source = stack.enter_context(
-                    open_container(
-                        path,
-                        keep_broken=True,
-                        keep_bombs=keep_bombs,
-                        skip=skip,
-                        follow_links=follow_links,
-                        error=error,
-                    )
+                source = (
+                    S3Source(path, skip=skip if isinstance(skip, S3Path) else None)
+                    if isinstance(path, S3Path)
+                    else stack.enter_context(open_local(path, skip=skip if isinstance(skip, Path) else None))
                 )
                 names, others = split_images(path, source, error=error)
             except FileRejected as refusal:
-                images.append(FoundImage(name=str(path), given=path, read=partial(_refuse, refusal)))
+                images.append(FoundImage(name=str(path), given=given, read=partial(_refuse, refusal)))
                 continue
             if on_left_out is not None and (others or source.litter):
                 on_left_out(LeftOut(path=path, others=others, litter=source.litter))
             images += (
                 FoundImage(
-                    name=source.describe(name), given=path, inside=name, read=partial(source.read, name)
+                    name=source.describe(name), given=given, inside=name, read=partial(source.read, name)
                 )
                 for name in names
             )
@@ -146,7 +147,7 @@ def is_folder_or_archive(path: Path) -> bool:
 
 
 def split_images(
-    path: Path,
+    path: Path | S3Path,
     source: Source,
     *,
     beside: frozenset[str] = frozenset(),

@@ -6,10 +6,11 @@ import os
 import shutil
 import threading
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from tempfile import SpooledTemporaryFile
-from typing import IO, cast
+from typing import IO, Final, cast
 
 from ..errors import FileRejected
 from ..formats.identification import MAX_FILE_BYTES, format_of
@@ -30,6 +31,10 @@ Location = tuple[tuple[FolderSource | ZipSource, str], ...]
 Each step is a pair (folder or archive, name of an entry in it). The outermost step comes first, and the last
 step names the file itself.
 """
+
+OPEN_ARCHIVES_MAX: Final = 32
+"""Most zip files that a process keeps open. Others are opened for each read, because the system limits open files."""
+_open_archives: Final = threading.Semaphore(OPEN_ARCHIVES_MAX)
 
 
 @contextmanager
@@ -110,7 +115,7 @@ class _ArchiveOpener:
     def open_root(self) -> ZipSource:
         """Open the outermost zip archive, the one at the path that this object was created with."""
         try:
-            return self._open_outer(self._root, self._stack.enter_context(self._root.open("rb")))
+            return self._open_outer(self._root, self._root.open("rb"))
         except OSError as cause:
             raise unreadable(str(self._root), cause, self._error) from cause
         except ArchiveUnreadable as cause:
@@ -193,12 +198,20 @@ class _ArchiveOpener:
         try:
             if isinstance(source, ZipSource):
                 return self._open_inner(what, source, name)
-            return self._open_outer(what, self._stack.enter_context(source.open(name)))
+            return self._open_outer(what, source.open(name))
         except ArchiveUnreadable as cause:
             raise self._refusal(str(what), cause) from cause
 
-    def _open_outer(self, what: Path, file: IO[bytes]) -> ZipSource:
-        size = file.seek(0, os.SEEK_END)
+    def _open_outer(self, what: Path, opening: AbstractContextManager[IO[bytes]]) -> ZipSource:
+        """Open the archive that is the file `what` on disk. Beyond `OPEN_ARCHIVES_MAX`, it keeps no descriptor."""
+        with ExitStack() as stack:
+            file = stack.enter_context(opening)
+            size = file.seek(0, os.SEEK_END)
+            if _open_archives.acquire(blocking=False):
+                stack.callback(_open_archives.release)
+                self._stack.push(stack.pop_all())
+            else:
+                file = cast("IO[bytes]", _FileView(partial(_read_at, what.absolute()), size))
         self._budget.add_outer(size)
         archive = self._stack.enter_context(open_zip(file, max_members=FILES_MAX))
         return ZipSource(what, archive, size_bytes=size, lenient=self._lenient, error=self._error)
@@ -235,30 +248,25 @@ def _is_really_an_image(source: Source, name: str) -> bool:
     return False
 
 
-class _FileRegion:
-    """A file-like view of one region of a shared file. It is written once, and then read from any thread."""
+def _read_at(path: Path, position: int, size: int) -> bytes:
+    with path.open("rb") as file:
+        file.seek(position)
+        return file.read(size)
 
-    def __init__(self, file: IO[bytes], lock: threading.Lock, start: int) -> None:
-        self._file = file
-        self._lock = lock
-        self._start = start
+
+class _FileView:
+    """A seekable, file-like object of `size_bytes` bytes, which it gets from `read_at(position, size)`."""
+
+    def __init__(self, read_at: Callable[[int, int], bytes], size_bytes: int) -> None:
+        self._read_at = read_at
         self._position = 0
-        self.size_bytes = 0
-
-    def write(self, data: bytes) -> int:
-        with self._lock:
-            self._file.seek(self._start + self.size_bytes)
-            self._file.write(data)
-        self.size_bytes += len(data)
-        return len(data)
+        self.size_bytes = size_bytes
 
     def read(self, size: int = -1) -> bytes:
         left = self.size_bytes - self._position
         if left <= 0:
             return b""
-        with self._lock:
-            self._file.seek(self._start + self._position)
-            data = self._file.read(left if size < 0 else min(size, left))
+        data = self._read_at(self._position, left if size < 0 else min(size, left))
         self._position += len(data)
         return data
 
@@ -274,6 +282,28 @@ class _FileRegion:
 
     def seekable(self) -> bool:
         return True
+
+
+class _FileRegion(_FileView):
+    """A file-like view of one region of a shared file. It is written once, and then read from any thread."""
+
+    def __init__(self, file: IO[bytes], lock: threading.Lock, start: int) -> None:
+        super().__init__(self._read_shared, 0)
+        self._file = file
+        self._lock = lock
+        self._start = start
+
+    def write(self, data: bytes) -> int:
+        with self._lock:
+            self._file.seek(self._start + self.size_bytes)
+            self._file.write(data)
+        self.size_bytes += len(data)
+        return len(data)
+
+    def _read_shared(self, position: int, size: int) -> bytes:
+        with self._lock:
+            self._file.seek(self._start + position)
+            return self._file.read(size)
 
 
 class NestedSource:

@@ -18,6 +18,7 @@ from .atomic_write import Durability, write_file
 from .file_sources import read_path
 from .image_finder import FoundImage
 from .locks import FOLDER_FLAGS, acquire
+from .s3_folders import S3Path
 
 RESULT_GROWTH_MAX: Final = 2
 """The size limit for reading back an output file, as a multiple of the size limit for input images.
@@ -31,6 +32,8 @@ class ResultFolder:
 
     def __init__(self, path: Path | str) -> None:
         self.path = Path(path)
+        self.location: Path | S3Path = self.path
+        """Where the user finds the output files. It differs from `path` if they are uploaded from there."""
         self._sources: dict[str, str] = {}
         """Maps each output file name that this command wrote or found to the name of its input image."""
 
@@ -100,7 +103,7 @@ class ResultFolder:
 
     def taken_error(self, image: FoundImage) -> TargetExistsError:
         """Return the error for an image whose output name belongs to something that is not its result."""
-        name, target = image.output_name, self.path / image.output_name
+        name, target = image.output_name, self.location / image.output_name
         if self.is_taken_by_another(image):
             return TargetExistsError(
                 f"{target} is already the copy of {self._sources[name]}",

@@ -84,7 +84,7 @@ def mark_files(
     """
     files: list[MarkedFile] = []
     failed: list[FailedFile] = []
-    others: dict[Path, frozenset[str]] = {}
+    others: dict[object, frozenset[str]] = {}
 
     def keep(left_out: LeftOut) -> None:
         others[left_out.path] = frozenset(left_out.others)

@@ -5,14 +5,49 @@ import sys
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
+from typing import Final
 
-from .platforms import IS_POSIX
+from .platforms import IS_LINUX, IS_POSIX
+
+M_TRIM_THRESHOLD: Final = -1
+M_MMAP_THRESHOLD: Final = -3
+"""The `M_` constants are parameter numbers of mallopt(3)."""
+KEEP_FREED_MEMORY: Final = ((M_MMAP_THRESHOLD, 2**25), (M_TRIM_THRESHOLD, 2**29))
+"""Settings for `set_malloc_options` that make glibc reuse freed memory, which speeds up neural networks on a CPU.
+
+Blocks below 32 MiB (the limit of older glibc) come from the heap. The heap shrinks only when 512 MiB are free.
+"""
 
 
 def usable_cores() -> int:
     """Return how many cores this process may run on. Only Linux can restrict a process to some of them."""
     allowed = getattr(os, "sched_getaffinity", None)
     return len(allowed(0)) if allowed else os.cpu_count() or 1
+
+
+def usable_memory_bytes(root: Path = Path("/")) -> int:
+    """Return the machine's available memory, or the limit of this process's container or service if that is lower.
+
+    Linux states such limits in its control groups, which are looked for below `root`.
+    """
+    import psutil
+
+    limits, groups = [int(psutil.virtual_memory().available)], root / "sys/fs/cgroup"
+    files = [groups / "memory.max", groups / "memory/memory.limit_in_bytes"]  # versions 2 and 1
+    with suppress(OSError):
+        own = Path((root / "proc/self/cgroup").read_text("utf-8").rpartition("0::/")[2].strip())
+        files += (groups / group / "memory.max" for group in (own, *own.parents))
+    for file in files:
+        with suppress(OSError, ValueError):  # without a limit, it says "max"
+            limits.append(int(file.read_bytes()))
+    return min(limits)
+
+
+def prefer_for_oom_kill() -> None:
+    """Ask Linux to kill this process before any other when the machine runs out of memory."""
+    if IS_LINUX:
+        with suppress(OSError):
+            Path("/proc/self/oom_score_adj").write_bytes(b"1000")
 
 
 def lower_priority(niceness: int) -> None:

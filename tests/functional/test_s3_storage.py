@@ -8,8 +8,11 @@ import shutil
 import aiohttp
 import pytest
 
+from facechain.consensus.base.hashing import sha256
 from facechain.gan.batch.imagestore import ImageStore
 from facechain.gan.errors import ImageStoreError
+from facechain.media.anonymization import ALIGNED, anonymize_files
+from facechain.media.files.s3_folders import S3Client
 from facechain.node.api import s3_monitor
 from facechain.node.api.base.c2pa_manifest_index import ManifestIndex, manifest_of
 from facechain.node.client import AsyncNodeClient
@@ -21,8 +24,10 @@ from facechain.node.maintenance.doctor_checks import CheckSeverity, examine_uplo
 from facechain.node.service import clock_ms
 from facechain.node.settings.data_dir import DataDir
 from support.chain import PRODUCER, SUBMITTER, make_genesis
+from support.commands import failure, output
 from support.live import TOKEN, live_node
 from support.marking import marker
+from support.photographs import file_of, scene
 from support.pictures import describe, make_picture
 from support.s3_server import environment, s3_server
 
@@ -230,3 +235,72 @@ async def test_a_node_serves_from_its_bucket_and_gets_over_an_outage(server, url
     backup = await asyncio.to_thread(back_up, DataDir(root=tmp_path / "a"), tmp_path / "backup")
     assert backup.image_store == url
     assert not [name for name in backup.left_out if "sqlite" in name]
+
+
+def stored(s3, url):
+    return {name.removeprefix(url[5:] + "/"): s3.cat_file(name) for name in s3.find(url)}
+
+
+def test_photographs_are_anonymised_from_and_to_s3_and_a_second_run_continues(s3, url, tmp_path, capsys):
+    crop, out = file_of(scene(64, 64)), f"{url}/public"
+    files = {
+        "a.png": crop,
+        "trip/[ü] #1+.png": crop,
+        "no-suffix": crop,
+        "empty.png": b"",
+        "names.txt": b"Erika",
+    }
+    for name, data in (files | {".DS_Store": b"x"}).items():
+        s3.pipe_file(f"{url}/{name}", data)
+    arguments = ("anonymize", url, "--out", out, "--aligned")
+    first = output(capsys, *arguments, code=3)
+    names = ["a.png", "no-suffix", "trip/[ü] #1+.png"]
+    assert [image["result"] for image in first["images"]] == [f"{out}/{name}" for name in names]
+    assert [item["image"] for item in first["failed"]] == [f"{url}/empty.png"]
+    before = stored(s3, out)
+    assert before.keys() == {*names, "anonymization.json", "contact-sheet.html"}
+    assert crop not in before.values()
+
+    s3.rm_file(f"{url}/empty.png")
+    s3.pipe_file(f"{url}/b.png", crop)
+    assert [image["from_earlier_run"] for image in output(capsys, *arguments)["images"]] == [
+        True,
+        False,
+        True,
+        True,
+    ]
+    assert all(stored(s3, out)[name] == before[name] for name in names)
+
+    (tmp_path / "decisions.json").write_text(
+        json.dumps(
+            {
+                "format": "facechain-decisions-1",
+                "photographs": {"a.png": {"boxes": [{"box": [0, 0, 9, 9], "action": "fill"}]}},
+            }
+        )
+    )
+    corrected = anonymize_files(f"{url}/a.png", out, ALIGNED, decisions=tmp_path / "decisions.json")
+    assert [file.is_rewritten for file in corrected.files] == [True]
+    after = stored(s3, out)
+    assert (
+        json.loads(after["anonymization.json"])["images"]["a.png"]["sha256"] == sha256(after["a.png"]).hex()
+    )
+
+    assert "contains other files" in failure(capsys, "anonymize", out, "--out", url, "--aligned")[1]
+    assert "No such bucket" in failure(capsys, "anonymize", "s3://typo/a", "--out", out, "--aligned")[1]
+
+
+def test_no_result_is_in_s3_before_it_is_listed_there(s3, url, tmp_path, monkeypatch):
+    write, checked = S3Client.write, []
+
+    def check_and_write(client, file, data):
+        if file.name.endswith(".png"):
+            listings = (s3.cat_file(f"{url}/{name}") for name in ("anonymization.json", "contact-sheet.html"))
+            checked.append(all(file.name.encode() in listing for listing in listings))
+        write(client, file, data)
+
+    monkeypatch.setattr(S3Client, "write", check_and_write)
+    for number in range(3):
+        (tmp_path / f"{number}.png").write_bytes(file_of(scene(64, 64)))
+    anonymize_files(tmp_path, url, ALIGNED)
+    assert checked == [True, True, True]

@@ -47,6 +47,12 @@ class CenterFace:
         except (cv2.error, IndexError, ValueError) as error:
             raise ConfigError(f"{path} is not the face detector CenterFace", hint=_HINT) from error
 
+    def __getstate__(self) -> Array:
+        return self._weights
+
+    def __setstate__(self, weights: Array) -> None:
+        self._lock, self._weights, self._networks = threading.Lock(), weights, {}
+
     def __call__(self, image: Array) -> Array:
         below, right = (-side % SIDE_MULTIPLE for side in image.shape[:2])
         planes = cv2.dnn.blobFromImage(cv2.copyMakeBorder(image, 0, below, 0, right, cv2.BORDER_CONSTANT))

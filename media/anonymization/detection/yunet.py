@@ -75,12 +75,15 @@ class _YuNet:
     """
 
     def __init__(self, weights: bytes) -> None:
-        self._lock = threading.Lock()
+        self._weights, self._lock = weights, threading.Lock()
         with _opencv_errors_only():
             self._network = cv2.FaceDetectorYN.create(
                 "onnx", np.frombuffer(weights, np.uint8), np.empty(0, np.uint8), (32, 32), CONFIDENCE_MIN
             )
         self._network.setTopK(BOXES_MAX)
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return _YuNet, (self._weights,)
 
     def __call__(self, image: Array) -> Array:
         with self._lock:

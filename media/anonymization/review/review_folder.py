@@ -17,6 +17,7 @@ from ....consensus.base.hashing import sha256
 from ...errors import ConfigError, ExplainedError
 from ...files.atomic_write import Durability, write_file
 from ...files.file_sources import read_path
+from ...files.s3_folders import S3Path
 from ..record import RECORD_BYTES_MAX
 from .decisions import PhotographDecisions, decode_decisions, encode_decisions
 from .result_state import ResultState
@@ -25,10 +26,10 @@ DECISIONS_FILE: Final = "decisions.json"
 STATE_FORMAT: Final = "facechain-review-state-1"
 
 
-def review_folder_for(out: Path, parent: Path) -> Path:
+def review_folder_for(out: Path | S3Path, parent: Path) -> Path:
     """Return the path below `parent` of the review folder that belongs to the folder of results `out`."""
-    out = out.resolve()
-    return parent / f"{out.name[:40]}-{sha256(os.fsencode(out)).hex()[:16]}"
+    out = out.resolve() if isinstance(out, Path) else out
+    return parent / f"{out.name[:40]}-{sha256(os.fsencode(str(out))).hex()[:16]}"
 
 
 class ReviewFolder:
@@ -43,10 +44,10 @@ class ReviewFolder:
         self.given: dict[str, PhotographDecisions] = {}
         """The entries of `given_file`."""
 
-    def check_outside(self, out: Path) -> None:
+    def check_outside(self, out: Path | S3Path) -> None:
         """Raise ConfigError if the review folder or the decisions file is inside the folder of results `out`."""
         for path in filter(None, (self.path, self.given_file)):
-            if path.resolve().is_relative_to(out.resolve()):
+            if isinstance(out, Path) and path.resolve().is_relative_to(out.resolve()):
                 raise ConfigError(
                     f"{path} is private, and would be published with the results in {out}",
                     hint="keep it outside that folder",

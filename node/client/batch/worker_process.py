@@ -8,26 +8,21 @@ closes, so it never outlives its parent.
 from __future__ import annotations
 
 import os
-import signal
 import struct
-import subprocess
 import sys
 from collections.abc import Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import IO, Final, cast
 
 from ....consensus.base.hashing import HASH_BYTES
 from ....media.files.file_sources import Source
+from ....media.workers.python_process import can_start as can_start  # noqa: PLC0414 - released under this path
+from ....media.workers.python_process import start_worker, stop_worker, worker_program
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts, examine_names
 from .image_list import ListedImages
 
-PROGRAM: Final = (
-    "import os, sys; answers = os.dup(1); os.dup2(2, 1); sys.path[:] = sys.argv[1:]; "
-    f"from {__name__} import main; main(answers)"
-)
-"""The worker's start-up code. It adopts the parent's `sys.path`, and keeps stray prints out of the result pipe."""
+PROGRAM: Final = worker_program(__name__)
 
 LENGTH: Final = struct.Struct(">I")
 """The length prefix of a request, whose body is file paths separated by NUL bytes."""
@@ -45,12 +40,7 @@ class HashingWorker:
 
     def __init__(self) -> None:
         """Start the worker process. Raise OSError if that fails."""
-        self.process = subprocess.Popen(
-            [sys.executable, "-S", "-P", "-c", PROGRAM, *sys.path],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,
-        )
+        self.process = start_worker(PROGRAM)
         self._requests = cast("IO[bytes]", self.process.stdin)
         self._answers = cast("IO[bytes]", self.process.stdout)
 
@@ -83,14 +73,7 @@ class HashingWorker:
 
     def close(self) -> None:
         """Kill the worker process and wait for it."""
-        self.process.kill()
-        with suppress(OSError):  # flushing unsent input fails on the closed pipe
-            self.process.communicate()
-
-
-def can_start() -> bool:
-    """Return whether `sys.executable` is Python itself, and not an application that embeds it."""
-    return Path(sys.executable or "").name.startswith("python")
+        stop_worker(self.process)
 
 
 def _packed(found: ImageFacts | BatchRejected) -> bytes:
@@ -119,7 +102,6 @@ def _unpacked(name: str, values: tuple[bytes, bytes, bytes, int, int, int, bytes
 
 def main(descriptor: int) -> None:
     """Run the worker: examine the files named on standard input, and write the results to `descriptor`."""
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C
     requests = sys.stdin.buffer
     with open(descriptor, "wb") as answers:
         while length := requests.read(LENGTH.size):

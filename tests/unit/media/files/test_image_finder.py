@@ -8,6 +8,7 @@ import zipfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import psutil
 import pytest
 
 from facechain.gan.data.ingest_statistics import IngestStatistics
@@ -164,3 +165,23 @@ def test_honest_archives_beyond_the_fixed_limits_are_read_in_little_memory(tmp_p
     finally:
         tracemalloc.stop()
     assert peak < path.stat().st_size / 4
+
+
+@pytest.mark.parametrize("is_named_singly", [False, True])
+def test_many_archives_keep_few_files_open(tmp_path, is_named_singly):
+    count = 3 * nested_archives.OPEN_ARCHIVES_MAX
+    for number in range(count):
+        inner = packed({"b.png": IMAGE + b"inner"})
+        (tmp_path / f"{number:03}.zip").write_bytes(
+            packed({"a.png": IMAGE + bytes([number]), "b.zip": inner})
+        )
+    before = psutil.Process().num_fds()
+    with open_images(sorted(tmp_path.iterdir()) if is_named_singly else tmp_path) as images:
+        assert psutil.Process().num_fds() - before <= nested_archives.OPEN_ARCHIVES_MAX
+        assert [image.read()[len(IMAGE) :] for image in images] == [
+            data for number in range(count) for data in (bytes([number]), b"inner")
+        ]
+        (tmp_path / f"{count - 1:03}.zip").unlink()
+        with pytest.raises(FileRejected, match="No such file"):
+            images[-2].read()
+    assert psutil.Process().num_fds() == before

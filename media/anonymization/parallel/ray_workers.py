@@ -1,0 +1,61 @@
+"""Anonymises photographs in the tasks of a Ray cluster. Use it inside `with connected(...)`."""
+
+from __future__ import annotations
+
+import threading
+from typing import Any, Final
+
+from .local_workers import WorkerDiedError
+from .worker import PhotographWorker, WorkerStartError
+
+POLL_SECONDS: Final = 1
+"""How often a thread that waits for a Ray task checks whether the run was stopped."""
+
+_loaded: Final[dict[Any, PhotographWorker]] = {}
+"""In a worker process of Ray: the loaded models of the current run, under their reference in Ray's object store."""
+
+
+class RayWorkers:
+    """Runs each job as a Ray task on one core. `models` is a pickled `Anonymizer`, which each worker loads once."""
+
+    def __init__(self, models: bytes) -> None:
+        import ray
+
+        self._models = ray.put(models)
+        # Ray would retry for ever a photograph that exhausts the memory, so the caller decides.
+        self._task = ray.remote(num_cpus=1, max_retries=0)(_answer)
+        self._closed = threading.Event()
+
+    def answer(self, request: bytes) -> bytes:
+        """Run a pickled job on the cluster, and wait for its answer. Raise WorkerDiedError if there is none."""
+        import ray
+
+        if self._closed.is_set():
+            raise WorkerDiedError
+        result = self._task.remote([self._models], request)  # in a list, Ray passes only the reference
+        while not ray.wait([result], timeout=POLL_SECONDS)[0]:
+            if self._closed.is_set():
+                raise WorkerDiedError
+        try:
+            return bytes(ray.get(result))
+        except ray.exceptions.RayTaskError as error:
+            raise WorkerStartError(str(error).strip().splitlines()[-1]) from error
+        except ray.exceptions.RayError as error:
+            raise WorkerDiedError from error
+
+    def free_memory(self) -> None:
+        """Do nothing, because Ray manages the memory of its workers."""
+
+    def close(self) -> None:
+        """Make every call of `answer` that is waiting raise WorkerDiedError."""
+        self._closed.set()
+
+
+def _answer(references: list[Any], request: bytes) -> bytes:
+    import ray
+
+    (models,) = references
+    if models not in _loaded:
+        _loaded.clear()
+        _loaded[models] = PhotographWorker(ray.get(models), threads=1)
+    return _loaded[models].answer(request)

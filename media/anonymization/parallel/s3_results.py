@@ -1,0 +1,113 @@
+"""Keeps a folder of anonymised images in S3, with the same two listings as a local one.
+
+S3 cannot append to a file. So images and listings are first written to a temporary folder, as `RecordedFolder`
+does, and uploaded every few seconds. The listings go first, so that no image in S3 is ever missing from them.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from typing import Final
+
+from ...errors import FileRejected
+from ...files.image_finder import FoundImage, is_image
+from ...files.result_folder import RESULT_GROWTH_MAX
+from ...files.s3_folders import CONNECTIONS, KEY_BYTES_MAX, S3Path, S3Source
+from ...files.temporary import temporary_folder
+from ...formats.identification import MAX_FILE_BYTES
+from ..record import RECORD_BYTES_MAX, RECORD_FILE, SHEET_FILE, AnonymizationMethod, ResultEntry
+from ..recorded_folder import RecordedFolder, not_empty_error
+
+UPLOAD_SECONDS: Final = 2
+"""The shortest time between two uploads. A killed run loses the results since the last one."""
+LISTING_SHARE: Final = 0.1
+"""The largest part of the time that goes into uploading the listings. As they grow, uploads become rarer."""
+LISTINGS: Final = (RECORD_FILE, SHEET_FILE)
+
+
+class S3Results(RecordedFolder):
+    """A `RecordedFolder` below an S3 URL. S3 has no locks, so only one process at a time may write to it."""
+
+    location: S3Path
+
+    def __init__(self, location: S3Path, method: AnonymizationMethod) -> None:
+        super().__init__("", method)  # `opened` sets the path
+        self.location = location
+        self._stored = S3Source(location)
+        self._waiting: list[str] = []
+        self._upload_at = 0.0
+
+    @contextmanager
+    def opened(self) -> Iterator[None]:
+        """Load the list of the images that were anonymised earlier. Upload the last results when the block ends."""
+        with temporary_folder() as self.path:
+            if RECORD_FILE in self._stored.sizes:
+                (self.path / RECORD_FILE).write_bytes(
+                    self._stored.read(RECORD_FILE, max_bytes=RECORD_BYTES_MAX)
+                )
+            elif self._stored.names:
+                raise not_empty_error(self.location)
+            with super().opened():
+                yield
+            for name in reversed(LISTINGS):
+                if name in self._stored.sizes and not (self.path / name).exists():
+                    self._stored.client.delete(self.location / name)
+
+    def has(self, name: str) -> bool:
+        return name in self._stored.sizes or super().has(name)
+
+    def read_result(self, image: FoundImage) -> bytes:
+        if image.output_name not in self._stored.sizes:
+            return super().read_result(image)
+        return self._stored.read(image.output_name, max_bytes=RESULT_GROWTH_MAX * MAX_FILE_BYTES)
+
+    def add(self, image: FoundImage, data: bytes, entry: ResultEntry) -> None:
+        """List an anonymised image, and keep it for the next upload."""
+        key = (self.location / image.output_name).key
+        if len(encoded := key.encode(errors="replace")) > KEY_BYTES_MAX or encoded.decode() != key:
+            raise FileRejected(
+                f"S3 accepts only names of at most {KEY_BYTES_MAX:,} bytes of UTF-8",
+                advice="rename the image",
+            )
+        super().add(image, data, entry)
+        self._waiting.append(image.output_name)
+        if time.monotonic() >= self._upload_at:
+            self.flush()
+
+    def update(self, image: FoundImage, data: bytes | None, entry: ResultEntry) -> None:
+        if data is not None:
+            self.flush()
+            self._stored.client.write(self.location / image.output_name, data)
+        super().update(image, None, entry)
+
+    def flush(self) -> None:
+        """Upload the listings and then the images that were added since the last upload, if there are any."""
+        if self._waiting:
+            self._upload_all()
+
+    def unrecorded(self) -> list[str]:
+        unknown = (name for name in self._stored.names if name not in self.entries and name not in LISTINGS)
+        return [name for name in unknown if is_image(self._stored, name)]
+
+    def _rewrite(self, sheet_end: bytes = b"") -> None:
+        super()._rewrite(sheet_end)
+        self._upload_all()
+
+    def _upload_all(self) -> None:
+        start = time.monotonic()
+        for name in LISTINGS:
+            self._upload(name)
+        pause = max(UPLOAD_SECONDS, (time.monotonic() - start) / LISTING_SHARE)
+        with ThreadPoolExecutor(CONNECTIONS) as threads:
+            list(threads.map(self._upload, self._waiting))
+        while self._waiting:
+            (self.path / self._waiting.pop()).unlink()
+        self._upload_at = time.monotonic() + pause
+
+    def _upload(self, name: str) -> None:
+        data = (self.path / name).read_bytes()
+        self._stored.client.write(self.location / name, data)
+        self._stored.sizes[name] = len(data)

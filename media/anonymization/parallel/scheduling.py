@@ -1,0 +1,191 @@
+"""Decides where photographs are anonymised, and hands them to workers without exhausting the memory.
+
+One thread for each worker reads a photograph, waits until its memory is free, and waits for the worker's answer.
+Only a few photographs are in memory at a time, however many there are.
+"""
+
+from __future__ import annotations
+
+import pickle
+import sys
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Final, TypeAlias
+
+from ...errors import ConfigError, ExplainedError
+from ...files.image_finder import FoundImage
+from ...pixels.frames import decoding, open_checked
+from ...pixels.limits import ImageRejected, check_container
+from ...system.resources import usable_cores, usable_memory_bytes
+from ...workers.memory_budget import MemoryBudget
+from ...workers.python_process import can_start
+from ...workers.ray_cluster import cluster_cores, connected
+from ..detection import FaceSearch
+from ..photograph_job import Anonymizer, FinishedPhotograph, PhotographJob, draw_photograph
+from .local_workers import LocalWorkers, WorkerDiedError
+from .ray_workers import RayWorkers
+from .worker import WorkerStartError, raising_memory_error, read_answer
+
+WORKER_BYTES: Final = 250 * 2**20
+"""The memory that a worker process needs for its models and a small photograph."""
+PIXEL_BYTES: Final = 20
+"""The memory that a worker process needs for each pixel of a photograph."""
+MEMORY_SHARE: Final = 0.75
+"""The part of the machine's free memory that all worker processes together may use."""
+FEW_IMAGES: Final = 32
+FEW_PIXELS: Final = 2_000_000
+"""Up to this many pixels in `FEW_IMAGES` images are anonymised without workers, whose start would take longer."""
+
+MakeJob: TypeAlias = Callable[[FoundImage], PhotographJob]
+Drawn: TypeAlias = tuple[PhotographJob, FinishedPhotograph | None]
+Outcomes: TypeAlias = Iterator[tuple[int, Callable[[], Drawn]]]
+"""For each image, its index and a function that returns its job and unsigned result, or raises its error."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Workers:
+    """How many processes anonymise photographs, and where. See `anonymize_files` for the fields."""
+
+    count: int | None = None
+    engine: str = "local"
+    ray_address: str | None = None
+
+    def __post_init__(self) -> None:
+        if self.engine not in {"local", "ray"}:
+            raise ConfigError(f"the engine {self.engine!a} is not known", hint="choose local or ray")
+        if self.ray_address is not None and self.engine != "ray":
+            raise ConfigError("the address of a Ray cluster is used only by Ray", hint="add --engine ray")
+        if self.count is not None and self.count < 1:
+            raise ConfigError(f"the number of workers must be at least 1, not {self.count}")
+
+
+@contextmanager
+def draw_all(
+    images: Sequence[FoundImage], make_job: MakeJob, anonymizer: Anonymizer, workers: Workers
+) -> Iterator[Outcomes]:
+    """Run `draw_photograph` on the job of each image, and yield an iterator over the outcomes as they are ready.
+
+    Save each result before taking the next. The workers end with the `with` block.
+    """
+    is_default = workers == Workers() and not (_is_built_in(anonymizer) and _is_worth_workers(images))
+    if is_default or (workers.engine == "local" and not can_start()):
+        yield ((at, partial(_draw_here, image, make_job, anonymizer)) for at, image in enumerate(images))
+        return
+    models = _pickled(anonymizer)
+    with ExitStack() as stack:
+        pool: LocalWorkers | RayWorkers
+        if workers.engine == "ray":
+            stack.enter_context(
+                connected(workers=workers.count or usable_cores(), address=workers.ray_address)
+            )
+            pool, count, budget = RayWorkers(models), workers.count or cluster_cores(), sys.maxsize
+        else:
+            budget = int(MEMORY_SHARE * usable_memory_bytes())
+            fitting = budget // (WORKER_BYTES + 2 * len(models))
+            count = max(1, min(workers.count or min(usable_cores(), fitting), len(images)))
+            pool = LocalWorkers(models, threads=1 if workers.count else max(1, usable_cores() // count))
+        threads = ThreadPoolExecutor(count, thread_name_prefix="anonymize")
+        stack.callback(threads.shutdown, cancel_futures=True)
+        stack.callback(pool.close)
+        draw = partial(_draw_in_worker, make_job, pool, MemoryBudget(budget))
+        try:
+            yield _as_ready(images, partial(threads.submit, draw), ahead=2 * count)
+        except WorkerStartError as error:
+            raise ConfigError(
+                f"a worker process cannot load facechain or the face detector ({error})",
+                hint="every worker needs this version of facechain, and a detector of your own must be in a "
+                "module that it can import",
+            ) from error
+
+
+def _as_ready(
+    images: Sequence[FoundImage], start: Callable[[FoundImage], Future[Drawn]], *, ahead: int
+) -> Outcomes:
+    """Start work on the images in order, on at most `ahead` at a time, and yield each outcome when it is ready.
+
+    An image waits while another with the same output name is in progress, so that the first always gets the name.
+    """
+    waiting = deque(range(len(images)))
+    started: dict[Future[Drawn], int] = {}
+    names: set[str] = set()
+    while waiting or started:
+        while waiting and len(started) < ahead and (name := _key(images[waiting[0]])) not in names:
+            names.add(name)
+            at = waiting.popleft()
+            started[start(images[at])] = at
+        future = min(wait(started, return_when=FIRST_COMPLETED).done, key=started.__getitem__)
+        at = started.pop(future)
+        yield at, future.result
+        names.remove(_key(images[at]))
+
+
+def _key(image: FoundImage) -> str:
+    return image.output_name.casefold()  # some file systems ignore letter case
+
+
+def _draw_here(image: FoundImage, make_job: MakeJob, anonymizer: Anonymizer) -> Drawn:
+    job = make_job(image)
+    with raising_memory_error():
+        return job, draw_photograph(job, anonymizer)
+
+
+def _draw_in_worker(
+    make_job: MakeJob, pool: LocalWorkers | RayWorkers, memory: MemoryBudget, image: FoundImage
+) -> Drawn:
+    """Read a photograph, and have a worker anonymise it.
+
+    If the worker runs out of memory or dies, another photograph may be to blame. So this one is tried once more,
+    while no other is in progress.
+    """
+    job = make_job(image)
+    request, needed_bytes = pickle.dumps(job), WORKER_BYTES + PIXEL_BYTES * _pixels(job.photograph)
+    if needed_bytes < memory.total_bytes:
+        with suppress(MemoryError, WorkerDiedError), memory.reserved(needed_bytes):
+            return job, read_answer(pool.answer(request))
+    with memory.reserved(memory.total_bytes):
+        pool.free_memory()
+        return job, read_answer(pool.answer(request))
+
+
+def _pixels(photograph: bytes) -> int:
+    """Return the number of pixels that an image file declares; 0 if it will be rejected."""
+    with suppress(ImageRejected), decoding():
+        check_container(photograph)
+        width, height = open_checked(photograph).size
+        return width * height
+    return 0
+
+
+def _is_worth_workers(images: Sequence[FoundImage]) -> bool:
+    if len(images) > FEW_IMAGES:
+        return True
+    pixels = 0
+    for image in images:
+        with suppress(ExplainedError, MemoryError):
+            pixels += _pixels(image.read())
+        if pixels > FEW_PIXELS:
+            return True
+    return False
+
+
+def _is_built_in(anonymizer: Anonymizer) -> bool:
+    """Return whether detector and painter are facechain's. A caller's own may have state, or be unfit to copy."""
+    parts: list[object] = [anonymizer.detector, anonymizer.painter, anonymizer.painter.model]
+    if isinstance(anonymizer.detector, FaceSearch):
+        parts += filter(None, (anonymizer.detector.network, anonymizer.detector.second_network))
+    return all(type(part).__module__.startswith("facechain.") for part in parts)
+
+
+def _pickled(anonymizer: Anonymizer) -> bytes:
+    """Return the models and options for the workers, without the marker, which has the signing key."""
+    try:
+        return pickle.dumps(replace(anonymizer, marker=None))
+    except (AttributeError, TypeError, pickle.PicklingError) as error:
+        raise ConfigError(
+            f"the detector cannot be sent to worker processes ({error})",
+            hint="make it picklable, or leave out `workers` and `engine`",
+        ) from error

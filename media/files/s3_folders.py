@@ -1,0 +1,169 @@
+"""Lists, reads and writes the files below an `s3://BUCKET/PREFIX` URL as if they were in a folder.
+
+It needs the extra `s3`. The server's address and the credentials come from the usual `AWS_*` variables and files.
+"""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from ..errors import ConfigError, FileRejected, MissingPackageError
+from ..formats.identification import MAX_FILE_BYTES
+from ..system.packages import install_hint
+from .file_names import is_system_file, system_prefix_of
+from .file_sources import FILES_MAX, HEAD_BYTES
+
+SCHEME: Final = "s3://"
+KEY_BYTES_MAX: Final = 1_024
+CONNECTIONS: Final = 32
+"""Most requests that are sent to the S3 server at the same time."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class S3Path:
+    """The place of a file or folder in S3. Like a `Path`, it is extended with `/`, and `str` gives its URL."""
+
+    bucket: str
+    key: str
+
+    def __str__(self) -> str:
+        return f"{SCHEME}{self.bucket}/{self.key}".removesuffix("/")
+
+    def __truediv__(self, name: str) -> S3Path:
+        return S3Path(bucket=self.bucket, key=self.prefix + name)
+
+    @property
+    def name(self) -> str:
+        """The last part of the URL."""
+        return str(self).rpartition("/")[2]
+
+    @property
+    def prefix(self) -> str:
+        """The text with which the keys of all files in this folder begin."""
+        return f"{self.key}/" if self.key else ""
+
+
+def location_of(given: Path | S3Path | str) -> Path | S3Path:
+    """Return an `S3Path` for a text that begins with `s3://`, and a `Path` for any other."""
+    if not isinstance(given, str):
+        return given
+    if not given.startswith(SCHEME):
+        return Path(given)
+    bucket, _, key = given.removeprefix(SCHEME).partition("/")
+    if not bucket:
+        raise ConfigError(f"{given} names no bucket", hint="write s3://BUCKET or s3://BUCKET/PREFIX")
+    return S3Path(bucket=bucket, key=key.rstrip("/"))
+
+
+class S3Client:
+    """A connection to S3, which several threads may share. Every failed request raises an OSError with its URL."""
+
+    def __init__(self) -> None:
+        try:
+            import s3fs
+        except ImportError as error:
+            raise MissingPackageError(
+                f"the package for S3 is not installed ({error})", hint=install_hint("s3")
+            ) from error
+        options = {"connect_timeout": 10, "read_timeout": 60, "max_pool_connections": CONNECTIONS}
+        self._files: Any = s3fs.S3FileSystem(
+            config_kwargs=options, use_listings_cache=False, skip_instance_cache=True
+        )
+        self._files.retries = 1  # botocore already tries again
+
+    def sizes(self, folder: S3Path, *, prefix: str | None = None) -> Iterator[tuple[str, int]]:
+        """Yield the relative name and the size in bytes of each file in a folder and its subfolders."""
+        more: dict[str, str] = {}
+        while True:
+            with _errors_naming(folder):
+                page = self._files.call_s3(
+                    "list_objects_v2", Bucket=folder.bucket, Prefix=folder.prefix + (prefix or ""), **more
+                )
+            for item in page.get("Contents", ()):
+                if not item["Key"].endswith("/"):  # some programs mark a folder with such an empty object
+                    yield item["Key"].removeprefix(folder.prefix), int(item["Size"])
+            if not page.get("IsTruncated"):
+                return
+            more = {"ContinuationToken": page["NextContinuationToken"]}
+
+    def read(self, file: S3Path, size_bytes: int) -> bytes:
+        """Return the first `size_bytes` of a file, or all of a shorter one."""
+        with _errors_naming(file):
+            return bytes(self._files.cat_file(str(file), start=0, end=size_bytes)) if size_bytes else b""
+
+    def write(self, file: S3Path, data: bytes) -> None:
+        """Create or replace a file. Readers never see a part of it."""
+        with _errors_naming(file):
+            self._files.call_s3("put_object", Bucket=file.bucket, Key=file.key, Body=data)
+
+    def delete(self, file: S3Path) -> None:
+        with _errors_naming(file):
+            self._files.call_s3("delete_object", Bucket=file.bucket, Key=file.key)
+
+
+class S3Source:
+    """A `Source` for the files below an S3 URL, or for the one file that it names. Archives are not opened.
+
+    The files in the folder `skip` are left out.
+    """
+
+    def __init__(self, path: S3Path, *, skip: S3Path | None = None) -> None:
+        self.client, self._root = S3Client(), path
+        skipped = skip.prefix if skip and skip.bucket == path.bucket else None
+        self.sizes: dict[str, int] = {}
+        """The size in bytes of each file in `names`."""
+        litter = set()
+        for name, size in self.client.sizes(path):
+            if is_system_file(name):
+                litter.add(system_prefix_of(name))
+            elif skipped is None or not (path / name).key.startswith(skipped):
+                self.sizes[name] = size
+            if len(self.sizes) > FILES_MAX:
+                raise FileRejected(f"{path} has more than {FILES_MAX:,} files", advice="split it into parts")
+        if path.key and not self.sizes:
+            parent = S3Path(bucket=path.bucket, key=path.key.rpartition("/")[0])
+            name, size = next(self.client.sizes(parent, prefix=path.name), ("", 0))
+            if name == path.name:
+                self._root, self.sizes = parent, {name: size}
+        self.names = tuple(sorted(self.sizes))
+        self.litter = tuple(sorted(litter))
+
+    def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
+        if self.sizes[name] > max_bytes:
+            raise FileRejected(f"{self.describe(name)} is larger than the limit of {max_bytes:,} bytes")
+        return self._start_of(name, max_bytes)
+
+    def head(self, name: str) -> bytes:
+        return self._start_of(name, HEAD_BYTES)
+
+    def _start_of(self, name: str, size_bytes: int) -> bytes:
+        """Read the start of a file. A failing server raises ConnectionError, because no other file can be read either."""
+        try:
+            return self.client.read(self._root / name, size_bytes if self.sizes[name] else 0)
+        except (FileNotFoundError, PermissionError) as error:
+            raise FileRejected(f"cannot read {self.describe(name)}: {error.strerror}") from error
+
+    def describe(self, name: str) -> str:
+        return str(self._root / name)
+
+
+@contextmanager
+def _errors_naming(path: S3Path) -> Iterator[None]:
+    try:
+        yield
+    except FileNotFoundError as error:
+        raise FileNotFoundError(errno.ENOENT, "No such bucket or object", str(path)) from error
+    except PermissionError as error:
+        raise PermissionError(
+            None, f"S3 refused the request ({error}); check the credentials", str(path)
+        ) from error
+    except MemoryError:
+        raise
+    except Exception as error:  # s3fs, botocore and aiohttp each have their own exception types
+        reason = f"The request to S3 failed ({error}); check the AWS_* variables, and run the command again"
+        raise ConnectionError(None, reason, str(path)) from error

@@ -1,0 +1,51 @@
+"""Joins a Ray cluster, or starts one on this machine. It needs the extra `ray`."""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from ..errors import ConfigError, MissingPackageError
+from ..system.packages import install_hint
+
+
+@contextmanager
+def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
+    """Provide a Ray cluster for the duration of a `with` statement.
+
+    Connect to the cluster at `address`. Without an address, start a local one with `workers` processes.
+
+    Raises:
+        MissingPackageError: Ray is not installed.
+        ConfigError: no cluster answers.
+    """
+    os.environ.setdefault("RAY_USAGE_STATS_ENABLED", "0")
+    try:
+        import ray
+    except ImportError as error:
+        raise MissingPackageError(
+            f"Ray is not installed ({error})", hint=f"leave --engine out, or {install_hint('ray')}"
+        ) from error
+    try:
+        if address is None:
+            ray.init(
+                num_cpus=workers, include_dashboard=False, log_to_driver=False, logging_level=logging.ERROR
+            )
+        else:
+            ray.init(address=address, log_to_driver=False, logging_level=logging.ERROR)
+    except Exception as error:  # Ray raises a plain Exception when its processes take too long to start
+        where = address or "started here"
+        raise ConfigError(f"no Ray cluster answers ({where}: {str(error).splitlines()[0]})") from error
+    try:
+        yield
+    finally:
+        ray.shutdown()
+
+
+def cluster_cores() -> int:
+    """Return how many cores the connected Ray cluster has now; at least 1."""
+    import ray
+
+    return max(1, int(ray.cluster_resources().get("CPU", 0)))
