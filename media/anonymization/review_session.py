@@ -26,6 +26,7 @@ from .strip_metadata import read_bare
 
 if TYPE_CHECKING:
     from ..files.image_finder import FoundImage
+    from ..files.s3_folders import S3Path
     from .anonymize_folder import AnonymizationReport, AnonymizedFile, FolderRun
     from .record import ResultEntry
     from .review.result_state import ResultState
@@ -56,7 +57,7 @@ class ReviewSession:
         self._doubts = {name: self._doubts_about(name, entry) for name, entry in run.folder.entries.items()}
         self.names = sorted(self._doubts, key=self._urgency)
         """The names of the results: unchecked ones first, and among them those with no face, then the most doubtful."""
-        self._files: dict[Path, AnonymizedFile] = {}
+        self._files: dict[Path | S3Path, AnonymizedFile] = {}
 
     def updated(self, report: AnonymizationReport) -> AnonymizationReport:
         """Return the report of the run with the changes of this review."""
