@@ -264,7 +264,7 @@ def produce(
     work = _ray_work(loaded, options, store, reference) if cluster.engine == "ray" else None
     marking = _marker(mark_signer, loaded, target.data_dir, key, watermarks) if is_marked else nullcontext()
     with marking as mark:
-        release_filter = _release_filter(reference, loaded)
+        release_filter = _release_filter(reference, loaded, warnings)
         with bars() as report, _engine(work, cluster) as engine:
             batch = make_batch(
                 out,
@@ -365,23 +365,31 @@ def _check_options(
         raise UsageError(f"--model-statement must be 64 lower-case hex digits, not {model_statement!r}")
 
 
-def _release_filter(reference: _FilterOptions, loaded: "LoadedGenerator") -> "ReleaseFilter | None":
+def _release_filter(
+    reference: _FilterOptions, loaded: "LoadedGenerator", warnings: list[str]
+) -> "ReleaseFilter | None":
+    """Build the release filter, if there are reference faces. Print its warnings, and add them to `warnings`."""
     if reference.faces is None:
         say(
             "no --reference is given, so the faces are not compared with real people: the batch will name no "
             "release filter"
         )
         return None
+    from ...consensus.audit.privacy_claims import UNNAMED
     from ...gan.batch.build_release_filter import calibrate_filter
 
     faces = load_faces(reference.faces, loaded.config.generator.resolution, people=loaded.config.people)
-    return calibrate_filter(
+    release_filter = calibrate_filter(
         faces,
         holdout_share=reference.holdout_share,
         false_match_rate=reference.false_match_rate,
         kind=reference.filter_kind,
         people=loaded.config.people,
     )
+    if caveat := release_filter.facts().get(UNNAMED):
+        warnings.append(f"release filter: {caveat}")
+        say(f"warning: {warnings[-1]}")
+    return release_filter
 
 
 def _ray_work(

@@ -27,6 +27,7 @@ from .privacy_report import dp_options, made_private, with_privacy
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from ...gan.data.datasets import FaceSet
     from ...gan.model.config import TrainingConfig
     from ...gan.training.distributed import ProcessGroup
     from ...gan.training.loop import Tick
@@ -72,7 +73,9 @@ FINE_TUNING_PRESETS = ("ppsa-perceptual", "ppsa-matching", "ppsa-adapt")
         "torchrun --nproc-per-node 4 -m facechain.cli train --data faces.zip --out run --preset r3-attn-64",
     )
 )
-@path_option("--data", help="Folder, zip or CelebA root.")
+@path_option(
+    "--data", help="Folder or zip of aligned faces, as `facechain crop` writes them, or CelebA's root."
+)
 @path_option("--out", help="Run folder.")
 @click.option(
     "--preset", type=click.Choice(PRESETS), default=PRESETS[0], help="Networks and training recipe."
@@ -172,10 +175,11 @@ def train(
 
     with _group(out, device) as group:
         where = open_device(device, bf16=config.bf16, number=group.local_rank)
+        faces = load_faces(data, config.generator.resolution, people=config.people, quiet=not group.leads)
         run = TrainingRun(
             out,
             config=config,
-            faces=load_faces(data, config.generator.resolution, people=config.people, quiet=not group.leads),
+            faces=faces,
             device=where,
             holdout_share=holdout_share,
             resume=resume,
@@ -183,7 +187,7 @@ def train(
             compiled=compiled,
             start=weights,
         )
-        finished = _finish(run, checkpoint_images, evaluate, as_json=as_json)
+        finished = _finish(run, faces, checkpoint_images, evaluate, as_json=as_json)
     return exit_code_of(finished=finished, quiet=not group.leads)
 
 
@@ -200,15 +204,17 @@ def _group(out: Path, device: str) -> "Iterator[ProcessGroup]":
         yield group
 
 
-def _finish(run: "TrainingRun", checkpoint_images: int, evaluate: int, *, as_json: bool) -> bool:
+def _finish(
+    run: "TrainingRun", faces: "FaceSet", checkpoint_images: int, evaluate: int, *, as_json: bool
+) -> bool:
     """Run the training, and return False if it was interrupted. Of several processes, only rank 0 prints."""
-    announced = _announce(run) if run.group.leads else ()
+    announced = _announce(run, faces) if run.group.leads else ()
     result = _run(run, checkpoint_images)
     run.close()
     if run.group.leads:
         distances = _evaluate(run, evaluate) if evaluate and result.finished else {}
         person = run.person_guarantee()
-        warnings = {"warnings": list(person.warnings)} if as_json else {}
+        warnings = {"warnings": list(dict.fromkeys((*announced, *person.warnings)))} if as_json else {}
         show({**_facts(run, result), **person.facts, **distances, **warnings}, as_json=as_json)
         for warning in person.warnings:
             if warning not in announced:
@@ -292,10 +298,11 @@ def _print_plan(config: "TrainingConfig") -> None:
     click.echo(json.dumps({"config": json.loads(to_json(config)), **training_cost(config)}, sort_keys=True))
 
 
-def _announce(run: "TrainingRun") -> tuple[str, ...]:
+def _announce(run: "TrainingRun", faces: "FaceSet") -> tuple[str, ...]:
     """Describe the run on stderr before it starts, and return the warnings that were printed."""
     from ...gan.model.networks import parameter_count
     from ...gan.model.presets import deviations
+    from ...gan.privacy.readiness import data_warnings, later_steps
 
     trainer, preset = run.trainer, run.config.preset
     say(
@@ -314,7 +321,9 @@ def _announce(run: "TrainingRun") -> tuple[str, ...]:
             f"removed the statistics and samples of an earlier attempt in {run.folder}. The ε of this run does not "
             "count them, so delete any copy too"
         )
-    warnings = run.people_warnings()
+    for line in later_steps(run, faces):
+        say(line)
+    warnings = (*data_warnings(faces, run.config.privacy.unit), *run.people_warnings())
     for warning in warnings:
         say(f"warning: {warning}")
     return warnings

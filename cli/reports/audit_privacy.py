@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from ...consensus.audit.privacy_claims import NOT_COVERED
+from ...consensus.audit.privacy_claims import NOT_COVERED, UNNAMED
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -46,6 +46,9 @@ def privacy_line(stage: Stage) -> str:
             if succeed
             else f"none of {len(attacks)} attacks succeeds"
         )
+    if UNNAMED in facts:
+        parts.append(facts[UNNAMED])
+        shown += 1
     if more := len(facts) - shown:
         parts.append(f"--json shows {more} more {'detail' if more == 1 else 'details'}")
     return "; ".join(parts)

@@ -30,6 +30,9 @@ NOT_COVERED: Final = "dp_not_covered"
 An example is the public data on which the starting generator was trained.
 """
 
+UNNAMED: Final = "unnamed_images"
+"""Name of the field in a privacy or filter statement that says what was not checked because images name no person."""
+
 PUBLIC_DATA: Final = "the public data behind the starting generator and the feature network"
 PRIVATE_CHOICES: Final = "choices made by looking at private results"
 

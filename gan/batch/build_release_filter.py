@@ -47,13 +47,23 @@ def calibrate_filter(
     in the generator's configuration, which tells its training faces from the held-out ones. One thread is used,
     because parallel sums would differ in the last bits.
     """
-    # A run that ignored the guess held out single images. The calibration needs whole people, so it uses the
-    # guess, and the filter then covers all faces, since any of them may have been trained on.
-    is_split_by_image = people is PeopleRule.TABLES and faces.people_source is PeopleSource.GUESS
-    named = faces if is_split_by_image else faces.named_by(people)
-    training, held_out = split_by_identity(named, holdout_share=holdout_share)
+    training, held_out = calibration_split(faces, holdout_share=holdout_share, people=people)
     with threadpool_limits(limits=1):
         release_filter = FILTERS[kind](training, held_out, false_match_rate=false_match_rate)
-        if is_split_by_image:
+        if _has_ignored_guess(faces, people):  # any of the faces may have been trained on
             release_filter.add_references(held_out)
     return release_filter
+
+
+def calibration_split(faces: FaceSet, *, holdout_share: float, people: PeopleRule) -> tuple[FaceSet, FaceSet]:
+    """Split a generator's data set into the two sides whose pairs set the threshold of a release filter.
+
+    These are its training and held-out faces, unless the run ignored a guess from folder names and held out
+    single images. The guess is then used, so that no person is on both sides.
+    """
+    named = faces if _has_ignored_guess(faces, people) else faces.named_by(people)
+    return split_by_identity(named, holdout_share=holdout_share)
+
+
+def _has_ignored_guess(faces: FaceSet, people: PeopleRule) -> bool:
+    return people is PeopleRule.TABLES and faces.people_source is PeopleSource.GUESS and any(faces.identities)

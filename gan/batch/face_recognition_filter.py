@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import numpy as np
 
+from ..data.aligned_crops import is_aligned
 from ..data.datasets import FaceSet, Pixels
 from ..errors import FilterError
 from ..model.face_embedding import CELEBA_CROP, SHA256, WHOLE_IMAGE, FaceEmbedding, Framing
@@ -61,8 +62,10 @@ class FaceFilter(ReferenceFilter):
 def choose_framing(faces: FaceSet) -> Framing:
     """Choose the face crop (`Framing`) with which dlib's embedding best distinguishes the people in `faces`.
 
+    That takes two people with two images each. Without them, only CelebA's framing can be recognised.
+
     Raises:
-        FilterError: fewer than two people have two images.
+        FilterError: fewer than two people have two images, and the faces do not have CelebA's framing.
     """
     people: dict[str, list[int]] = {}
     for number, who in enumerate(faces.identities):
@@ -70,10 +73,12 @@ def choose_framing(faces: FaceSet) -> Framing:
     pairs = np.array(
         [images[:2] for who, images in people.items() if who and len(images) > 1][:FRAMING_PEOPLE]
     )
+    if len(pairs) < 2 and is_aligned(faces):
+        return CELEBA_CROP
     if len(pairs) < 2:
         raise FilterError(
             f"fewer than two training people in {faces.source} have two images, so the face filter cannot be set up",
-            hint="add several images of some people",
+            hint="add several images of some people, or align the faces with `facechain crop`",
         )
 
     def separation(framing: Framing) -> float:

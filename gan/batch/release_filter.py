@@ -18,11 +18,17 @@ from typing import Protocol, Self
 import numpy as np
 from numpy.typing import NDArray
 
-from ..data.datasets import FaceSet, Pixels
+from ...consensus.audit.privacy_claims import UNNAMED
+from ..data.datasets import FaceSet, Pixels, people_of
 from ..errors import FilterError
 
 FEATURES = "within-class-whitened-pca"
+PLAIN_FEATURES = "whitened-pca"
+"""The features if no person has two images, so that it is unknown how photographs of one person vary."""
+NOT_MEASURED = "not measured"
 COMPONENTS = 128
+FACES_PER_COMPONENT = 16
+"""Limits the components that are whitened by their own variance. Weak ones of a small set would only fit noise."""
 SHRINKAGE = 0.1
 RIDGE = 1e-6
 DEFAULT_FALSE_MATCH_RATE = 1e-5
@@ -83,15 +89,18 @@ class PixelEmbedder:
     def fit(cls, faces: FaceSet) -> Self:
         """Learn from real faces how to map pixels to feature vectors.
 
-        People with two or more images show how photographs of the same person vary.
+        People with two or more images show how photographs of the same person vary. If there are none, all
+        principal components get the same weight.
         """
         flat = _flatten(faces.images).astype(np.float64)
         mean = flat.mean(axis=0)
         centred = flat - mean
         variances, directions = np.linalg.eigh(centred.T @ centred / len(centred))
         kept = min(COMPONENTS, len(faces) - 1, len(variances))
+        if _count_people(faces) == len(faces):
+            kept = min(kept, max(len(faces) // FACES_PER_COMPONENT, FACES_PER_COMPONENT))
         basis = directions[:, np.argsort(variances)[::-1][:kept]]
-        whitening = _within_class_whitening(centred @ basis, faces.identities)
+        whitening = _within_class_whitening(centred @ basis, people_of(faces))
         return cls(mean=mean.astype(np.float32), matrix=(basis @ whitening).astype(np.float32))
 
     def embed(self, images: Pixels) -> Floats:
@@ -143,10 +152,16 @@ class ReferenceFilter:
         *,
         false_match_rate: float = DEFAULT_FALSE_MATCH_RATE,
     ) -> None:
-        _check_inputs(training, held_out, false_match_rate)
+        check_calibration_faces(training, held_out, false_match_rate)
         self._embedder, self._references = self._enrol(training)
         self._count = len(training)
-        self._identities = len(set(training.identities))
+        self._identities = len(set(training.identities) - {""})
+        self._features = FEATURES if _count_people(training) < len(training) else PLAIN_FEATURES
+        self._caveat = unnamed_caveat(
+            training,
+            held_out,
+            "the threshold may rest on pairs of one person and reject too little",
+        )
         self.calibration = self._calibrate(held_out, false_match_rate)
 
     @property
@@ -169,15 +184,16 @@ class ReferenceFilter:
     def facts(self) -> dict[str, object]:
         calibration = self.calibration
         return {
-            "features": FEATURES,
+            "features": self._features,
             "references": self._count,
             "reference_identities": self._identities,
             "threshold": calibration.threshold,
             "false_match_rate": calibration.false_match_rate,
             "impostor_pairs": calibration.impostor_pairs,
-            "true_match_rate": calibration.true_match_rate,
+            "true_match_rate": calibration.true_match_rate if calibration.genuine_pairs else NOT_MEASURED,
             "genuine_pairs": calibration.genuine_pairs,
             "unrelated_real_faces_rejected": calibration.unrelated_rejected,
+            **self._caveat,
         }
 
     def _enrol(self, training: FaceSet) -> tuple[ImageEmbedder, Floats]:
@@ -218,18 +234,39 @@ class ReferenceFilter:
         )
 
 
-def _check_inputs(training: FaceSet, held_out: FaceSet, rate: float) -> None:
+def unnamed_caveat(training: FaceSet, held_out: FaceSet, consequence: str) -> dict[str, str]:
+    """Return the detail of a record that says that images name no person, and the `consequence`. It may be empty."""
+    identities = (*training.identities, *held_out.identities)
+    if all(identities):
+        return {}
+    which = (
+        f"{identities.count(''):,} of {len(identities):,} images name nobody"
+        if any(identities)
+        else "nobody is named"
+    )
+    return {UNNAMED: f"{which}, so {consequence}"}
+
+
+def _count_people(faces: FaceSet) -> int:
+    return len(set(faces.identities) - {""}) + faces.identities.count("")
+
+
+def check_calibration_faces(training: FaceSet, held_out: FaceSet, rate: float) -> None:
+    """Raise `FilterError` unless these faces suffice to set a release filter to the false-match rate `rate`.
+
+    An image without an identity counts as a separate person.
+    """
     if not 0 < rate <= MAX_FALSE_MATCH_RATE:
         raise FilterError(
             f"the false-match rate must be above 0 and at most {MAX_FALSE_MATCH_RATE}, not {rate}"
         )
     for faces, role in ((training, "training"), (held_out, "held-out")):
-        people = len(set(faces.identities) - {""})
+        people = _count_people(faces)
         if people < MIN_IDENTITIES:
             raise FilterError(
                 f"too few {role} identities to calibrate the release filter: {people} of the "
                 f"{MIN_IDENTITIES} needed",
-                hint="name more people in labels.csv",
+                hint="use faces of more people, or train with a larger --holdout-share",
             )
     shared = (set(training.identities) & set(held_out.identities)) - {""}
     if shared:
@@ -240,22 +277,20 @@ def _check_inputs(training: FaceSet, held_out: FaceSet, rate: float) -> None:
     if pairs * rate < 1:
         raise FilterError(
             f"too few impostor pairs for this false-match rate: {pairs} of the {round(1 / rate)} needed",
-            hint="use more faces or a higher rate",
+            hint=f"use more faces, or raise --false-match-rate up to {MAX_FALSE_MATCH_RATE:g}",
         )
 
 
-def _within_class_whitening(points: NDArray[np.float64], identities: tuple[str, ...]) -> NDArray[np.float64]:
-    _, person, counts = np.unique(np.array(identities), return_inverse=True, return_counts=True)
+def _within_class_whitening(points: NDArray[np.float64], person: NDArray[np.int64]) -> NDArray[np.float64]:
+    counts = np.bincount(person)
     means = np.zeros((len(counts), points.shape[1]))
     np.add.at(means, person, points)
     means /= counts[:, None]
     several = counts[person] > 1
     residuals = (points - means[person])[several]
     freedom = int(several.sum()) - int((counts > 1).sum())
-    if freedom < 1:
-        raise FilterError("no person has two images", hint="add several images of some people")
-    scatter = residuals.T @ residuals / freedom
     spread = np.diag(points.var(axis=0))
+    scatter = residuals.T @ residuals / freedom if freedom else spread
     covariance = (1 - SHRINKAGE) * scatter + SHRINKAGE * spread
     covariance += RIDGE * float(np.trace(spread)) / len(spread) * np.eye(len(spread))
     whitening: NDArray[np.float64] = np.linalg.cholesky(np.linalg.inv(covariance))

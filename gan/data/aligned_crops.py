@@ -1,17 +1,25 @@
-"""Read a data set of aligned face crops in the framing of the anonymizer."""
+"""Read a data set of aligned face crops in the framing of the anonymizer, and check whether a data set has it."""
 
 from __future__ import annotations
 
+import math
 from pathlib import Path
+from typing import Final
 
 from PIL import Image
 
 from ...media.anonymization.detection.aligned_crops import CELEBA_SIZE, aligned_placement
+from ...media.anonymization.detection.framing import fits_framing
 from ...media.anonymization.face_crop import SIDE
 from .datasets import FaceSet, Pixels, open_dataset
 from .decode_image import fit
 from .identities import PeopleRule
 from .person_folders import check_folders_are_people
+
+SAMPLE_IMAGES: Final = 100
+"""Number of images by which the framing of a data set is judged."""
+RESOLUTION_MIN: Final = 32
+"""In smaller images, the eyes and the mouth cannot be located."""
 
 
 def open_aligned_crops(path: Path) -> FaceSet:
@@ -36,6 +44,18 @@ def open_people(path: Path, *, folders_are_people: bool = False) -> FaceSet:
         faces = faces.named_by(PeopleRule.TABLES_OR_FOLDERS)
     check_folders_are_people(faces)
     return faces
+
+
+def is_aligned(faces: FaceSet) -> bool | None:
+    """Return whether most images have a face in the framing of the built-in generator. No face detector is needed.
+
+    The result is None if the images are too small to tell. The central square of CelebA's images of 178 x 218
+    pixels is close enough to count as aligned.
+    """
+    if faces.resolution < RESOLUTION_MIN:
+        return None
+    sample = faces.images[:: math.ceil(len(faces) / SAMPLE_IMAGES)]
+    return 2 * sum(fits_framing(fit(Image.fromarray(image), SIDE)) for image in sample) >= len(sample)
 
 
 def _cut(image: Image.Image, resolution: int | None) -> Pixels:

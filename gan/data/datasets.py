@@ -52,6 +52,7 @@ __all__ = [
     "decode_image",
     "open_array",
     "open_dataset",
+    "people_of",
     "read_entries",
     "split_by_identity",
 ]
@@ -191,6 +192,12 @@ def split_by_identity(faces: FaceSet, *, holdout_share: float) -> tuple[FaceSet,
     keys = [who or name for who, name in zip(faces.identities, faces.names, strict=True)]
     held = np.array([_unit_hash(key) < holdout_share for key in keys], dtype=np.bool_)
     return faces.subset(~held), faces.subset(held)
+
+
+def people_of(faces: FaceSet) -> NDArray[np.int64]:
+    """Return a person number for each image. An image without an identity counts as a separate person."""
+    keys = [who or f"/{name}" for who, name in zip(faces.identities, faces.names, strict=True)]
+    return np.unique(np.array(keys), return_inverse=True)[1].astype(np.int64)
 
 
 def _unit_hash(key: str) -> float:

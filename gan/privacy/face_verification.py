@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from ..batch.face_recognition_filter import FaceFilter
+from ..batch.release_filter import NOT_MEASURED
 from ..data.datasets import FaceSet, Pixels
 
 
@@ -22,10 +23,11 @@ class VerifierRates:
 
     generated_accepted: float
     strangers_accepted: float
-    same_person_accepted: float
+    same_person_accepted: float | None
     """How often the face recogniser matches two photographs of the same person, as a fraction.
 
-    This shows its sensitivity. It is measured on people who are not in the training set.
+    This shows its sensitivity. It is measured on people who are not in the training set, and is None if none
+    of them has two images.
     """
     method: str
 
@@ -35,7 +37,9 @@ class VerifierRates:
             "verifier": self.method,
             "verifier_accepts_generated": round(self.generated_accepted, 4),
             "verifier_accepts_strangers": round(self.strangers_accepted, 4),
-            "verifier_accepts_same_person": round(self.same_person_accepted, 4),
+            "verifier_accepts_same_person": NOT_MEASURED
+            if self.same_person_accepted is None
+            else round(self.same_person_accepted, 4),
         }
 
 
@@ -55,7 +59,7 @@ def verify_faces(
     return VerifierRates(
         generated_accepted=float((~verifier.check(generated).accepted).mean()),
         strangers_accepted=calibration.unrelated_rejected,
-        same_person_accepted=calibration.true_match_rate,
+        same_person_accepted=calibration.true_match_rate if calibration.genuine_pairs else None,
         method=(
             f"dlib's face embedding, {verifier.framing.name}, false-match rate {false_match_rate:g}, "
             f"{calibration.impostor_pairs // len(training)} faces of strangers"

@@ -17,6 +17,7 @@ import torch
 from numpy.typing import NDArray
 
 from ..data.datasets import HALF_RANGE, FaceSet, Pixels, split_by_identity
+from ..data.datasets import people_of as people_of  # noqa: PLC0414 - released under this path
 from ..device import Device
 from ..errors import PrivacyError
 from .attack_metrics import MIN_PEOPLE, Attack, AttackScores, evaluate_attack
@@ -122,12 +123,6 @@ def choose_people(faces: FaceSet, *, images: int, seed: int = 0) -> FaceSet:
     return faces.subset(np.isin(numbers, taken))
 
 
-def people_of(faces: FaceSet) -> NDArray[np.int64]:
-    """Return a person number for each image. An image without an identity counts as a separate person."""
-    keys = [who or f"/{name}" for who, name in zip(faces.identities, faces.names, strict=True)]
-    return np.unique(np.array(keys), return_inverse=True)[1].astype(np.int64)
-
-
 def run_attacks(
     *,
     members: FaceSet,
@@ -140,7 +135,7 @@ def run_attacks(
     """Run the attacks that guess whether a face was in the training set, and score them per image and per person.
 
     `members` were trained on, and `non_members` were not. The attacks that need `calibration` or
-    `discriminator` are skipped if that argument is None.
+    `discriminator` are skipped if that argument is None. If nobody is named, there is no score per person.
     """
 
     def by_distance(faces: FaceSet) -> AttackScores:
@@ -160,14 +155,12 @@ def run_attacks(
             for faces in (members, non_members)
         ]
         sides.append((DISCRIMINATOR, scored[0], scored[1]))
-    return tuple(
-        attack
-        for name, inside, outside in sides
-        for attack in (
-            evaluate_attack(name, inside, outside),
-            evaluate_attack(name, inside.by_person(), outside.by_person(), unit="person"),
-        )
-    )
+    attacks = []
+    for name, inside, outside in sides:
+        attacks.append(evaluate_attack(name, inside, outside))
+        if any(members.identities) or any(non_members.identities):
+            attacks.append(evaluate_attack(name, inside.by_person(), outside.by_person(), unit="person"))
+    return tuple(attacks)
 
 
 def _calibrated(scored: AttackScores, images: Pixels, strangers: Pixels) -> AttackScores:

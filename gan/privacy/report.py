@@ -16,9 +16,9 @@ from pathlib import Path
 import numpy as np
 import torch
 
-from ...consensus.audit.privacy_claims import DRAWS, NOT_COVERED, epsilon_warning
+from ...consensus.audit.privacy_claims import DRAWS, NOT_COVERED, UNNAMED, epsilon_warning
 from ...consensus.enums_and_permissions import StageType
-from ..batch.release_filter import DEFAULT_FALSE_MATCH_RATE, ReferenceFilter
+from ..batch.release_filter import DEFAULT_FALSE_MATCH_RATE, ReferenceFilter, unnamed_caveat
 from ..data.dataset_comparison import describe_split_fault
 from ..data.datasets import FaceSet, Pixels, split_by_identity
 from ..data.generated_duplicates import DEFAULT_RMS_LEVELS, unique_images
@@ -54,6 +54,9 @@ from .neighbours import find_neighbours, write_sheet
 REPORT_SEED = hashlib.sha256(b"facechain/privacy-report").digest()
 LABEL = "privacy"
 NO_GUARANTEE = "no differential privacy"
+UNTESTED_PEOPLE = (
+    "held-out images may show training people, and whole people are not tested where names are missing"
+)
 DEFAULT_GENERATED = 2_000
 DEFAULT_PROBES = 3_000
 PLANTED = 200
@@ -209,6 +212,7 @@ def report_on(
         **filtered,
         **verified,
         **_duplicate_facts(generated),
+        **unnamed_caveat(training, held_out, UNTESTED_PEOPLE),
     }
     before = read_stages(folder / STAGE_FILE)
     guarantee = _guarantee(before)
@@ -273,7 +277,7 @@ def _filter_facts(
         return {}, (f"release filter: {error}",)
     planted = training.images[np.linspace(0, len(training) - 1, PLANTED).round().astype(np.int64)]
     planted = np.concatenate([planted, planted[:, :, ::-1]])
-    facts = {f"filter_{key}": value for key, value in release.facts().items()}
+    facts = {f"filter_{key}": value for key, value in release.facts().items() if key != UNNAMED}
     return {
         **facts,
         "filter": release.name,
