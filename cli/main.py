@@ -165,6 +165,11 @@ COMMANDS: Final = {
         target="cli.access.checkpoint:checkpoint",
         summary="Sign checkpoints, which make blocks final.",
     ),
+    "crop": CommandEntry(
+        section=_PRODUCER,
+        target="cli.production.crop:crop",
+        summary="Find, align and crop the faces in photographs, for training.",
+    ),
     "train": CommandEntry(
         section=_PRODUCER, target="cli.production.train:train", summary="Train a generator on real faces."
     ),

@@ -8,12 +8,12 @@ from __future__ import annotations
 import csv
 import io
 import json
-import re
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
+from ...media.files.spreadsheet_cells import without_formula
 from ...node.client.base.errors import ExitCode
 from .audit import audit_json, headline, plain_headline
 
@@ -28,9 +28,6 @@ COLUMNS: Final = (
     *("subject", "result", "exit_code", "headline", "pixel_hash", "file_hash", "network", "author", "batch"),
     *("record_index", "block", "not_before_ms", "not_after_ms", "match_distance"),
 )
-
-_FORMULA: Final = re.compile(r"(^|;)(\s*[=+\-@\uff1d\uff0b\uff0d\uff20])")
-"""Matches the start of a spreadsheet formula, also after `;`, which some locales treat as the delimiter."""
 
 _SEVERITY: Final = {
     ExitCode.OK: 0,
@@ -127,7 +124,7 @@ def csv_line(item: Audited, *, columns: Iterable[str] = COLUMNS, delimiter: str 
 
 def cell(value: object) -> str:
     """Format a value for a CSV cell, with an apostrophe before anything that could start a formula."""
-    return _FORMULA.sub(r"\1'\2", printable_name(str(value)))
+    return without_formula(printable_name(str(value)))
 
 
 def summary(rows: Iterable[ResultRow]) -> dict[str, Any]:

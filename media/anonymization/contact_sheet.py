@@ -45,7 +45,8 @@ nav a { margin: 0 0.4rem; }
 figcaption { font-size: 0.8rem; overflow-wrap: anywhere; }
 </style>
 <h1>Contact sheet</h1>
-<p><b>Look for faces without a frame: they were missed, and are real.</b> A green frame shows a new face, a dashed orange
+"""
+_INSTRUCTIONS: Final = """<p><b>Look for faces without a frame: they were missed, and are real.</b> A green frame shows a new face, a dashed orange
 one a cover, and a dotted violet one a real face that was kept on purpose. Click an image to enlarge it, and again for its full
 size. To correct a result, run the command again with <code>--review</code>. Most browsers cannot show TIFF and HEIC: open those in an image viewer.</p>
 """
@@ -74,21 +75,27 @@ def contact_sheet(images: Mapping[str, ResultEntry], unrecorded: Sequence[str] =
             figure(name, entry) for name, entry in results if entry.has_faces and not entry.kept
         ],
     }
-    parts = [f"{_HEAD}<p>{LIMITS}</p>\n".encode()]
+    return sheet_page(f"{_INSTRUCTIONS}<p>{LIMITS}</p>\n", sections)
+
+
+def sheet_page(introduction: str, sections: Mapping[str, Sequence[bytes]]) -> bytes:
+    """Return a contact sheet that begins with the HTML `introduction`. `sections` has the figures under each title."""
+    parts = [f"{_HEAD}{introduction}".encode()]
     for title, figures in sections.items():
         if figures:
             parts += [f"<h2>{title} ({len(figures):,})</h2>\n<section>\n".encode(), *figures, b"</section>\n"]
     return b"".join(parts)
 
 
-def figure(name: str, entry: ResultEntry | None) -> bytes:
+def figure(name: str, entry: ResultEntry | None, *, remark: str = "") -> bytes:
     """Return the HTML that shows the image file `name`, with a frame around each face that was removed.
 
     `entry` says where those faces are. It is None for an image that `anonymization.json` does not list.
+    `remark` is text that is shown below the name.
     """
-    address, frames, fills = f"./{quote(os.fsencode(name))}", "", ""
+    address, frames, fills = f"./{quote(os.fsencode(name))}", "", remark and f"<br>{escape(remark)}"
     if entry is not None:
-        fills = "".join(f"<br>{phrase}" for phrase in _remarks(entry))
+        fills += "".join(f"<br>{phrase}" for phrase in _remarks(entry))
         frames = (
             f'<svg viewBox="0 0 {entry.width} {entry.height}" preserveAspectRatio="none" aria-hidden="true">'
             f"{''.join(_frames(entry))}</svg>"

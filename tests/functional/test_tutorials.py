@@ -34,6 +34,9 @@ TUTORIALS = ROOT / "docs" / "tutorials"
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 ANY_TEXT = r"(?:.|\n(?=  ))*?"
 """What `…` stands for. A wrapped line continues with an indent."""
+PHOTOS = os.environ.get("FACECHAIN_TEST_PHOTOS", "")
+OWN_PHOTOGRAPHS = re.compile(r"--(out|data) faces|own-batch")
+"""Matches the steps of the producer's tutorial that need real photographs."""
 OWN_HOST = ("unshare", "--net", "--pid", "--mount-proc", "--kill-child")
 """A shell that starts like this has ports of its own, and takes all its processes with it when it ends."""
 
@@ -172,6 +175,20 @@ def test_network(tmp_path: Path) -> None:
 def test_on_a_test_network(name: str, tmp_path: Path) -> None:
     with terminal(tmp_path) as reader:
         for step in steps_of(name):
+            if not OWN_PHOTOGRAPHS.search(step.commands):
+                reader.follow(step)
+
+
+@pytest.mark.skipif(
+    not (PHOTOS and YUNET), reason="FACECHAIN_TEST_PHOTOS and FACECHAIN_TEST_YUNET are not both set"
+)
+@pytest.mark.timeout(3600)
+def test_produce_from_own_photographs(tmp_path: Path) -> None:
+    provide_detector(tmp_path / "hub")
+    with terminal(tmp_path) as reader:
+        for step in steps_of("produce"):
+            if step.commands.startswith("facechain crop"):
+                reader.follow(Step(f"ln -s '{Path(PHOTOS).resolve()}' photos\n"))
             reader.follow(step)
 
 

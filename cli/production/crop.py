@@ -1,0 +1,119 @@
+"""`facechain crop` makes a data set of aligned faces from ordinary photographs."""
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from ..common.failed_files import raise_failures
+from ..common.options import examples, file_option, folder_option, json_option
+from ..common.output import emit, facts, say
+from ..common.progress import bars
+from ..errors import UsageError
+
+if TYPE_CHECKING:
+    from ...gan.cropping.crop_photographs import CropReport
+
+
+@click.command(
+    epilog=examples(
+        "facechain crop photos/ --out faces/",
+        "facechain crop people.zip --out faces/ --folders-are-people --detector yunet.onnx",
+    )
+)
+@click.argument("photos", type=click.Path(exists=True, path_type=Path))
+@folder_option("--out", required=True, help="Folder for the crops.")
+@click.option(
+    "--size", type=click.IntRange(32, 1024), default=64, help="Width and height of a crop, in pixels."
+)
+@click.option(
+    "--min-face",
+    type=click.IntRange(0),
+    default=32,
+    help="Drop faces that are narrower than this many pixels, from cheek to cheek.",
+)
+@click.option(
+    "--min-sharpness",
+    type=click.FloatRange(0, 1),
+    default=0.3,
+    help="Drop faces that are more blurred than this. A sharp face has about 0.5, and 0 keeps all.",
+)
+@click.option(
+    "--folders-are-people",
+    is_flag=True,
+    help="Declare that each folder has the photographs of one person, and that nobody has two folders. A labels.csv "
+    "overrides this.",
+)
+@file_option(
+    "--detector",
+    exists=True,
+    help="The file of the face detector YuNet. [default: downloaded once from huggingface.co]",
+)
+@json_option
+def crop(
+    *,
+    photos: Path,
+    out: Path,
+    size: int,
+    min_face: int,
+    min_sharpness: float,
+    folders_are_people: bool,
+    detector: Path | None,
+    as_json: bool,
+) -> None:
+    """Find, align and crop the faces in photographs, for training.
+
+    PHOTOS is a folder or zip archive. Faces that are small, blurred, doubtful or duplicates are dropped. A
+    person's name is carried over to labels.csv only from a photograph that shows one face.
+
+    Run the command again to continue after a stop, or to add new photographs.
+    """
+    from ...gan.cropping.crop_photographs import crop_photographs
+    from ...gan.cropping.face_crops import CropOptions
+    from ...media.anonymization import open_detector
+
+    options = CropOptions(size=size, min_face=min_face, min_sharpness=min_sharpness)
+    finder = open_detector(detector)
+    with bars() as progress:
+        report = crop_photographs(
+            photos, out, finder, options, folders_are_people=folders_are_people, on_progress=progress
+        )
+    for line in report.census.lines():
+        say(f"{photos}: {line}")
+    _print(report, as_json=as_json)
+    raise_failures((item.source, item.error) for item in report.failed)
+    if not report.people:
+        raise UsageError(f"no usable face was found in {photos}")
+
+
+def _print(report: "CropReport", *, as_json: bool) -> None:
+    from ...gan.data.identities import normalise_name
+
+    named = [normalise_name(who) for who in report.people.values() if who]
+    dropped = dict(sorted(report.dropped.items()))
+    content = {
+        "photographs": report.photographs,
+        "from_earlier_run": report.from_earlier_run,
+        "without_face": list(report.without_face),
+        "crops": len(report.people),
+        "named_crops": len(named),
+        "people": len(set(named)),
+        "dropped": dropped,
+        "failed": [{"image": item.source, "error": item.error.diagnostics()} for item in report.failed],
+        "warnings": list(report.warnings),
+        "contact_sheet": str(report.contact_sheet),
+    }
+    earlier = f", {report.from_earlier_run:,} finished by an earlier run" if report.from_earlier_run else ""
+    reasons = ", ".join(f"{count:,} {reason.replace('-', ' ')}" for reason, count in dropped.items())
+    rows = {
+        "photographs": f"{report.photographs:,}{earlier}",
+        "without a face": f"{len(report.without_face):,}",
+        "crops": f"{len(report.people):,}",
+        "dropped faces": reasons or "none",
+        "crops with a name": f"{len(named):,}",
+        "people": f"{len(set(named)):,}",
+        "contact sheet": report.contact_sheet,
+    }
+    emit(content, as_json=as_json, lines=facts(rows.items()))
+    for warning in report.warnings:
+        say(f"warning: {warning}")

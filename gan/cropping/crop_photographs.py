@@ -1,0 +1,263 @@
+"""Makes a data set of aligned faces from a folder or zip archive of photographs.
+
+The photographs are listed, and their people are named, exactly as for training. A name is carried over to a
+crop only if a table or the user's declaration gives it, and the photograph shows no other face.
+
+A crop's file name depends on its own photograph alone, because that name can decide whether it is held out of a
+differentially private run.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import re
+import unicodedata
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path, PurePosixPath
+
+import numpy as np
+from PIL import Image
+
+from ...media.anonymization.anonymize_folder import RefusedFile
+from ...media.anonymization.detection import FaceSearch
+from ...media.anonymization.record import SHEET_FILE
+from ...media.anonymization.strip_metadata import read_bare
+from ...media.errors import ExplainedError, TargetExistsError
+from ...media.files.image_finder import FoundImage
+from ...media.pixels.limits import ImageRejected
+from ..data.datasets import IMAGE_SUFFIXES, FaceSet, Pixels
+from ..data.identities import IdentityResolver, PeopleRule, PeopleSource, normalise_name
+from ..data.ingest_statistics import IngestStatistics
+from ..data.list_files import File, list_files
+from ..data.person_folders import check_folders_are_people
+from ..errors import DatasetError
+from .crop_folder import GROUP, SINGLE, CropFolder, PhotographEntry, StoredCrop
+from .duplicate_faces import Fingerprint, KnownFaces, hash_of
+from .face_crops import CropOptions, DropReason, crop_faces
+
+_ODD_CHARACTERS = re.compile(r"[\x00-\x1f\u00a0\ufeff\ud800-\udfff;]")
+"""Matches what a cell of `labels.csv` would not keep as it is, so that the row would not name its file."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CropReport:
+    """The result of `crop_photographs`. The counts include what earlier runs have written into the folder."""
+
+    photographs: int
+    from_earlier_run: int
+    """Number of photographs that an earlier run had finished."""
+    without_face: tuple[str, ...]
+    people: Mapping[str, str]
+    """The person in each crop, or "" if it is unknown, by the crop's path in the output folder."""
+    dropped: Mapping[str, int]
+    """Number of faces without a crop, by `DropReason`."""
+    failed: tuple[RefusedFile, ...]
+    warnings: tuple[str, ...]
+    census: IngestStatistics
+    contact_sheet: Path
+
+
+def crop_photographs(
+    photos: Path,
+    out: Path,
+    detector: FaceSearch,
+    options: CropOptions,
+    *,
+    folders_are_people: bool = False,
+    on_progress: Callable[[str, int, int], object] = lambda *_: None,
+) -> CropReport:
+    """Write the aligned faces of the photographs in `photos` to the folder `out`. One failure does not stop the rest.
+
+    A photograph that an earlier call has finished is skipped, so an interrupted call can be repeated.
+
+    Raises:
+        DatasetError: `photos` has no image, or its folders are declared to be people but do not seem to be.
+        TargetExistsError: `out` has other files or crops with other options, or is in use by another process.
+    """
+    if photos.resolve().is_relative_to(out.resolve()):
+        raise TargetExistsError(
+            f"the photographs are inside the output folder {out}", hint="choose another --out"
+        )
+    listed = _list_photographs(photos, out, folders_are_people=folders_are_people)
+    is_guess = listed.people_source is PeopleSource.GUESS
+    labelled = {
+        name: "" if is_guess else who for name, who in zip(listed.names, listed.identities, strict=True)
+    }
+    folder, failed, earlier = CropFolder(out, options), [], 0
+    with folder.opened():
+        cropper = _Cropper(folder, detector, options)
+        try:
+            for number, file in enumerate(filter(_is_image, _files(photos, out, IngestStatistics())), 1):
+                on_progress("crop", number, len(listed))
+                try:
+                    earlier += not cropper.take(file)
+                except (ExplainedError, ImageRejected) as error:
+                    failed.append(
+                        RefusedFile(source=str(photos / file.path), error=error.with_traceback(None))
+                    )
+        finally:
+            people = folder.save_listings(_carried_over(folder.entries, labelled))
+    entries = folder.entries.values()
+    return CropReport(
+        photographs=len(entries),
+        from_earlier_run=earlier,
+        without_face=tuple(entry.photograph for entry in entries if not (entry.crops or entry.dropped)),
+        people=people,
+        dropped=Counter(reason for entry in entries for reason in entry.dropped),
+        failed=tuple(failed),
+        warnings=tuple(_warnings(folder, listed, people)),
+        census=listed.census,
+        contact_sheet=out / SHEET_FILE,
+    )
+
+
+class _Cropper:
+    """Cuts the faces out of one photograph after another, and stores those that are no duplicates."""
+
+    def __init__(self, folder: CropFolder, detector: FaceSearch, options: CropOptions) -> None:
+        self._folder, self._detector, self._options = folder, detector, options
+        self._known = self._recorded_faces()
+
+    def take(self, file: File) -> bool:
+        """Finish a photograph. Return False if an earlier run has done so."""
+        data = file.read()
+        digest = hashlib.sha256(data).hexdigest()
+        if (earlier := self._folder.entries.get(file.path)) is not None:
+            if earlier.sha256 == digest:
+                return False
+            self._forget(earlier)
+        try:
+            self._folder.add(self._crop(file.path, data, digest))
+        except TargetExistsError:
+            self._known = self._recorded_faces()
+            raise
+        return True
+
+    def _recorded_faces(self) -> KnownFaces:
+        known = KnownFaces()
+        for entry in self._folder.entries.values():
+            for crop in entry.crops:
+                known.add(crop.name, crop.fingerprint)
+        return known
+
+    def _forget(self, earlier: PhotographEntry) -> None:
+        for crop in earlier.crops:
+            if self._folder.has(crop.name):
+                raise TargetExistsError(
+                    f"{self._folder.path / crop.name} was made from another photograph of this name",
+                    hint="delete it, rename the photograph, or choose another --out",
+                )
+        del self._folder.entries[earlier.photograph]
+        self._known = self._recorded_faces()
+
+    def _crop(self, path: str, data: bytes, digest: str) -> PhotographEntry:
+        photograph = read_bare(data).rgb
+        faces = crop_faces(photograph, self._detector, self._options)
+        photograph_hash = hash_of(photograph) if faces.crops else ""
+        stem = f"{GROUP if faces.is_group else SINGLE}/{_ODD_CHARACTERS.sub('_', unicodedata.normalize('NFC', path))}"
+        crops, originals = [], []
+        for number, crop in enumerate(faces.crops, 1):
+            fingerprint = Fingerprint.of(photograph, photograph_hash, crop.placement)
+            if (original := self._known.find(photograph, fingerprint)) is not None:
+                originals.append(original)
+                continue
+            name = self._write(path, f"{stem}-{number}.png", crop.pixels)
+            self._known.add(name, fingerprint)
+            crops.append(StoredCrop(name=name, fingerprint=fingerprint, is_padded=crop.is_padded))
+        return PhotographEntry(
+            photograph=path,
+            sha256=digest,
+            is_group=faces.is_group,
+            crops=tuple(crops),
+            dropped=(*faces.dropped, *[DropReason.DUPLICATE] * len(originals)),
+            originals=tuple(originals),
+        )
+
+    def _write(self, path: str, name: str, pixels: Pixels) -> str:
+        """Write a crop of the photograph `path`, unless a killed run has left the same file. Return its name."""
+        file = io.BytesIO()
+        Image.fromarray(pixels).save(file, "PNG")
+        data = file.getvalue()
+        image = FoundImage(name=path, given=Path(path), inside=name, read=lambda: data)
+        if not self._folder.create(image, data):
+            self._folder.read_existing(image, lambda existing: existing == data)
+        return image.output_name
+
+
+def _files(photos: Path, out: Path, census: IngestStatistics) -> Iterator[File]:
+    """Yield the files of `photos`, without those of the output folder, which may be inside it."""
+    root, skipped = photos.resolve(), out.resolve()
+    return (file for file in list_files(photos, census) if not (root / file.name).is_relative_to(skipped))
+
+
+def _is_image(file: File) -> bool:
+    return PurePosixPath(file.path).suffix.lower() in IMAGE_SUFFIXES
+
+
+def _list_photographs(photos: Path, out: Path, *, folders_are_people: bool) -> FaceSet:
+    """Return the names and people of the photographs, as a data set without pixels."""
+    census, paths = IngestStatistics(), []
+    resolver = IdentityResolver(census)
+    for file in _files(photos, out, census):
+        if _is_image(file):
+            paths.append(file.path)
+        elif not resolver.take(file):
+            census.leave_file(file.path)
+    if not paths:
+        raise DatasetError(
+            f"no photographs in {photos}" + (f", left out: {census.reasons()}" if census.left_out else "")
+        )
+    census.pictures = len(paths)
+    about_tables = list(census.remarks)
+    listed = FaceSet(
+        images=np.empty((len(paths), 0, 0, 3), np.uint8),
+        names=tuple(paths),
+        identities=resolver.name(paths),
+        digest="",
+        source=photos.resolve().name,
+        census=census,
+        people_source=resolver.source,
+    )
+    if folders_are_people and listed.people_source is PeopleSource.GUESS:
+        listed = listed.named_by(PeopleRule.TABLES_OR_FOLDERS)
+        check_folders_are_people(listed)
+    listed.census.remarks = about_tables  # the report counts people among the crops instead
+    return listed
+
+
+def _carried_over(entries: Mapping[str, PhotographEntry], labelled: Mapping[str, str]) -> dict[str, str]:
+    """Return the person in each crop of the photographs in `labelled`, or "" unless that is certain.
+
+    A duplicate can name its original. If two copies name different people, neither counts.
+    """
+    names: dict[str, dict[str, str]] = defaultdict(dict)
+    present = [entry for entry in entries.values() if entry.photograph in labelled]
+    for entry in present:
+        if (who := labelled[entry.photograph]) and not entry.is_group:
+            for name in (*(crop.name for crop in entry.crops), *entry.originals):
+                names[name].setdefault(normalise_name(who), who)
+    crops = (crop.name for entry in present for crop in entry.crops)
+    return {name: next(iter(names[name].values())) if len(names[name]) == 1 else "" for name in crops}
+
+
+def _warnings(folder: CropFolder, listed: FaceSet, people: Mapping[str, str]) -> Iterator[str]:
+    crops, names = folder.crops(), set(listed.names)
+    if listed.people_source is PeopleSource.GUESS and any(listed.identities):
+        yield (
+            "the folders look like people, but a guess is not carried over. If each folder is one person, run the "
+            "command again with --folders-are-people"
+        )
+    if padded := sum(crop.is_padded for crop in crops):
+        yield (
+            f"in {padded:,} of {len(crops):,} crops, more than a quarter lies outside the photograph and is filled "
+            "with a blur, which a generator will imitate. Use photographs that show the whole head, if you have them"
+        )
+    gone = [entry for entry in folder.entries.values() if entry.photograph not in names]
+    if orphans := [crop.name for entry in gone for crop in entry.crops if crop.name in people]:
+        yield (
+            f"the photographs of {len(orphans):,} of the crops, such as {orphans[0]}, are not in {listed.source}. "
+            "Delete these crops if they must not be trained on"
+        )

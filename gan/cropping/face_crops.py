@@ -1,0 +1,151 @@
+"""Cuts the faces of one photograph out in the framing of the built-in generator, and drops the unusable ones.
+
+The framing is that of CelebA's aligned images. Whether a face is usable depends on its photograph alone.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final
+
+import cv2
+import numpy as np
+
+from ...media.anonymization.alignment import LANDMARKS, Array, Placement
+from ...media.anonymization.detection import Face, FaceSearch
+from ...media.anonymization.detection.candidates import SURE
+from ...media.anonymization.face_crop import SIDE
+from ...media.anonymization.fill_reasons import FillReason
+from ...media.anonymization.quality import CONFIDENCE_MIN, FACE_WIDTH
+from ..data.datasets import Pixels
+
+ZOOM: Final = 1.04
+"""The anonymizer's alignment shows this much more than CelebA's framing: the median over 150 faces of CelebA."""
+INNER_FACE: Final = (slice(26, 56), slice(17, 47))
+"""The rows and columns from the brows to below the mouth, in a crop of 64 x 64 pixels."""
+RIVAL_SIZE: Final = 0.5
+"""A doubtful detection may be another person if it is at least this large, relative to the only certain face."""
+PADDED_SHARE: Final = 0.25
+"""A crop counts as padded if more than this share of it lies outside the photograph."""
+
+
+class DropReason(StrEnum):
+    """Why a detected face is not in the data set. The values appear in JSON output and in `crops.jsonl`."""
+
+    TOO_SMALL = "too-small"
+    BLURRED = "blurred"
+    DUPLICATE = "duplicate"
+    PROFILE = "profile"
+    CUT_OFF = "cut-off"
+    UNCERTAIN = "uncertain"
+
+
+_UNALIGNED: Final = {FillReason.PROFILE: DropReason.PROFILE, FillReason.CUT_OFF: DropReason.CUT_OFF}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CropOptions:
+    """The size of the crops, and the limits below which a face is dropped."""
+
+    size: int = 64
+    """Width and height of a crop, in pixels."""
+    min_face: int = 32
+    """Least width of a face in its photograph, from cheek to cheek, in pixels."""
+    min_sharpness: float = 0.3
+    """Least result of the function `sharpness`."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FaceCrop:
+    """One aligned face."""
+
+    pixels: Pixels
+    placement: Placement
+    """Where the crop lies in its photograph, if it is cut at 64 x 64 pixels."""
+    is_padded: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PhotographFaces:
+    """The faces of one photograph: the usable ones from left to right, and why the others were dropped."""
+
+    crops: tuple[FaceCrop, ...]
+    dropped: tuple[DropReason, ...]
+    is_group: bool
+    """Whether the photograph may show several faces, so that its label does not say whose face a crop is."""
+
+
+def crop_faces(photograph: Array, detector: FaceSearch, options: CropOptions) -> PhotographFaces:
+    """Find, align and cut out the faces of an RGB image."""
+    found = detector.search(photograph)
+    faces = sorted(found.faces, key=lambda face: face.box)
+    results = [_crop(photograph, face, options) for face in faces]
+    has_rival = any(
+        _side(other) >= RIVAL_SIZE * _side(face) for face in faces[:1] for other in found.suggestions
+    )
+    return PhotographFaces(
+        crops=tuple(result for result in results if isinstance(result, FaceCrop)),
+        dropped=tuple(result for result in results if isinstance(result, DropReason)),
+        is_group=len(faces) > 1 or has_rival,
+    )
+
+
+def standard_crop(photograph: Array, placement: Placement) -> Pixels:
+    """Cut a face out at 64 x 64 pixels, the size at which faces are judged and compared."""
+    return placement.cut(photograph, SIDE, interpolation=cv2.INTER_CUBIC)
+
+
+def sharpness(crop: Pixels) -> float:
+    """Measure the fine detail of the face in a crop of 64 x 64 pixels, relative to its coarse detail.
+
+    The ratio does not depend on contrast, so a dark or pale face does not count as blurred.
+    """
+    grey = cv2.cvtColor(crop, cv2.COLOR_RGB2GRAY).astype(np.float32)
+    soft, softer = (cv2.GaussianBlur(grey, (0, 0), sigma) for sigma in (1, 4))
+    return float((grey - soft)[INNER_FACE].std() / ((soft - softer)[INNER_FACE].std() + 1e-3))
+
+
+def _side(face: Face) -> int:
+    left, top, right, bottom = face.box
+    return max(right - left, bottom - top)
+
+
+def _crop(photograph: Array, face: Face, options: CropOptions) -> FaceCrop | DropReason:
+    if face.placement is None:
+        reason = _UNALIGNED.get(face.fill_reason, DropReason.UNCERTAIN)
+        return DropReason.TOO_SMALL if _side(face) < options.min_face else reason
+    step = face.placement.step / ZOOM
+    origin = face.placement.origin + (face.placement.step - step) * complex(LANDMARKS.mean())
+    placement = Placement(origin=origin, step=step)
+    if placement.scale * FACE_WIDTH < options.min_face:
+        return DropReason.TOO_SMALL
+    is_turned = abs(step.imag) > step.real  # an upright face can pass for one that lies or is upside down
+    if face.confidence < (SURE if is_turned else CONFIDENCE_MIN):
+        return DropReason.UNCERTAIN
+    if sharpness(standard_crop(photograph, placement)) < options.min_sharpness:
+        return DropReason.BLURRED
+    sized = placement.enlarged(options.size / SIDE)
+    pixels = sized.cut(photograph, options.size, interpolation=cv2.INTER_CUBIC)
+    beyond = _distances_beyond_edge(sized, options.size, photograph)
+    return FaceCrop(
+        pixels=_faded(pixels, beyond) if beyond.any() else pixels,
+        placement=placement,
+        is_padded=bool((beyond > 0).mean() > PADDED_SHARE),
+    )
+
+
+def _distances_beyond_edge(placement: Placement, size: int, photograph: Array) -> Array:
+    """Return how far each pixel of a crop lies outside the photograph, as a share of the crop's width."""
+    points = placement.to_image(np.add.outer(1j * np.arange(size), np.arange(size)))
+    height, width = photograph.shape[:2]
+    nearest = points.real.clip(-0.5, width - 0.5) + 1j * points.imag.clip(-0.5, height - 0.5)
+    return np.asarray(np.abs(points - nearest) / (placement.scale * size))
+
+
+def _faded(pixels: Pixels, beyond: Array) -> Pixels:
+    """Blur the part of a crop that lies outside the photograph, whose repeated edge pixels would form stripes."""
+    blurred = cv2.GaussianBlur(pixels, (0, 0), len(pixels) / 6)
+    weight = np.minimum(beyond * 16, 1)[:, :, None]
+    faded: Pixels = (pixels + weight * (blurred.astype(float) - pixels)).round().astype(np.uint8)
+    return faded

@@ -1,0 +1,239 @@
+"""`facechain crop`, on photographs with drawn faces. Each seed draws other features."""
+
+import csv
+import shutil
+import zipfile
+from functools import partial
+
+import cv2
+import numpy as np
+import pytest
+from PIL import Image
+
+from facechain.gan.cropping.crop_photographs import crop_photographs
+from facechain.gan.cropping.face_crops import ZOOM, CropOptions, crop_faces
+from facechain.gan.data.datasets import open_dataset
+from facechain.gan.errors import DatasetError
+from facechain.media.anonymization.detection import FaceSearch, yunet
+from facechain.media.errors import TargetExistsError
+from support.commands import output
+from support.photographs import BOX, DETECTOR, drawn_faces, file_of, scene
+
+OPTIONS = CropOptions()
+
+
+def photograph(seed, *faces, blur=0):
+    """Return an image with faces, each given as left, top and height."""
+    faces = faces or [(60, 45, 60)]
+    image, draw = scene(160, 140, *faces), np.random.default_rng(seed)
+    image[:6] = draw.integers(90, 150, (1, 16, 1)).repeat(10, axis=1)
+    for left, top, size in faces:
+        face = image[top + size // 5 : top + size, left : left + size * 3 // 4]
+        features = draw.integers(0, 110, (16, 15), np.uint8)
+        features = cv2.resize(features, face.shape[1::-1], interpolation=cv2.INTER_NEAREST)
+        face[..., 1] = cv2.GaussianBlur(features, (0, 0), blur) if blur else features
+    return image
+
+
+def pair(seed):
+    return photograph(seed, (20, 45, 60), (95, 45, 60))
+
+
+def save(folder, files):
+    for name, content in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_bytes(content if isinstance(content, bytes) else file_of(content))
+    return folder
+
+
+def people_in(folder):
+    """Return who is in each crop, as training reads it."""
+    faces = open_dataset(folder, resolution=32)
+    return dict(zip(faces.names, faces.identities, strict=True))
+
+
+def contents(folder):
+    return {path.relative_to(folder): path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+
+
+@pytest.fixture
+def photos(tmp_path):
+    return tmp_path / "photos"
+
+
+@pytest.fixture
+def out(tmp_path):
+    return tmp_path / "faces"
+
+
+@pytest.fixture
+def crop(photos, out):
+    return partial(crop_photographs, photos, out, DETECTOR, OPTIONS)
+
+
+@pytest.mark.parametrize("height, quarters, size", [(50, 0, 64), (80, 1, 64), (60, 2, 128)])
+def test_faces_of_any_size_and_angle_get_the_same_framing(height, quarters, size):
+    image = np.ascontiguousarray(np.rot90(photograph(1, (50, 35, height)), quarters))
+    (face,) = crop_faces(image, DETECTOR, CropOptions(size=size)).crops
+    assert face.pixels.shape == (size, size, 3)
+    (row,) = drawn_faces(face.pixels)
+    assert row[2:4] * 64 / size == pytest.approx(BOX[2:] * ZOOM, abs=2)
+    assert row[:2] * 64 / size == pytest.approx(BOX[:2] - 1, abs=1.5)
+
+
+def test_unusable_faces_and_copies_are_dropped(photos, out, crop):
+    first = photograph(1)
+    save(
+        photos,
+        {
+            "a.png": first,
+            "b.jpg": file_of(Image.fromarray(first).resize((210, 184)), "JPEG", quality=90, subsampling=0),
+            "c.png": first[10:, 20:],
+            "blurred.png": photograph(2, blur=3),
+            "small.png": photograph(3, (60, 45, 30)),
+            "same place.png": photograph(4),
+            "empty.png": scene(160, 140),
+        },
+    )
+    report = crop()
+    assert list(people_in(out)) == ["single/a.png-1.png", "single/same place.png-1.png"]
+    assert report.dropped == {"duplicate": 2, "blurred": 1, "too-small": 1}
+    assert (report.without_face, report.warnings) == (("empty.png",), ())
+
+
+def test_a_doubtful_face_is_dropped():
+    doubting = FaceSearch(partial(drawn_faces, confidence=0.75), name="doubting")
+    assert crop_faces(photograph(1, (60, 45, 36)), doubting, CropOptions(min_face=0)).dropped == (
+        "uncertain",
+    )
+
+
+def test_names_are_carried_over_only_from_photographs_of_one_face(photos, out, crop):
+    table = "File;Person\nann.png;Änn\npair.png;Bob\nbystander.png;Cy\nsum.png;=1+1\nx.png;Di\ny.png;Ed\nz2.png;Flo\n"
+    images = {"ann": photograph(1), "pair": pair(2), "bystander": photograph(3, (20, 45, 60), (110, 45, 20))}
+    images |= {
+        "sum": photograph(4),
+        "x": photograph(5),
+        "y": photograph(5),
+        "z1": photograph(6),
+        "z2": photograph(6),
+    }
+    save(
+        photos,
+        {"labels.csv": table.encode("utf-16")} | {f"{name}.png": image for name, image in images.items()},
+    )
+    crop()
+    assert people_in(out) == {
+        "group/bystander.png-1.png": "",
+        "group/pair.png-1.png": "",
+        "group/pair.png-2.png": "",
+        "single/ann.png-1.png": "Änn",
+        "single/sum.png-1.png": "'=1+1",
+        "single/x.png-1.png": "",
+        "single/z1.png-1.png": "Flo",
+    }
+
+
+def test_folders_name_people_only_if_that_is_declared(photos, out, crop):
+    save(photos, {"Ann/Ann_1.png": photograph(1), "Ann/Ann_2.png": pair(2), "Bob/Bob_1.png": photograph(3)})
+    assert "--folders-are-people" in crop().warnings[0]
+    assert not any(people_in(out).values())
+    assert crop(folders_are_people=True).from_earlier_run == 3
+    assert list(people_in(out).values()) == ["", "", "ann", "bob"]
+    save(photos, {"2026-05-01/1.png": photograph(4)})
+    with pytest.raises(DatasetError, match="named after a date"):
+        crop(folders_are_people=True)
+
+
+def test_the_crops_of_a_photograph_do_not_depend_on_unrelated_photographs(photos, out, crop, tmp_path):
+    save(photos, {"b.png": pair(1), "c.png": photograph(2)})
+    crop()
+    crop_photographs(save(photos, {"a.png": pair(3)}), tmp_path / "more", DETECTOR, OPTIONS)
+    crops = {name: data for name, data in contents(out).items() if name.suffix == ".png"}
+    assert len(crops) == 3
+    assert crops.items() < contents(tmp_path / "more").items()
+
+
+def test_a_stopped_or_killed_run_ends_like_an_uninterrupted_one(photos, out, crop, tmp_path):
+    save(photos, {"a.png": photograph(1), "b.png": pair(2), "c.png": photograph(1), "d.png": photograph(3)})
+    crop_photographs(photos, tmp_path / "whole", DETECTOR, OPTIONS)
+
+    def stop(_step, number, _total):
+        if number == 3:
+            raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        crop(on_progress=stop)
+    assert (out / "labels.csv").read_text().count(".png,") == 3
+    record = out / "crops.jsonl"
+    record.write_bytes(record.read_bytes()[:-40])  # killed after b's crops, while its line was written
+    assert crop().from_earlier_run == 1
+    assert contents(out) == contents(tmp_path / "whole")
+
+
+def test_a_second_run_keeps_what_was_corrected_by_hand(photos, out, crop):
+    save(photos, {"a.png": pair(1), "b.png": photograph(2), "labels.csv": b"file,identity\nb.png,Bob\n"})
+    crop()
+    (out / "group/a.png-2.png").unlink()
+    (out / "labels.csv").write_text(
+        "file;identity;carried_over;note\ngroup/a.png-1.png;Ann;;left\nsingle/b.png-1.png;Rob;Bob;\n"
+    )
+    save(photos, {"<c>.png": photograph(3)})
+    crop()
+    assert people_in(out) == {
+        "group/a.png-1.png": "Ann",
+        "single/<c>.png-1.png": "",
+        "single/b.png-1.png": "Rob",
+    }
+    assert next(csv.DictReader((out / "labels.csv").read_text().splitlines()))["note"] == "left"
+    sheet = (out / "contact-sheet.html").read_text()
+    assert (sheet.count("<img"), "<c>" in sheet, "<br>Rob" in sheet) == (3, False, True)
+
+
+def test_changed_and_removed_photographs_are_reported(photos, out, crop):
+    save(photos, {"a.png": photograph(1), "b.png": photograph(2)})
+    crop()
+    (photos / "b.png").unlink()
+    save(photos, {"a.png": photograph(1)[:, 4:]})
+    report = crop()
+    assert "another photograph of this name" in str(report.failed[0].error)
+    assert "single/b.png-1.png" in report.warnings[0]
+    (out / "single/a.png-1.png").unlink()
+    assert list(crop().people) == ["single/a.png-1.png", "single/b.png-1.png"]
+
+
+def test_other_files_and_other_options_are_refused(photos, out, crop, tmp_path):
+    save(photos, {"a.png": photograph(1)})
+    crop()
+    for target, options, reason in (
+        (out, CropOptions(size=128), "size 64"),
+        (save(tmp_path / "used", {"notes.txt": b"mine"}), OPTIONS, "other files"),
+        (photos, OPTIONS, "inside the output folder"),
+    ):
+        with pytest.raises(TargetExistsError, match=reason):
+            crop_photographs(photos, target, DETECTOR, options)
+
+
+def test_an_output_folder_among_the_photographs_is_not_read(photos):
+    save(photos, {"a.png": photograph(1)})
+    for _ in range(2):
+        assert crop_photographs(photos, photos / "faces", DETECTOR, OPTIONS).photographs == 1
+
+
+def test_a_tight_photograph_is_padded_with_a_warning(photos, crop):
+    save(photos, {"a.png": photograph(1)[42:108, 56:109]})
+    assert "outside the photograph" in crop().warnings[0]
+
+
+def test_the_command_reads_an_archive_and_goes_on_after_a_damaged_file(out, tmp_path, capsys, monkeypatch):
+    monkeypatch.setattr(yunet, "open_detector", lambda _: DETECTOR)
+    archive = tmp_path / "photos.zip"
+    with zipfile.ZipFile(archive, "w") as packed:
+        packed.writestr("Ann/a.png", file_of(photograph(1))[:200])
+        packed.writestr("Ann/b;\tc.png", file_of(photograph(2)))
+        packed.writestr("Bob/d.png", file_of(pair(3)))
+    result = output(capsys, "crop", str(archive), "--out", str(out), "--folders-are-people", code=3)
+    assert (result["photographs"], result["crops"], result["named_crops"], result["people"]) == (2, 3, 1, 1)
+    assert [item["image"] for item in result["failed"]] == [f"{archive}/Ann/a.png"]
+    shutil.rmtree(out / "group")
+    assert people_in(out) == {"single/Ann/b__c.png-1.png": "ann"}
