@@ -12,7 +12,7 @@ from typing import Final
 
 import click
 
-from ..media.system.packages import install_hint
+from ..media.system.packages import install_hint, installed_opencv, opencv_repair_hint
 from ..node.client.base.errors import (
     GOT_CHARACTERS_MAX,
     CheckFailedError,
@@ -132,7 +132,7 @@ def _known_code(error: BaseException) -> ExitCode | None:
     if isinstance(error, click.ClickException):
         return ExitCode.USAGE
     if isinstance(error, ModuleNotFoundError):
-        return ExitCode.REFUSED if _extra(error) else None
+        return ExitCode.REFUSED if _install_advice(error) else None
     own_code = getattr(error, "exit_code", None)
     if isinstance(own_code, int):
         return ExitCode(own_code)
@@ -149,7 +149,7 @@ def _describe(error: BaseException) -> str:
     if isinstance(error, click.ClickException):
         return _describe_click(error)
     if isinstance(error, ModuleNotFoundError):
-        return f"the Python package {error.name!r} is not installed; {install_hint(_extra(error) or '')}"
+        return f"the Python package {error.name!r} is not installed; {_install_advice(error)}"
     diagnostics = getattr(error, "diagnostics", None)
     if callable(diagnostics):
         return _one_line(str(diagnostics()))
@@ -172,8 +172,14 @@ def _describe_os(error: OSError) -> str:
     return f"{line}; {advice}" if advice else line
 
 
-def _extra(error: ModuleNotFoundError) -> str | None:
-    return EXTRAS.get((error.name or "").partition(".")[0])
+def _install_advice(error: ModuleNotFoundError) -> str | None:
+    """Return how to install a missing module, or None if its absence indicates a bug."""
+    module = (error.name or "").partition(".")[0]
+    if module == "cv2" and (
+        installed := installed_opencv()
+    ):  # removing another OpenCV package took its files
+        return opencv_repair_hint(installed)
+    return install_hint(EXTRAS[module]) if module in EXTRAS else None
 
 
 def _one_line(text: str) -> str:

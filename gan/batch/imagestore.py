@@ -14,6 +14,7 @@ import secrets
 from typing import Any, Final
 
 from ...media.files.atomic_write import Durability, write_file
+from ...media.system.packages import install_hint
 from ..errors import ImageStoreError, MissingPackageError
 
 HASH_BYTES = 32
@@ -37,7 +38,7 @@ class ImageStore:
         except ImportError as error:
             raise MissingPackageError(
                 f"the package for the image store {url} is not installed ({error})",
-                hint="pip install 'facechain-node[s3]' for S3",
+                hint=f"for S3, {install_hint('s3')}",
             ) from error
         except ValueError as error:
             raise ImageStoreError(

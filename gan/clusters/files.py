@@ -10,6 +10,7 @@ from pathlib import Path
 import numpy as np
 
 from ...media.files.atomic_write import write_atomically
+from ...media.system.packages import install_hint
 from ..data.datasets import Pixels
 from ..errors import MissingPackageError
 from ..faces.sheets import captioned_sheet
@@ -74,7 +75,7 @@ def _umap(points: Floats, random_state: int) -> Floats:
         import umap
     except ImportError as error:
         raise MissingPackageError(
-            f"UMAP is not installed ({error})", hint="pip install 'facechain-node[umap]', or leave --umap out"
+            f"UMAP is not installed ({error})", hint=f"leave --umap out, or {install_hint('umap')}"
         ) from error
     neighbours = max(2, min(UMAP_NEIGHBOURS, len(points) - 1))
     embedding = umap.UMAP(n_neighbors=neighbours, random_state=random_state, n_jobs=1)

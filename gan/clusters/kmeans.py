@@ -12,6 +12,7 @@ from enum import StrEnum
 import numpy as np
 from numpy.typing import NDArray
 
+from ...media.system.packages import install_hint
 from ..errors import MissingPackageError
 from .feature_space import Floats
 
@@ -68,7 +69,7 @@ def _faiss(points: Floats, clusters: int, random_state: int) -> Floats:
     except ImportError as error:
         raise MissingPackageError(
             f"the faiss backend is not installed ({error})",
-            hint="pip install 'facechain-node[faiss]', or leave --cluster-backend out",
+            hint=f"leave --cluster-backend out, or {install_hint('faiss')}",
         ) from error
     draw = np.random.Generator(np.random.Philox(random_state))
     most = min(len(points), clusters * FAISS_POINTS_PER_CLUSTER)

@@ -15,6 +15,7 @@ from typing import Final
 import torch
 from torch import Tensor
 
+from ...media.system.packages import install_hint
 from ..errors import CheckpointError, MissingPackageError
 from ..model.efficientnet import normalized
 
@@ -45,7 +46,7 @@ def open_dinov2(folder: Path | None) -> Callable[[Tensor], Tensor]:
     except ImportError as error:
         raise MissingPackageError(
             "DINOv2 needs the package transformers, which is not installed",
-            hint="pip install 'facechain-node[dinov2]'",
+            hint=install_hint("dinov2"),
         ) from error
     folder = folder or _download()
     for name, expected in SHA256.items():

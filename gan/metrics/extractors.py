@@ -17,6 +17,7 @@ import torch
 from numpy.typing import NDArray
 from PIL import Image
 
+from ...media.system.packages import install_hint
 from ..data.datasets import Pixels
 from ..errors import ConfigError, MissingPackageError
 from ..model import face_embedding
@@ -255,7 +256,7 @@ def _load_inception(weights: Path) -> torch.nn.Module:
         from torch_fidelity.feature_extractor_inceptionv3 import FeatureExtractorInceptionV3
     except ImportError as error:
         raise MissingPackageError(
-            f"torch-fidelity is not installed ({error})", hint="pip install 'facechain-node[evaluation]'"
+            f"torch-fidelity is not installed ({error})", hint=install_hint("evaluation")
         ) from error
     try:
         torch.load(

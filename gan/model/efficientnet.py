@@ -11,6 +11,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn.utils.fusion import fuse_conv_bn_eval
 
+from ...media.system.packages import install_hint
 from ..errors import CheckpointError, MissingPackageError
 from .weights_cache import cached_weights_path
 
@@ -46,7 +47,7 @@ def open_efficientnet(number: int, *, side: int, extra: str) -> tuple[nn.Module,
         raise MissingPackageError(
             "the feature network is not installed: it needs efficientnet-lite-pytorch and "
             f"{package.replace('_', '-')} ({error})",
-            hint=f"pip install 'facechain-node[{extra}]'",
+            hint=install_hint(extra),
         ) from error
     digest = hashlib.sha256(path.read_bytes()).hexdigest()
     if not digest.startswith(DIGESTS[number]):

@@ -22,6 +22,7 @@ from numpy.typing import NDArray
 from torch import Tensor, nn
 from torch.nn import functional
 
+from ...media.system.packages import install_hint
 from ..data.datasets import HALF_RANGE, Pixels
 from ..errors import CheckpointError, MissingPackageError
 from .layers import RGB
@@ -121,7 +122,7 @@ def weights_path() -> Path:
         raise MissingPackageError(
             f"the face embedding is not installed: neither {kept} nor the package face-recognition-models "
             "exists",
-            hint="pip install 'facechain-node[face]'",
+            hint=install_hint("face"),
         )
     return Path(spec.submodule_search_locations[0]) / FILE
 

@@ -8,7 +8,6 @@ Source: the package `trustmark` 0.9.2.
 from __future__ import annotations
 
 import hashlib
-import shlex
 import sys
 from collections.abc import Mapping
 from contextlib import redirect_stdout
@@ -20,6 +19,7 @@ from PIL import Image
 
 from ..errors import MarkError, MissingPackageError, WatermarkImpossibleError, WatermarkSizeError
 from ..pixels.pixel_hashing import Pixels
+from ..system.command_lines import quote_word
 from ..system.packages import install_hint
 from .registration_code import TRUSTMARKED
 from .trustmark_payload import code_in, payload_of
@@ -153,7 +153,7 @@ def _models_error(folder: Path, content: str) -> MarkError:
         "Adobe's TrustMark models were not found, and facechain does not download them automatically: "
         f"{folder} has {content}",
         hint="name another folder with --trustmark-models, or have Adobe's package download them into its own: "
-        f'{shlex.quote(sys.executable)} -c "{fetch}"',
+        f'{quote_word(sys.executable)} -c "{fetch}"',
     )
 
 

@@ -29,6 +29,8 @@ COMMAND = (sys.executable, "-I", "-W", "error::ResourceWarning", "-m", "facechai
 WAIT_SECONDS = 300.0
 POLL_SECONDS = 0.2
 FACES = 3
+ALTERED = 2
+"""The exit code of `detect` for a copy of a registered image."""
 EXTRAS = ("c2pa", "heic", "mining", "pretrained")
 
 
@@ -91,7 +93,7 @@ def mark_and_detect(root: Path, data: Path, where: tuple[str, str]) -> None:
         expect("Lowest" in answer, f"detect names the signer of {image.name}")
     with Image.open(marked / "0.png") as image:
         Image.fromarray(np.asarray(image)).save(root / "copy.jpg", quality=85)
-    answer = facechain("detect", root / "copy.jpg", "--json", *where, data=data)
+    answer = facechain("detect", root / "copy.jpg", "--json", *where, data=data, code=ALTERED)
     signals = {signal["layer"]: signal for signal in json.loads(answer)["layers"]}
     expect(bool(signals["watermark"]["sure"]), "detect finds the watermark in a re-encoded copy")
 
@@ -116,8 +118,8 @@ def expect(holds: bool, what: str) -> None:
         raise StepError(f"expected: {what}")
 
 
-def facechain(*arguments: object, data: Path) -> str:
-    """Run a command to its end and return its stdout; StepError unless its exit code is 0."""
+def facechain(*arguments: object, data: Path, code: int = 0) -> str:
+    """Run a command to its end and return its stdout; StepError unless its exit code is `code`."""
     words = list(map(str, arguments))
     print(f"== facechain {' '.join(words)}", file=sys.stderr, flush=True)
     done = subprocess.run(
@@ -129,7 +131,7 @@ def facechain(*arguments: object, data: Path) -> str:
         check=False,
     )
     print(done.stdout, done.stderr, sep="", end="", file=sys.stderr, flush=True)
-    if done.returncode != 0:
+    if done.returncode != code:
         raise StepError(f"facechain {words[0]} ended with {done.returncode}, see above")
     return done.stdout
 

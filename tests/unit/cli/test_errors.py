@@ -50,6 +50,7 @@ CASES = [
     (os_error(errno.EADDRINUSE), 5, "error: Address already in use; another program is using that port"),
     (TimeoutError("no answer\nin 5 s"), 4, "error: no answer in 5 s"),
     (ModuleNotFoundError("no", name="torch.nn"), 5, "install the extra 'producer' with: "),
+    (ModuleNotFoundError("no", name="cv2"), 5, "pip install opencv-python-headless=="),
     (ModuleNotFoundError("no module x", name="facechain.x"), 70, "error: unexpected ModuleNotFoundError"),
     (ZeroDivisionError("division"), 70, "error: unexpected ZeroDivisionError: division; this is a bug in"),
     (aiohttp.ServerDisconnectedError(), 4, "error: Server disconnected"),
