@@ -239,7 +239,7 @@ def _carried_over(entries: Mapping[str, PhotographEntry], labelled: Mapping[str,
         if (who := labelled[entry.photograph]) and not entry.is_group:
             for name in (*(crop.name for crop in entry.crops), *entry.originals):
                 names[name].setdefault(normalise_name(who), who)
-    crops = (crop.name for entry in present for crop in entry.crops)
+    crops = {*names, *(crop.name for entry in present for crop in entry.crops)}
     return {name: next(iter(names[name].values())) if len(names[name]) == 1 else "" for name in crops}
 
 
@@ -256,7 +256,12 @@ def _warnings(folder: CropFolder, listed: FaceSet, people: Mapping[str, str]) ->
             "with a blur, which a generator will imitate. Use photographs that show the whole head, if you have them"
         )
     gone = [entry for entry in folder.entries.values() if entry.photograph not in names]
-    if orphans := [crop.name for entry in gone for crop in entry.crops if crop.name in people]:
+    copied = {
+        name for entry in folder.entries.values() if entry.photograph in names for name in entry.originals
+    }
+    if orphans := sorted(
+        {crop.name for entry in gone for crop in entry.crops if crop.name in people} - copied
+    ):
         yield (
             f"the photographs of {len(orphans):,} of the crops, such as {orphans[0]}, are not in {listed.source}. "
             "Delete these crops if they must not be trained on"

@@ -202,6 +202,15 @@ def test_changed_and_removed_photographs_are_reported(photos, out, crop):
     assert list(crop().people) == ["single/a.png-1.png", "single/b.png-1.png"]
 
 
+def test_a_photograph_that_is_moved_to_its_person_keeps_its_crop_and_names_it(photos, crop):
+    save(photos, {"a.png": photograph(1)})
+    crop()
+    (photos / "Ann").mkdir()
+    (photos / "a.png").rename(photos / "Ann/a.png")
+    report = crop(folders_are_people=True)
+    assert (report.people, report.warnings) == ({"single/a.png-1.png": "ann"}, ())
+
+
 def test_other_files_and_other_options_are_refused(photos, out, crop, tmp_path):
     save(photos, {"a.png": photograph(1)})
     crop()
