@@ -146,21 +146,27 @@ class FaceSearch:
         )
 
     def find_in_box(self, image: Array, box: Box) -> Face:
-        """Return the face that a person has marked with `box`. It has a placement only if the detector can align it."""
+        """Return the face that a person has marked with `box`. It has a placement only if the detector can align it.
+
+        A face that lies on its side or upside down must be a clear one, because the detector also sees such
+        faces in parts of upright ones.
+        """
         left, top, right, bottom = box
         centre, height = complex(left + right, top + bottom) / 2, max(right - left, bottom - top)
         step = max(height / BOX_HEIGHT, SCALE_MIN)
         crop = Placement(origin=centre - step * complex(SIDE / 2, 0.6 * SIDE), step=step)
+        marked = []
         for quarters in range(4):
             view = crop.tilted(quarters * math.pi / 2).padded(CHECK_MARGIN)
             for row in self.network(view.cut(image, SIDE + 2 * CHECK_MARGIN)):
                 found = Candidate.of(row, view)
                 is_marked = found.height > height / 2 and abs(found.centre - centre) < 0.35 * height
                 if is_marked and (checked := self._check(image, found)):
-                    return replace(
-                        _face(image, checked, CandidateIndex(), is_confirmed=checked.is_upright()), box=box
-                    )
-        return Face(box=box, placement=None)
+                    marked.append((checked, quarters))
+        best, quarters = max(marked, key=lambda item: item[0].confidence, default=(None, 0))
+        if best is None or (quarters and best.confidence < CLEAR):
+            return Face(box=box, placement=None)
+        return replace(_face(image, best, CandidateIndex(), is_confirmed=best.is_upright()), box=box)
 
     def _upright_candidates(self, image: Array) -> list[Candidate]:
         return [item for copy in scaled_copies(image) for item in _detect(self.network, *copy)]

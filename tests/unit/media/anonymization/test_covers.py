@@ -113,3 +113,10 @@ def test_a_face_in_a_drawn_box_is_aligned_if_the_detector_sees_it():
     drawn = face_in_box(image, (30, 50, 95, 125), DETECTOR)
     assert drawn.placement.origin == pytest.approx(found.placement.origin, abs=3)
     assert face_in_box(image, (120, 20, 160, 70), DETECTOR) == Face(box=(120, 20, 160, 70), placement=None)
+
+
+@pytest.mark.parametrize("quarters, confidence, degrees", [(0, 0.85, 0), (2, 0.85, None), (2, 0.95, 180)])
+def test_a_face_in_a_drawn_box_is_painted_upside_down_only_if_it_is_clear(quarters, confidence, degrees):
+    detector = FaceSearch(partial(drawn_faces, confidence=confidence), name="")
+    placement = detector.find_in_box(scene(300, 200, (40, 60, 60, quarters)), (32, 55, 92, 125)).placement
+    assert (placement and round(abs(np.angle(placement.step, deg=True)), -1)) == degrees
