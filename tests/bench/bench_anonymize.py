@@ -51,7 +51,8 @@ SIZES = {
     "faces": (1200, "faces of FairFace that are replaced; as many others stay real"),
     "frechet_faces": (500, "faces on each side of the Fréchet distance"),
     "judge_faces": (6000, "real faces that the judges of age and sex learn from"),
-    "timed_photos": (5, "photographs that the commands are timed on"),
+    "timed_photos": (60, "photographs that the commands are timed on"),
+    "rounds": (3, "runs of each command that are timed"),
 }
 
 

@@ -38,6 +38,12 @@ def check_goals(figures):
 
 
 def _goals(figures):
+    yield (
+        "wall time over that of deface",
+        figures.get("speed", {}).get("wall", {}).get("ratio"),
+        "at most",
+        0.8,
+    )
     if steered := figures.get("steered"):
         yield "CelebA, identified", steered["worst_rank_1"], "at most", 1
         yield "CelebA, still faces", steered["still_faces"], "at least", 99
