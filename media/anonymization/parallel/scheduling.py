@@ -33,7 +33,7 @@ from .worker import WorkerStartError, raising_memory_error, read_answer
 WORKER_BYTES: Final = 250 * 2**20
 """The memory that a worker process needs for its models and a small photograph."""
 PIXEL_BYTES: Final = 20
-"""The memory that a worker process needs for each pixel of a photograph."""
+"""The memory that is set aside for each pixel of a photograph. A JPEG of 12 megapixels needs about 13."""
 MEMORY_SHARE: Final = 0.75
 """The part of the machine's free memory that all worker processes together may use."""
 FEW_IMAGES: Final = 32
