@@ -21,7 +21,7 @@ SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
 MAKEFLAGS += --no-print-directory --no-builtin-rules
 .DEFAULT_GOAL := help
-.PHONY: help demo docs reference test test-fast test-lowest simulate lint lint-systems constraints bench check-store check-service check-io check-net check-containers check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
+.PHONY: help demo docs reference images test test-fast test-lowest simulate lint lint-systems constraints bench check-store check-service check-io check-net check-containers check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
 
 VENV := .venv
 BIN := $(VENV)/bin
@@ -83,6 +83,9 @@ docs: $(VENV)/.dev ## build the manual into build/docs; a broken link fails the 
 
 reference: $(VENV)/.dev ## write the manual's pages on commands, settings and the Python API from the code
 	@$(BIN)/python docs/site/reference.py
+
+images: $(VENV)/.dev ## make the README's images again (needs Chromium); ONLY=… some of faces, anonymized, answer
+	@$(BIN)/python docs/site/readme_images.py $(ONLY)
 
 test-lowest: $(BIN)/uv ## a network, an audit, marking, detecting and anonymising with the lowest versions that pyproject.toml allows
 	@$(BIN)/uv venv --quiet --clear --no-project --python 3.11 $(LOWEST)
