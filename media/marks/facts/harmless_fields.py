@@ -33,8 +33,8 @@ _NAMES: Final = frozenset(
 """The PNG keywords, EXIF tags and XMP properties that are kept, in lower case. An EXIF tag may be given in hex."""
 
 _COLOUR_PROFILES: Final = ("raw profile type icc", "raw profile type icm")
-_NO_WORDS: Final = re.compile(r"(?i)[\s\d.,:/+TZ-]*|true|false")
-"""Matches numbers, dates and truth values."""
+_NO_WORDS: Final = re.compile(r"(?i)(?:[\s\d.,:/+TZ-]++|(?<=\d)e(?=[+-]?\d))*+|true|false")
+"""Matches numbers (also such as `1e-07`, in a gain map), dates and truth values."""
 _SETTINGS: Final = re.compile(r"""(?i)\{|\A[\w ]{1,64}: ?["\[]|(?:prompt|workflow)\W{0,3}[:=]""")
 """Finds JSON or a named prompt. ComfyUI writes both into EXIF tags such as Make and Copyright."""
 _XMP_SYNTAX: Final = re.compile(rb"""</?[\w.:-]++/?>|\A[\w.:-]++\s*+=\s*+["']|["']\Z""")

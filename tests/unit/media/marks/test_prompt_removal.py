@@ -158,6 +158,7 @@ def test_rights_numbers_and_labels_stay():
         saved(
             "JPEG", xmp=packet(f"{RIGHTS}<o:Gamma>1.5</o:Gamma>", 'o:CreatorTool="Draw Things" o:HDR="True"')
         ),
+        saved("JPEG", xmp=packet("", 'o:OffsetSDR="1e-07" o:GainMapMin="-5.6E-05"')),
         saved("GIF", save_all=True, append_images=[Image.new("RGB", (8, 8))], loop=0, duration=50),
         with_tag(0x010E, "Signature: " + "Ab1/" * 30),
         with_tag(0x9286, b'ASCII\0\0\0{"AIGC":' + LABEL.encode() + b"}"),
