@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from facechain.cli.main import run
 from facechain.consensus.base.signing import NodeKey, Purpose, verify_signature
 from facechain.media.errors import CertificateError
-from facechain.media.marks.trial_certificates import make_trial_chain
+from facechain.media.marks.trial_certificates import TrialChain, make_trial_chain
 from facechain.media.verdict.results import Detection, Finding
 from facechain.media.verdict.signed_result import CertifiedKey, Detector, sign_result, verify_result
 from facechain.node.api.base import result_signing
@@ -24,7 +24,7 @@ from facechain.node.api.base.result_signing import ResultSigner
 from facechain.node.settings.config import load_config
 from support.api import register, serve
 from support.commands import failure, output, report
-from support.marking import chain, signer_files
+from support.marking import chain, issued, signer_files
 
 KEY = NodeKey.from_seed(bytes(32))
 DETECTOR = Detector(node_key=KEY.public, url=None, software="test", network_id=bytes(32), height=1)
@@ -36,8 +36,8 @@ def signed_by(signer: ResultSigner) -> bytes:
     return json.dumps(signer.sign(FOUND, DIGEST, software="test", network_id=bytes(32), height=1)).encode()
 
 
-def certified(folder: Path) -> ResultSigner:
-    files = signer_files(folder)
+def certified(folder: Path, made: TrialChain | None = None) -> ResultSigner:
+    files = signer_files(folder, made)
     files["certificate_key"].chmod(0o600)
     settings = {f"detector_{name}": str(path) for name, path in files.items()}
     return ResultSigner.open(load_config(overrides={"data_dir": str(folder), **settings}), KEY)
@@ -169,6 +169,14 @@ def test_the_node_key_signs_from_the_end_of_a_certificate_until_its_renewal(tmp_
     for path, data in zip(signer_files(tmp_path).values(), (renewed.certificates, renewed.key), strict=True):
         path.write_bytes(data)
     assert verify_result(signed_by(signer)).distrust(roots=renewed.root) is None
+
+
+def test_a_node_starts_with_an_expired_certificate_and_takes_up_its_renewal(tmp_path, caplog):
+    signer = certified(tmp_path, issued(days=-0.01))
+    assert "signed with the node key" in caplog.text
+    assert verify_result(signed_by(signer)).distrust(node_keys=[KEY.public]) is None
+    signer_files(tmp_path)
+    assert verify_result(signed_by(signer)).distrust(roots=chain().root) is None
 
 
 def test_another_json_file_is_a_wrong_argument(tmp_path, capsys):

@@ -32,7 +32,8 @@ class CertificateFiles:
         self._chain = chain
         self._key = key
         self._read_key_file = read_key_file
-        self._loaded: bytes | None = None
+        self._loaded: bytes | None = b""
+        """The content of the chain's file that is in use: empty before there is one, None if it came from a pipe."""
         self._complaint = ""
 
     def read(self) -> tuple[Certificates, bytes | None]:
@@ -59,7 +60,8 @@ class CertificateFiles:
             certificates, key = self.read()
         except (OSError, ReportedError) as error:
             if str(error) != self._complaint:
-                _log.warning("the previous signing certificate stays in use: %s", error)
+                state = "the previous one stays in use" if self._loaded else "none is in use"
+                _log.warning("a signing certificate cannot be used, so %s: %s", state, error)
             self._complaint = str(error)
             return None
         self._complaint = ""

@@ -6,22 +6,26 @@ import datetime as dt
 import logging
 import threading
 from dataclasses import dataclass, field
-from functools import partial
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from ....consensus.base.signing import NodeKey
 from ....media.errors import CertificateError
-from ....media.marks.signatures.certificate_files import FILE_BYTES_MAX, CertificateFiles
+from ....media.marks.certificates import CertificateExpiredError
 from ....media.verdict.signed_result import CertifiedKey, Detector, is_valid_at, sign_result
-from ...keys.private_files import read_private_file
+from ...settings.marking_certificate import private_certificate_files
 
 if TYPE_CHECKING:
     from ....media.marks.certificates import Certificates
+    from ....media.marks.signatures.certificate_files import CertificateFiles
     from ....media.verdict.results import Detection
     from ...settings.config import NodeConfig
+
+_NOT_VALID: Final = (
+    "detector_certificate is not valid now; results are signed with the node key until it is renewed"
+)
 
 _log = logging.getLogger(__name__)
 
@@ -39,20 +43,22 @@ class ResultSigner:
 
     @classmethod
     def open(cls, config: NodeConfig, key: NodeKey) -> Self:
-        """Return the signer that a node's settings describe.
+        """Return the signer that a node's settings describe. An expired certificate does not stop the node.
 
         Raises:
-            CertificateError, UnsafePermissions, OSError: the settings name a certificate that cannot sign.
+            CertificateError, UnsafePermissions, OSError: the settings name a certificate that cannot sign
+                for another reason.
         """
         chain, secret = config.detector_certificate, config.detector_certificate_key
         if (chain is None) != (secret is None):
             raise CertificateError("set both detector_certificate and detector_certificate_key, or neither")
         signer = cls(key=key, url=config.detector_url or None)
         if chain is not None:
-            signer._files = CertificateFiles(
-                chain, secret, partial(read_private_file, max_bytes=FILE_BYTES_MAX)
-            )
-            signer._certified = _certified_key(*signer._files.read())
+            signer._files = private_certificate_files(chain, secret)
+            try:
+                signer._certified = _certified_key(*signer._files.read())
+            except CertificateExpiredError:
+                _log.warning(_NOT_VALID)
         return signer
 
     def sign(
@@ -71,9 +77,7 @@ class ResultSigner:
             if self._files is not None and (renewed := self._files.read_if_renewed()) is not None:
                 self._certified = _certified_key(*renewed)
             if self._certified is not None and not is_valid_at(self._certified.chain, now):
-                _log.warning(
-                    "detector_certificate is not valid now; results are signed with the node key until it is renewed"
-                )
+                _log.warning(_NOT_VALID)
                 self._certified = None
             return self._certified or self.key
 
