@@ -212,6 +212,7 @@ def judge_copy(
     is_confirmed: bool = True,
     may_be_copy: bool = True,
     is_similar: bool = True,
+    may_be_source: bool = False,
 ) -> Judgement:
     """Derive the result for an unregistered image from the result for a registered image that it matches.
 
@@ -224,6 +225,7 @@ def judge_copy(
         may_be_copy: False if a pixel comparison found differences and nothing else suggests a copy. If the
             registered image was withdrawn, that is then mentioned, but is not this image's result.
         is_similar: False if only a watermark leads to the registered image.
+        may_be_source: the registered image is only partly AI-generated, and may have been made from this one.
     """
     story = None if original.primary is None else original.primary.story
     if story is None or original.result is Result.UNVOUCHED:
@@ -235,7 +237,7 @@ def judge_copy(
     is_valid = original.result is Result.VERIFIED
     if is_valid and story.is_composite:
         headline += "; that image is partly AI-generated" + (
-            "" if is_confirmed else ", and this may be its source"
+            ", and this may be its source" if may_be_source else ""
         )
     if against := objections(original.reasons):
         headline += (

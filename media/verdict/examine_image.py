@@ -78,7 +78,7 @@ class AuditedImage:
             return None
         found = read_in_file(self.data, self.pixels, read)
         if found is not None:
-            return Watermark(code=found.code)
+            return Watermark(code=found.code, errors=found.errors)
         code = None if trustmarks is None else read_in_file(self.data, self.pixels, trustmarks.read)
         return None if code is None else Watermark(code=code, is_trustmark=True)
 

@@ -7,13 +7,13 @@ and the node each implement `Registry`, so both take the same steps and reach th
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from ...consensus.audit.combine_registrations import Result
 from ...consensus.audit.judgement import Judgement, judge_copy, not_found
 from ...consensus.audit.revocation import Cause, Reason, Severity
-from ..matching.best_match import NOMINATED_MAX, choose_best_match
+from ..matching.best_match import COMPARED_MAX, NOMINATED_MAX, choose_best_match
 from ..matching.comparison import Comparison, ComparisonOutcome
 from ..matching.false_match_rate import false_match_chance
 
@@ -45,6 +45,8 @@ class Watermark:
 
     code: bytes
     is_trustmark: bool = False
+    errors: float = field(default=0.0, compare=False)
+    """The fraction of the watermark's bits that error correction had to fix; 0 if that is not known."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -279,11 +281,36 @@ async def look_up(registry: Registry, *, always_read_watermark: bool = False) ->
                 may_be_copy=candidate.is_confirmed
                 or (candidate.comparison is None and not candidate.may_be_source),
                 is_similar=candidate.distance is not None or candidate.comparison is not None,
+                may_be_source=candidate.may_be_source,
             )
             return _with_other_watermark(replace(found, judgement=judgement, match=candidate))
     if not visual.is_complete:
         found = replace(found, judgement=not_found(exact.search, (INCOMPLETE, *gaps)))
     return _with_other_watermark(found)
+
+
+async def list_originals(registry: Registry, lookup: Lookup) -> list[Candidate]:
+    """Return the registered files of which the checked image may be a copy, given the result of `look_up` for it.
+
+    The match that `look_up` chose comes first, and the nearest others follow. Left out are files that show
+    another image or cannot be compared, and partly AI-generated images of which the checked one may be the source.
+    """
+    images: dict[bytes, Candidate] = {}
+    for item in filter(None, (lookup.match, lookup.named, *lookup.visual.nominated[:COMPARED_MAX])):
+        images.setdefault(item.pixel_hash, item)
+    files: dict[bytes, tuple[Candidate, Judgement]] = {}
+    for item in images.values():
+        original = await registry.judge_original(item)
+        files.setdefault(item.file_hash, (item, original))
+        # The same pixels may be registered in several files, each with its own manifest.
+        for digest in (claim.story.record.file_hash for claim in original.claims if claim.story is not None):
+            files.setdefault(digest, (replace(item, file_hash=digest, comparison=None), original))
+    kept = []
+    for item, original in list(files.values())[: 2 * COMPARED_MAX]:
+        found = replace(item, comparison=item.comparison or await registry.compare(item))
+        if found.outcome in {ComparisonOutcome.SAME, ComparisonOutcome.CHANGED}:
+            kept.append(await _with_source_type(registry, found, original))
+    return [item for item in kept if not item.may_be_source]
 
 
 async def _with_source_type(registry: Registry, candidate: Candidate, original: Judgement) -> Candidate:

@@ -52,6 +52,12 @@ def verdict(keeper, capsys, path):
     return found
 
 
+def manifests_of(keeper, path):
+    """Return the names of the manifests that C2PA's search by content finds for an image file."""
+    answer = json.loads(request(f"{keeper.url}/v1/matches/byContent", path.read_bytes()))
+    return [item["manifestId"] for item in answer["matches"]]
+
+
 def page_of(keeper, data):
     head = b'--part-7f3a\r\nContent-Disposition: form-data; name="image"; filename="a"\r\n\r\n'
     form = head + data + b"\r\n--part-7f3a--\r\n"
@@ -128,13 +134,27 @@ def test_a_photograph_is_not_called_a_copy_of_its_retouched_version(keeper, tmp_
     assert not found["notes"]
     assert run(["audit", str(original)]) == 2
     assert "this may be its source" in " ".join(report(capsys).split())
+    assert manifests_of(keeper, original) == []
 
     picture_of(decode_image(retouched.read_bytes())).save(tmp_path / "copy.jpg", quality=90)
     found = answers(keeper, capsys, tmp_path / "copy.jpg")[1]
     assert found["confirmed"]
     assert found["headline"].startswith("This is a copy of a partly AI-generated image")
+    assert manifests_of(keeper, tmp_path / "copy.jpg") == manifests_of(keeper, retouched) != []
     assert run(["retract", batch, "--reason", "a mistake", "--key", "sam", "--wait", "1"]) == 0
     assert run(["detect", str(original)]) == 2
+
+
+def test_an_image_with_the_watermark_of_a_composite_is_not_called_its_source(keeper, tmp_path, capsys):
+    with marker(marking=MarkOptions(source_type=SourceType.COMPOSITE)) as mark:
+        marked = mark(portrait_file(3, side=256), watermark_code(bytes(32), 0), seed=bytes(32))
+    (tmp_path / "retouched.png").write_bytes(marked)
+    output(capsys, *submit(tmp_path / "retouched.png", "--unpublished"))
+    picture_of(decode_image(marked)).save(tmp_path / "copy.jpg", quality=90)
+    assert run(["audit", str(tmp_path / "copy.jpg")]) == 2
+    text = " ".join(report(capsys).split())
+    assert "with its watermark; that image is partly AI-generated" in text
+    assert "its source" not in text
 
 
 def test_the_oldest_registration_decides_among_more_renditions_than_a_search_lists(keeper, tmp_path, capsys):
@@ -142,7 +162,10 @@ def test_the_oldest_registration_decides_among_more_renditions_than_a_search_lis
     cut = whole.crop((3, 3, 125, 125))
     whole.save(tmp_path / "first.png")
     (batch,) = output(capsys, *submit(tmp_path / "first.png"))["batches"]
-    later = [describe(file_of(cut.resize((side, side)))) for side in range(130, 130 + NOMINATED_MAX + 2)]
+    later = [file_of(cut.resize((side, side))) for side in range(130, 130 + NOMINATED_MAX + 2)]
+    with marker() as mark:  # the first image is registered again, now with a manifest
+        signed_first = mark((tmp_path / "first.png").read_bytes())
+        later = [describe(data) for data in (*map(mark, later[:3]), *later[3:], signed_first)]
     keeper._call(keeper.node.put(PRODUCER, *picture_batch(later)))
     write_objects(tmp_path / "objects", later)
     cut.save(tmp_path / "copy.jpg", quality=90)
@@ -151,6 +174,8 @@ def test_the_oldest_registration_decides_among_more_renditions_than_a_search_lis
     assert batch not in {item["claim"]["batch"] for item in search["matches"]}
     found = verdict(keeper, capsys, tmp_path / "copy.jpg")
     assert (found["confirmed"], found["registration"]["batch"]) == (True, batch)
+    (own,) = manifests_of(keeper, tmp_path / "first.png")
+    assert manifests_of(keeper, tmp_path / "copy.jpg")[0] == own
 
 
 def test_the_watermark_of_an_unpublished_image_says_what_is_known(keeper, tmp_path, capsys):

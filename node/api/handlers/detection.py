@@ -118,7 +118,7 @@ async def check_upload(
         try:
             detection, image = await detect_image(
                 data,
-                lambda image: look_up(_OwnRegistry(context, image), always_read_watermark=True),
+                lambda image: look_up(NodeRegistry(context, image), always_read_watermark=True),
                 work,
                 trust=context.config.trust_lists,
             )
@@ -153,7 +153,7 @@ def judge_hashes(snapshot: ChainSnapshot, subject: Subject, asked: Search | None
 
 
 @dataclass(frozen=True, slots=True)
-class _OwnRegistry:
+class NodeRegistry:
     """Lets image detection search this node's own chain and stored files for one uploaded image.
 
     It implements `media.verdict.registry_search.Registry`. Use it only inside `UploadDecoder.turn`, which limits how

@@ -18,13 +18,11 @@ from aiohttp import web
 
 from ....media.marks.iscc_parser import INSTANCE_CODE, UNIT_HEAD_BYTES, score_of
 from ....media.marks.manifest_parser import FINGERPRINT, store_with_newest_manifest
-from ....media.matching.best_match import COMPARED_MAX, NOMINATED_MAX
-from ....media.matching.comparison import ComparisonOutcome
-from ....media.pixels.pixel_hashing import ImageRejected, Pixels
+from ....media.pixels.pixel_hashing import ImageRejected
 from ....media.verdict.examine_image import AuditedImage, examine_image
+from ....media.verdict.registry_search import list_originals, look_up
 from ....media.watermark.trustmark_payload import TRUSTMARK
 from ...index.chain_index import RecordPlace
-from ...index.hamming_scan import HashQuery
 from ..base.c2pa_manifest_index import ManifestIndex, manifest_of
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.http_caching import with_etag
@@ -39,13 +37,11 @@ from ..base.limits import (
 )
 from ..base.parameters import query_uint, read_body, read_fields
 from ..base.problems import ApiProblem, bad_request, not_found
-from ..views.images import search_perceptual_hashes
 from ..views.watermarks import watermark_view
 from .bulk_uploads import held_objects
 from .context import ApiContext, context_of
-from .near_duplicates import compare_registered
+from .detection import NodeRegistry
 from .soft_binding_values import ALGORITHMS, check_algorithm, read_iscc, read_trustmark
-from .watermark_reading import read_watermark
 
 MANIFEST: Final = "application/c2pa"
 FLAGS: Final = {"true": True, "false": False}
@@ -98,10 +94,11 @@ async def post_matches_by_content(request: web.Request) -> web.Response:
     data = await read_body(request, context.config.read_body_seconds)
     async with context.uploads.turn(data):
         matches = await _originals(context, data)
+    best = matches[0].pixel_hash if matches else None
     hint, algorithm = request.query.get("hintValue"), request.query.get("hintAlg")
     if hint is not None and algorithm in ALGORITHMS:
         matches += await _with_binding(context, algorithm, hint)
-    return await _matches_response(context, matches, limit)
+    return await _matches_response(context, matches, limit, first=best)
 
 
 async def get_manifest(request: web.Request) -> web.Response:
@@ -172,19 +169,16 @@ async def _with_binding(context: ApiContext, algorithm: object, value: object) -
     if algorithm == FINGERPRINT:
         return await _with_fingerprint(context, read_iscc(value))
     code = read_trustmark(value)
-    return [] if code is None else await _with_watermark(context, code, 100)
+    return [] if code is None else await _with_watermark(context, code)
 
 
-async def _with_watermark(context: ApiContext, code: bytes, score: int) -> list[Match]:
-    """Return the registered images that an 8-byte watermark code refers to.
-
-    Each is reported with the similarity `score`, from 0 to 100.
-    """
+async def _with_watermark(context: ApiContext, code: bytes) -> list[Match]:
+    """Return the registered images that an 8-byte watermark code refers to."""
     named = await context.reader.view(lambda snapshot: watermark_view(snapshot, code))
     return [
         Match(
             file_hash=bytes.fromhex(item["file_hash"]),
-            score=score,
+            score=100,
             pixel_hash=bytes.fromhex(item["pixel_hash"]),
         )
         for item in named["claims"]
@@ -210,45 +204,25 @@ async def _with_fingerprint(context: ApiContext, units: Iterable[bytes]) -> list
 
 
 async def _originals(context: ApiContext, data: bytes) -> list[Match]:
-    """Find the registered originals of the uploaded image file `data`.
+    """Find the registered originals of the uploaded image file `data`. The one that the detector names is first.
 
-    The search tries exact hashes first, then perceptual hashes, and finally the watermark. Call this only
-    inside `UploadDecoder.turn`, which limits how many images are in memory.
+    Call this only inside `UploadDecoder.turn`, which limits how many images are in memory.
     """
-    work = context.uploads.work
     try:
-        image = await work(lambda: examine_image(data, "image"))
+        image = await context.uploads.work(lambda: examine_image(data, "image"))
     except ImageRejected as error:
         raise bad_request("body", expected="an image", got=error.got) from error
-    matches, pixels = await context.reader.view(lambda snapshot: _exact(snapshot, image)), image.pixels
-    if matches or pixels is None:
+    matches = await context.reader.view(lambda snapshot: _exact(snapshot, image))
+    if matches or image.pixels is None:
         return matches
-    readings = await work(image.readings)
-    wanted = [HashQuery(look=item.look, max_distance=item.match_distance) for item in readings]
-    near = await context.reader.view(lambda snapshot: _near(snapshot, wanted))
-    matches = await _without_different(context, pixels, near)
-    watermark = None if matches else await work(lambda: read_watermark(data, pixels))
-    if watermark is None:
-        return matches
-    named = await _with_watermark(context, watermark.code, round(100 * (1 - watermark.errors)))
-    return await _without_different(context, pixels, named)
-
-
-async def _without_different(context: ApiContext, pixels: Pixels, nominated: list[Match]) -> list[Match]:
-    """Compare candidate originals with the uploaded image's `pixels`, and drop those that show something else.
-
-    Only the first few distinct files in `nominated` are compared (`COMPARED_MAX`). The rest are dropped too,
-    and so are files that cannot be compared.
-    """
-    distinct = {match.file_hash: match for match in nominated}
-    kept = []
-    for match in list(distinct.values())[:COMPARED_MAX]:
-        comparison = await compare_registered(
-            context, pixels, file_hash=match.file_hash, pixel_hash=match.pixel_hash
-        )
-        if comparison is not None and comparison.outcome is not ComparisonOutcome.DIFFERENT:
-            kept.append(match)
-    return kept
+    registry = NodeRegistry(context, image)
+    lookup = await look_up(registry)
+    watermark_errors = 0.0 if lookup.watermark is None else lookup.watermark.errors
+    for item in await list_originals(registry, lookup):
+        errors = watermark_errors if item.distance is None else item.distance / LOOK_BITS
+        score = round(100 * (1 - errors))
+        matches.append(Match(file_hash=item.file_hash, score=score, pixel_hash=item.pixel_hash))
+    return matches
 
 
 def _exact(snapshot: ChainSnapshot, image: AuditedImage) -> list[Match]:
@@ -257,26 +231,9 @@ def _exact(snapshot: ChainSnapshot, image: AuditedImage) -> list[Match]:
     if image.pixel_hash is not None:
         places = snapshot.chain.claims_of_pixels(image.pixel_hash, limit=CLAIMS_MAX)
     places = places or snapshot.chain.claims_of_file(image.file_hash, limit=CLAIMS_MAX)
-    return list(_matches(snapshot, ((0, place) for place in places)))
-
-
-def _near(snapshot: ChainSnapshot, wanted: list[HashQuery]) -> list[Match]:
-    """Return the registered images whose perceptual hash is close to one in `wanted`, fewest differing bits first."""
-    near = search_perceptual_hashes(snapshot, wanted, limit=NOMINATED_MAX)[0] if wanted else []
-    return list(_matches(snapshot, ((item.distance, item.place) for item in near)))
-
-
-def _matches(snapshot: ChainSnapshot, candidates: Iterable[tuple[int, RecordPlace]]) -> Iterator[Match]:
-    """Turn registered images that a search has found into `Match` objects with a similarity score.
-
-    Each candidate is (number of bits in which its perceptual hash differs from the query, its position on the
-    chain). Images whose records this node has pruned are skipped.
-    """
-    for distance, place in candidates:
-        opened = snapshot.batches.open(snapshot.chain, place.place)
-        if opened is not None:
-            record, score = opened.records[place.record], round(100 * (1 - distance / LOOK_BITS))
-            yield Match(file_hash=record.file_hash, score=score, pixel_hash=record.pixel_hash)
+    batches = ((snapshot.batches.open(snapshot.chain, place.place), place.record) for place in places)
+    records = (batch.records[number] for batch, number in batches if batch is not None)  # None if pruned
+    return [Match(file_hash=item.file_hash, score=100, pixel_hash=item.pixel_hash) for item in records]
 
 
 def _registered(snapshot: ChainSnapshot, digests: Iterable[bytes]) -> list[bytes]:
@@ -285,14 +242,17 @@ def _registered(snapshot: ChainSnapshot, digests: Iterable[bytes]) -> list[bytes
     return sorted((digest for digest in places if places[digest]), key=lambda digest: places[digest][0])
 
 
-async def _matches_response(context: ApiContext, found: list[Match], limit: int) -> web.Response:
+async def _matches_response(
+    context: ApiContext, found: list[Match], limit: int, *, first: bytes | None = None
+) -> web.Response:
     """Return the JSON response to a search for C2PA manifests, given the images that the search found.
 
-    It lists the label (unique name) of each image's manifest once, most similar image first. Images that are
-    not registered, not stored here, or without a manifest are left out.
+    It lists the label (unique name) of each image's manifest once: those of the pixel hash `first`, and then
+    the most similar images first. Images that are not registered, not stored here, or without a manifest are
+    left out.
     """
     objects = context.objects
-    ordered = sorted(found, key=lambda match: -match.score)
+    ordered = sorted(found, key=lambda match: (match.pixel_hash != first, -match.score))
     registered = await context.reader.view(
         lambda snapshot: set(_registered(snapshot, {match.file_hash for match in ordered}))
     )
