@@ -80,7 +80,9 @@ def start(*, config: Path | None, passphrase_file: Path | None, print_config: bo
     from ...node.settings.config import load_config, render_config
     from ...node.settings.service_user import acting_for_owner
 
-    settings = load_config(overrides=options, environment=os.environ, config_file=config)
+    settings = load_config(
+        overrides=options, environment=os.environ, config_file=config, runs_commands=not print_config
+    )
     if print_config:
         click.echo(render_config(settings), nl=False)
         return

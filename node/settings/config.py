@@ -12,6 +12,7 @@ from __future__ import annotations
 import dataclasses
 import difflib
 import json
+import os
 import textwrap
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -20,6 +21,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from ...consensus.base.exit_codes import CodedError, ExitCode, truncate
+from ...media.system.users import real_uid
 from ..wire.handshake import PROTOCOL_VERSIONS
 from ..wire.limits import MAX_HTTP_BODY_BYTES
 from .data_dir import CHAIN_FILE, KEY_FILE, DataDir, default_data_dir
@@ -254,6 +256,7 @@ def load_config(
     overrides: Mapping[str, object] | None = None,
     environment: Mapping[str, str] | None = None,
     config_file: Path | None = None,
+    runs_commands: bool = False,
 ) -> NodeConfig:
     """Load the node's settings. Overrides win over environment variables, which win over the configuration file.
 
@@ -262,20 +265,24 @@ def load_config(
         environment: the environment variables.
         config_file: a file that must exist. Default: the one that the variable `FACECHAIN_NODE_CONFIG` names,
             else `config.toml` in the data directory, if present.
+        runs_commands: the caller may run the signing command that the settings name.
 
     Raises:
-        SettingsError: a setting is unknown or invalid, or the file cannot be read.
+        SettingsError: a setting is unknown or invalid, or the file cannot be read. With `runs_commands`, also
+            if root would run a command from another user's file.
     """
     environment = environment or {}
     explicit = _from_overrides(overrides or {})
     surrounding = _from_environment(environment)
     top = {**surrounding, **explicit}
     named = config_file or (Path(environment[CONFIG_VARIABLE]) if environment.get(CONFIG_VARIABLE) else None)
+    is_root_command = runs_commands and real_uid() == 0 and "mark_sign_command" not in top
     if named is not None:
-        return NodeConfig(**{**_from_file(named.expanduser().absolute()), **top})
+        values = _from_file(named.expanduser().absolute(), is_root_command=is_root_command)
+        return NodeConfig(**{**values, **top})
     root: Path = top.get("data_dir") or default_data_dir()
     found = DataDir(root=root).config_file
-    values = _from_file(found) if found.exists() else {}
+    values = _from_file(found, is_root_command=is_root_command) if found.exists() else {}
     if values.get("data_dir", root) != root:
         raise SettingsError(
             f"{found} sets data_dir to {values['data_dir']}, but the file is in {root}; remove the line, or "
@@ -342,10 +349,11 @@ def _from_environment(environment: Mapping[str, str]) -> dict[str, Any]:
     return values
 
 
-def _from_file(path: Path) -> dict[str, Any]:
+def _from_file(path: Path, *, is_root_command: bool) -> dict[str, Any]:
+    """Read the settings in a TOML file. `is_root_command` says that root would run its signing command."""
     try:
         with path.open("rb") as file:
-            data = file.read(MAX_FILE_BYTES + 1)
+            data, owner = file.read(MAX_FILE_BYTES + 1), os.fstat(file.fileno()).st_uid
         if len(data) > MAX_FILE_BYTES:
             raise SettingsError(
                 f"{path} is too large for a settings file: the limit is {MAX_FILE_BYTES} bytes"
@@ -360,6 +368,11 @@ def _from_file(path: Path) -> dict[str, Any]:
         raise SettingsError(f"{path} is not valid TOML: {error}") from error
     for key in table:
         _check_known(key, str(path), SETTINGS)
+    if is_root_command and owner and table.get("mark_sign_command"):
+        raise SettingsError(
+            f"{path} sets mark_sign_command, but belongs to user {owner}, so root does not run that command; "
+            "start the node as that user, or name a file of root with --config"
+        )
     return {
         key: _read(key, value, f"{path}: {key}", path.parent, is_text=False) for key, value in table.items()
     }

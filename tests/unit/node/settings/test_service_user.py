@@ -16,7 +16,7 @@ from facechain.node.keys.command_key import CommandPrivateKey
 from facechain.node.keys.keystore import KeyRefused, Keystore
 from facechain.node.maintenance.doctor_checks import examine_files
 from facechain.node.settings import service_user
-from facechain.node.settings.config import NodeConfig
+from facechain.node.settings.config import NodeConfig, load_config
 from facechain.node.settings.service_user import acting_for_owner
 from support.chain import SUBMITTER
 from support.commands import failure, output
@@ -119,6 +119,19 @@ def test_the_owners_signing_command_is_not_run_by_root_in_its_name(data: Path) -
         pytest.raises(KeyRefused, match="belongs to another user"),
     ):
         keys.open("planted", lambda _name: b"")
+
+
+def test_root_starts_no_node_with_a_signing_command_from_the_owners_settings(tmp_path: Path, capsys) -> None:
+    settings = tmp_path / "config.toml"
+    settings.write_text('mark_sign_command = "true"')
+    assert load_config(config_file=settings, runs_commands=True).mark_sign_command == "true"
+    give(settings)
+    for option in (("--data-dir", str(tmp_path)), ("--config", str(settings))):
+        assert run(["node", "start", *option]) != 0
+        assert "root does not run that command" in capsys.readouterr().err
+    assert load_config(config_file=settings).mark_sign_command == "true", "as doctor reads it"
+    own = {"FACECHAIN_NODE_MARK_SIGN_COMMAND": "sign"}
+    assert load_config(config_file=settings, environment=own, runs_commands=True).mark_sign_command == "sign"
 
 
 def test_only_what_root_made_meanwhile_is_handed_over(tmp_path: Path) -> None:
