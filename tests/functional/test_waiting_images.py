@@ -12,7 +12,7 @@ from facechain.cli.main import run
 from facechain.consensus.base.signing import LedgerKey
 from facechain.node.api.handlers import read_handlers
 from facechain.node.client import AsyncMarkingClient, MarkingClient, NodeClient, RefusedError
-from facechain.node.client.submitting import key_succession
+from facechain.node.client.submitting import delivery, key_succession
 from facechain.node.keys.keystore import Keystore
 from facechain.node.maintenance.backups.non_store_files import save_files
 from support.chain import PRODUCER, SUBMITTER
@@ -193,6 +193,20 @@ def test_a_submitted_image_that_is_erased_while_it_waits_is_never_uploaded(keepe
     assert output(capsys, "erase", str(folder / "00000001.png"), "--key", "sam")["waiting"] == 1
     (folder / "00000001.png").unlink()
     output(capsys, "submit", "--resume")
+    assert [is_stored(keeper, make_picture(number)) for number in range(3)] == [True, False, True]
+    assert file_state(keeper, make_picture(1)) == "erased"
+
+
+def test_an_image_that_is_erased_while_submit_runs_is_never_uploaded(keeper, capsys, tmp_path, monkeypatch):
+    folder, submit_all = images(tmp_path / "images"), delivery.BatchDelivery._submit_all
+
+    async def erase_first(self):
+        assert await asyncio.to_thread(run, ["erase", str(folder / "00000001.png"), "--key", "sam"]) == 0
+        await submit_all(self)
+
+    monkeypatch.setattr(delivery.BatchDelivery, "_submit_all", erase_first)
+    assert run(list(submit(folder))) == 0
+    assert "will not be uploaded" in capsys.readouterr().out
     assert [is_stored(keeper, make_picture(number)) for number in range(3)] == [True, False, True]
     assert file_state(keeper, make_picture(1)) == "erased"
 

@@ -144,7 +144,6 @@ class BatchDelivery:
         is_inherited = self.draft.author in self._lineage and not self.draft.sealed
         self._keys = self._lineage if is_inherited else (self.draft.author,)
         self._registered_by = self.draft.author
-        self._erased = self._erasures.hashes()
         before = self._group.receipt()
         self._was_complete = bool(before and before["complete"])
         records = self._group.records()
@@ -250,8 +249,9 @@ class BatchDelivery:
 
     async def _submit_erasures(self, part: Part, item: StatementProgress) -> None:
         """Send an erasure request for each image in a part of the batch that was erased while it waited."""
-        for record, digest in enumerate(part.payload.records.file_hashes() if self._erased else ()):
-            if digest in self._erased and item.id is not None:
+        erased = await in_thread(self._erasures.hashes)  # `erase` may run while this batch is being sent
+        for record, digest in enumerate(part.payload.records.file_hashes() if erased else ()):
+            if digest in erased and item.id is not None:
                 request = Erasure(batch=item.id, record=record)
                 await self._erasures.send(self._client, self._author, digest, request)
 
@@ -415,8 +415,9 @@ class BatchDelivery:
         if not leaves or not wanted:
             self._objects = {"sent": 0, "skipped": "not asked for" if leaves else "a private batch"}
             return
+        erased = await in_thread(self._erasures.hashes)
         if draft.publication is Publication.UNPUBLISHED:
-            files = frozenset(self._group.records().file_hashes()) - self._erased
+            files = frozenset(self._group.records().file_hashes()) - erased
             self._objects = await send_references(self._client, draft, files, self._folder, self._author())
             return
         # Skip a finished upload, with two exceptions. Encrypted files are always checked, because viewers
@@ -437,7 +438,7 @@ class BatchDelivery:
             self._folder,
             self._on_progress,
             content_key=await in_thread(self._content_key) if draft.sealed else None,
-            erased=self._erased,
+            erased=erased,
         )
 
     def _content_key(self) -> bytes:
