@@ -37,6 +37,8 @@ BENT_RADIANS: Final = math.radians(35)
 """A face that is further above or below the horizon is too stretched to be replaced."""
 WIDTH_MAX: Final = 2**15 - 2
 """OpenCV cannot resample a larger image, so views are taken from a smaller copy of it."""
+PLAIN_EDGE: Final = 3
+"""An edge whose colours vary less than this (standard deviation, of 255) is a margin or a backdrop, not a seam."""
 _BAND: Final = 64
 _STEPS: Final = np.linspace(0, 1, 17)
 
@@ -62,7 +64,8 @@ def find_sphere(image: Array, projection: Projection | None) -> Sphere | None:
     """Return where an RGB image lies in its panorama, or None if it is no panorama.
 
     A full panorama that has lost its `projection` is recognised too: it is twice as wide as high, and its
-    edges match. The stated sizes are scaled, because editors shrink a panorama without updating them.
+    edges match and are not of one colour. The stated sizes are scaled, because editors shrink a panorama
+    without updating them.
     """
     height, width = image.shape[:2]
     if projection is not None:
@@ -75,6 +78,8 @@ def find_sphere(image: Array, projection: Projection | None) -> Sphere | None:
     if abs(width - 2 * height) > 1 or height < SIDE:
         return None
     second, first, last, before_last = (image[:, column].astype(int) for column in (1, 0, -1, -2))
+    if first.std(axis=0).max() < PLAIN_EDGE:
+        return None
     usual = (np.abs(first - second).mean() + np.abs(last - before_last).mean()) / 2
     return Sphere(width=width, height=height) if np.abs(first - last).mean() <= 2 * usual + 2 else None
 

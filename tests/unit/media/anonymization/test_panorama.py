@@ -45,7 +45,8 @@ def test_no_pixel_of_a_split_or_stretched_face_stays(place):
 
 
 def test_a_face_near_the_horizon_is_replaced_once():
-    faces = anonymize_image(file_of(panorama(155, 5)), DETECTOR).faces
+    packet = xmp_packet(Credit(), Projection(kind="equirectangular"))
+    faces = anonymize_image(put_packet(file_of(panorama(155, 5)), packet), DETECTOR).faces
     assert [face.is_replaced for face in faces] == [True]
 
 
@@ -62,3 +63,9 @@ def test_a_panorama_without_tags_is_recognised_by_its_matching_edges():
     assert find_sphere(image, None) == Sphere(width=WIDTH, height=HEIGHT)
     image[:, :100] = 200
     assert find_sphere(image, None) is None
+
+
+def test_a_banner_with_plain_margins_is_no_panorama():
+    image = np.full((HEIGHT, WIDTH, 3), 110, np.uint8)
+    image[10:70, 280:325], image[10:22, 280:325] = SKIN, HAIR
+    assert [face.is_replaced for face in anonymize_image(file_of(image), DETECTOR).faces] == [True]
