@@ -245,6 +245,7 @@ def _print(report: AnonymizationReport, *, as_json: bool) -> None:
         say(
             f"warning: no face was found in {_counted(len(report.without_face), 'image')}; only metadata was removed"
         )
+    _warn_of_other_options(report)
     if rewritten := sum(file.is_rewritten for file in report.files):
         say(
             f"note: {_counted(rewritten, 'earlier result')} changed. Replace any copy that you have published. If "
@@ -258,6 +259,16 @@ def _print(report: AnonymizationReport, *, as_json: bool) -> None:
             f"Look for missed faces before you publish: add --review, or open {report.contact_sheet}. {LIMITS}"
         )
     raise_failures((item.source, item.error) for item in report.failed)
+
+
+def _warn_of_other_options(report: AnonymizationReport) -> None:
+    for name, option in (("replace", "--no-replace"), ("cover", "--cover"), ("keep_credit", "--keep-credit")):
+        if files := [file for file in report.files if name in file.other_options]:
+            say(
+                f"warning: another choice of {option} stays in {_counted(len(files), 'earlier result')}, such as "
+                f"{files[0].result}. To apply the new choice, choose another --out, or delete the results and run "
+                "the command again."
+            )
 
 
 def _file_json(file: AnonymizedFile) -> dict[str, Any]:
@@ -279,6 +290,7 @@ def _file_json(file: AnonymizedFile) -> dict[str, Any]:
         "rewritten": file.is_rewritten,
         "marked": file.is_marked,
         "from_earlier_run": file.is_from_earlier_run,
+        "other_options": list(file.other_options),
         "notes": list(file.notes),
         "warnings": list(file.warnings),
     }

@@ -65,6 +65,8 @@ class AnonymizedFile:
     """Whether a person has checked the file."""
     warnings: tuple[str, ...] = ()
     """Sentences that say why a real face may remain, such as a crop whose framing does not fit."""
+    other_options: tuple[str, ...] = ()
+    """Which of the options `replace`, `cover` and `keep_credit` an earlier run's file is known not to follow."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -246,6 +248,7 @@ class FolderRun:
             kept=done.entry.kept,
             is_checked=done.entry.is_checked,
             warnings=done.entry.warnings,
+            other_options=done.other_options,
         )
 
     def _unknown_names(self) -> Iterator[RefusedFile]:

@@ -17,6 +17,7 @@ from ..marks.manifest_parser import find_store
 from .alignment import Array
 from .covers import Cover
 from .detection import Detector, FaceSearch
+from .fill_reasons import FillReason
 from .painter import FacePainter, shipped_painter
 from .photograph import anonymize_image, face_in_box, find_faces
 from .record import AnonymizationMethod, ResultEntry
@@ -102,6 +103,8 @@ class FinishedPhotograph:
     """The file to write; None if the earlier one stays."""
     is_marked: bool
     notes: tuple[str, ...] = ()
+    other_options: tuple[str, ...] = ()
+    """Which of the options `replace`, `cover` and `keep_credit` an earlier result is known not to follow."""
 
 
 def finish_photograph(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPhotograph | None:
@@ -144,6 +147,7 @@ def draw_photograph(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPhoto
         data=None if data == earlier else data,
         is_marked=is_marked,
         notes=notes,
+        other_options=_other_options(entry, state, anonymizer) if earlier else (),
     )
 
 
@@ -165,6 +169,25 @@ def mark_photograph(
         is_marked=True,
         notes=(*done.notes, *marked.notes),
     )
+
+
+def _other_options(entry: ResultEntry, state: ResultState | None, anonymizer: Anonymizer) -> tuple[str, ...]:
+    """Return the names of the options that a result does not follow. Faces with a decision do not count.
+
+    Without `state`, neither the kind of a cover nor the choice about the credit is known.
+    """
+    if state is None:
+        return ("replace",) if entry.replaced and not anonymizer.replace else ()
+    faces = [area.outcome for area in state.areas if area.outcome and not area.decision]
+    differs = {
+        "replace": any(
+            face.fill_reason == FillReason.REQUESTED if anonymizer.replace else face.is_replaced
+            for face in faces
+        ),
+        "cover": any(face.cover not in {None, anonymizer.cover} for face in faces),
+        "keep_credit": state.keeps_credit != anonymizer.keep_credit,
+    }
+    return tuple(name for name, is_other in differs.items() if is_other)
 
 
 def _first_result(photograph: bytes, anonymizer: Anonymizer) -> tuple[bytes, ResultState, tuple[str, ...]]:
@@ -224,7 +247,10 @@ def _earlier_state(
         return replace(state, photograph_hash=photograph_hash)
     if job.decisions is None and not job.needs_state and not lacks_mark:
         entry = replace(entry, is_checked=entry.is_checked and entry.file_hash == file_hash)
-        return FinishedPhotograph(entry=entry, state=None, data=None, is_marked=is_marked)
+        other = _other_options(entry, None, anonymizer)
+        return FinishedPhotograph(
+            entry=entry, state=None, data=None, is_marked=is_marked, other_options=other
+        )
     found = find_faces(read_bare(job.photograph), anonymizer.detector)
     default = Action.REPLACE if anonymizer.replace else Action(anonymizer.cover)
     return _state(job.photograph, entry, recovered_areas(entry, found, default), anonymizer)

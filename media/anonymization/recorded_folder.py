@@ -131,7 +131,8 @@ class RecordedFolder(ResultFolder):
             raise TargetExistsError(
                 f"{self.location} contains results that were made with other options "
                 f"(detector: {earlier.detector}; steering: {'on' if earlier.is_steered else 'off'})",
-                hint="use the same options, or choose another --out",
+                hint="to anonymise the photographs again with the new options, choose another --out; to continue "
+                "this folder, or to cover a missed face in it with --review, use the earlier options",
             )
         self.entries = dict(record.images)
         self.stand_in_sets |= record.stand_in_sets

@@ -39,6 +39,28 @@ def test_the_options_reach_the_result(command, capsys, tmp_path):
         assert 1 < len(np.unique(np.asarray(result)[45:95, 35:70].reshape(-1, 3), axis=0)) <= 12
 
 
+@pytest.mark.parametrize(
+    "first, second, named",
+    [
+        ((), ("--no-replace",), "--no-replace"),
+        (("--no-replace", "--cover", "blur"), ("--no-replace",), "--cover"),
+        (("--keep-credit",), (), "--keep-credit"),
+    ],
+)
+def test_a_second_run_says_that_finished_results_do_not_follow_its_options(
+    command, capsys, tmp_path, *, first, second, named
+):
+    command += ["--data-dir", str(tmp_path / "data")]
+    for options, warnings in ((first, 0), (first, 0), (second, 1)):
+        assert run([*command, *options]) == 0
+        messages = capsys.readouterr().err
+        assert (
+            messages.count("another choice") == messages.count(f"of {named} stays in 1 earlier") == warnings
+        )
+    (tmp_path / "out" / "party.png").unlink()
+    assert output(capsys, *command, *second)["images"][0]["other_options"] == []
+
+
 def test_a_crop_that_does_not_fit_is_named_in_the_output_and_on_the_sheet(command, capsys, tmp_path):
     for _ in ("first run", "second run"):
         assert run([*command, "--aligned"]) == 0
