@@ -5,6 +5,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from PIL import Image
 
 from facechain.consensus.records import Records
 from facechain.gan.batch.engine import LocalEngine
@@ -25,6 +26,7 @@ from facechain.gan.faces.load_generator import (
     export_generator,
     open_generator,
 )
+from facechain.gan.faces.reproduction import reproduces
 from facechain.gan.model.checkpoints import LoadedGenerator, load_generator, save_generator
 from facechain.gan.model.config import hash_of_parts
 from facechain.gan.model.networks import make_generator
@@ -34,6 +36,7 @@ from facechain.media.errors import MarkError
 from facechain.media.marks.mark_summary import read_marks
 from facechain.media.pixels.perceptual_hashing import perceptual_hash
 from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
+from facechain.media.watermark.embedding_v1 import embed_v1
 from facechain.media.watermark.interface import BUILT_IN_WATERMARKS
 from facechain.media.watermark.reading import read_whole
 from facechain.media.watermark.registration_code import watermark_code
@@ -263,6 +266,20 @@ def test_watermarks_lead_to_the_records(cpu, tmp_path):
     for name, record in zip(folder.names, folder.records, strict=True):
         pixels = decode_image((batch.path / name).read_bytes())
         assert read_whole(pixels).code == watermark_code(SEED, record.generator_index)
+
+    loaded, index = load_generator(file), record.generator_index
+    ((_, plain),) = Renderer(loaded, seed=SEED, device=cpu, micro_batch=2).render([index])
+    as_released = np.asarray(embed_v1(Image.fromarray(plain), watermark_code(SEED, index)))
+    for registered in (record.pixel_hash, pixel_hash(decode_image(encode_png(as_released)))):
+        assert reproduces(
+            registered,
+            model=loaded.digest,
+            seed=SEED,
+            index=index,
+            micro_batch=2,
+            checkpoint=file,
+            device="cpu",
+        )
 
 
 def test_small_images_carry_no_watermark_and_nothing_is_rendered(run_folder, cpu, tmp_path):
