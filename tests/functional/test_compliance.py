@@ -13,10 +13,11 @@ from facechain.media.watermark.registration_code import watermark_code
 from facechain.node.api.handlers import detection
 from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.client.compliance.preserved_manifests import has_lost_marks, manifests_in
+from facechain.node.client.compliance.report import _signs_results
 from facechain.node.client.compliance.trial_setup_check import is_local_address, is_self_made
 from support.api_thread import ApiThread
 from support.commands import Capture, output
-from support.marking import chain, marker
+from support.marking import Listener, chain, marker
 from support.pictures import make_picture
 from support.portrait import portrait_file
 from support.submitting import SEED, images, submit
@@ -61,6 +62,13 @@ def test_the_detector_is_done_only_if_the_node_signs_its_results(
     assert (found["2.1"], "2.1.2" in found) == ("done", False)
     monkeypatch.setattr(detection, "ANSWER_KEY", "other")  # nodes of earlier releases lack this member
     assert states(capsys, batch, "--look-at", 1)[1]["2.1"] == "in part"
+
+
+async def test_a_proxy_that_blocks_the_detector_does_not_end_the_report() -> None:
+    with Listener() as proxy:
+        async with NodeApi(proxy.url) as client:
+            assert not await _signs_results(client)
+    assert proxy.asked
 
 
 def test_images_that_the_node_does_not_hold_are_looked_at_where_they_lie(

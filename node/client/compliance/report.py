@@ -17,6 +17,7 @@ from ....consensus.statement import BatchHeader, Statement
 from ....media.watermark.trustmark_reader import TrustMarkReader
 from ..auditing.audit import Result, audit_hash
 from ..base.errors import NotFoundError, RefusedError, UsageError
+from ..base.http import NotANode
 from .code_of_practice import ComplianceFacts, Measure, MeasureState, judge_measures
 from .image_checks import CopyTracer, check_image_marks
 
@@ -150,7 +151,7 @@ async def _signs_results(client: NodeApi) -> bool:
     try:
         answer = await client.detection_answer(blank.getvalue())
         return verify_result(json.dumps(answer).encode()).file_hash == sha256(blank.getvalue())
-    except (NotFoundError, RefusedError, InvalidResultError):
+    except (NotFoundError, RefusedError, NotANode, InvalidResultError):  # NotANode: a proxy blocks the route
         return False
 
 
