@@ -89,8 +89,10 @@ images: $(VENV)/.dev ## make the README's images again (needs Chromium); ONLY=â€
 
 test-lowest: $(BIN)/uv ## a network, an audit, marking, detecting and anonymising with the lowest versions that pyproject.toml allows
 	@$(BIN)/uv venv --quiet --clear --no-project --python 3.11 $(LOWEST)
-	@$(BIN)/uv pip install --quiet --python $(LOWEST) --resolution lowest-direct '.[c2pa,heic,mining,pretrained]'
+	@$(BIN)/uv pip install --quiet --python $(LOWEST) --resolution lowest-direct '.[c2pa,mining,pretrained]'
 	@$(LOWEST)/bin/python tests/lowest/check_lowest.py
+	@$(BIN)/uv pip install --quiet --python $(LOWEST) --resolution lowest-direct '.[heic]'
+	@$(LOWEST)/bin/python tests/lowest/check_lowest.py heic
 
 simulate: $(VENV)/.dev ## whole nodes through faults and attacks on a virtual clock, SEEDS=200 runs from SEED on
 	@PYTHONPATH=tests $(BIN)/python tests/simulation/simulate.py --seeds $(or $(SEEDS),200) --first-seed $(SEED)

@@ -22,7 +22,6 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
-import pillow_heif
 from PIL import Image
 
 COMMAND = (sys.executable, "-I", "-W", "error::ResourceWarning", "-m", "facechain.cli")
@@ -31,7 +30,6 @@ POLL_SECONDS = 0.2
 FACES = 3
 ALTERED = 2
 """The exit code of `detect` for a copy of a registered image."""
-EXTRAS = ("c2pa", "heic", "mining", "pretrained")
 
 
 class StepError(Exception):
@@ -39,20 +37,21 @@ class StepError(Exception):
 
 
 def main() -> int:
-    """Run all steps; the last line on stdout says how it ended."""
+    """Run all steps, or with the argument `heic` that of this extra. The last line on stdout says how it ended."""
+    is_heic = sys.argv[1:] == ["heic"]  # apart from the rest, because that extra needs a newer Pillow
     with tempfile.TemporaryDirectory(prefix="facechain-lowest-") as folder:
         try:
-            run_steps(Path(folder))
+            (anonymize_heic if is_heic else run_steps)(Path(folder))
         except StepError as error:
             print(f"test-lowest: failed: {error}")
             return 1
-    print(f"test-lowest: passed with {', '.join(packages())}")
+    print(f"test-lowest: passed with {', '.join(packages('heic' if is_heic else 'c2pa|mining|pretrained'))}")
     return 0
 
 
-def packages() -> list[str]:
-    """Name what the base package and `EXTRAS` require, each with its installed version."""
-    pattern = rf"([\w-]+)[^;]*(; extra == '({'|'.join(EXTRAS)})')?"
+def packages(extras: str) -> list[str]:
+    """Name what the base package and the extras (a pattern) require, each with its installed version."""
+    pattern = rf"([\w-]+)[^;]*(; extra == '({extras})')?"
     names = [match[1] for text in requires("facechain-node") or () if (match := re.fullmatch(pattern, text))]
     return [f"{name} {version(name)}" for name in names]
 
@@ -99,17 +98,26 @@ def mark_and_detect(root: Path, data: Path, where: tuple[str, str]) -> None:
 
 
 def anonymize(root: Path, data: Path) -> None:
-    """Paint new faces into aligned crops, and search a HEIC photograph without a face with the real detector."""
-    crops, photograph = root / "crops", root / "landscape.heic"
+    """Paint new faces into aligned crops, and search a photograph without a face with the real detector."""
+    crops, photograph = root / "crops", root / "landscape.jpg"
     crops.mkdir()
     soft_picture(4).resize((128, 128)).save(crops / "crop.png")
     facechain("anonymize", crops, "--out", root / "painted", "--aligned", data=data)
     with Image.open(crops / "crop.png") as before, Image.open(root / "painted" / "crop.png") as after:
         expect(before.tobytes() != after.tobytes(), "anonymize changes the crop")
-    pillow_heif.from_pillow(soft_picture(5)).save(photograph)
+    soft_picture(5).save(photograph)
     detector = ("--detector", file) if (file := os.environ.get("FACECHAIN_TEST_YUNET")) else ()
     facechain("anonymize", photograph, "--out", root / "public", *detector, data=data)
     expect(any((root / "public").glob("landscape.*")), "anonymize writes the photograph")
+
+
+def anonymize_heic(root: Path) -> None:
+    """Read and write a HEIC file."""
+    import pillow_heif
+
+    pillow_heif.from_pillow(soft_picture(6).resize((128, 128))).save(root / "crop.heic")
+    facechain("anonymize", root / "crop.heic", "--out", root / "painted", "--aligned", data=root / "data")
+    expect(pillow_heif.is_supported(root / "painted" / "crop.heic"), "anonymize writes a HEIC file")
 
 
 def expect(holds: bool, what: str) -> None:

@@ -45,3 +45,19 @@ def test_no_other_module_uses_what_a_system_may_lack() -> None:
     )
     found = [(path.name, use) for path in SOURCES for use in set(uses(path)) if NOT_EVERYWHERE.fullmatch(use)]
     assert found == []
+
+
+def test_no_other_module_writes_a_command_that_installs() -> None:
+    assert [
+        path.name for path in SOURCES if re.search(rb"pip install|facechain-node\[", path.read_bytes())
+    ] == []
+
+
+def test_no_page_asks_a_package_index_for_facechain() -> None:
+    pages = [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("docs/examples/*.py")]
+    pages += [*ROOT.glob("gan/**/*.md"), *ROOT.glob("media/**/*.md")]
+    by_name = re.compile(
+        r"(?:pipx?|uv tool) install [^`\n]*?(?<![\w/.])facechain(?:-node)?(?![\w-]|(\[[\w,]*\])? @)"
+    )
+    assert by_name.search("pip install --user 'facechain-node[c2pa]'")
+    assert [page.name for page in pages if by_name.search(page.read_text("utf-8"))] == []
