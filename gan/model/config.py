@@ -197,7 +197,7 @@ class OptimizerConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PrivacyConfig:
-    """Differentially private training (docs/privacy.md); off by default."""
+    """Differentially private training (docs/training-privacy.md); off by default."""
 
     unit: PrivacyUnit = PrivacyUnit.NONE
     epsilon: float = 0.0

@@ -3,7 +3,7 @@
 The report covers the differential privacy guarantee, the results of attacks, and the release filter, which
 rejects generated images that resemble a training face. Its summary statistics are appended to the run's
 `stage.json` as a `privacy` record. They are computed from the training faces with no noise added, so a
-differential privacy guarantee does not cover them (docs/privacy.md).
+differential privacy guarantee does not cover them (docs/training-privacy.md).
 """
 
 from __future__ import annotations
@@ -241,7 +241,7 @@ def _check_split(folder: Path, about: Mapping[str, str], faces: FaceSet) -> None
     guarantee = _guarantee(read_stages(folder / STAGE_FILE))
     epsilon = f", and its ε of {guarantee['dp_epsilon']} is too low" if guarantee else ""
     raise PrivacyError(
-        f"{fault}{epsilon}", hint="train it again (docs/privacy.md, Runs that misread their data)"
+        f"{fault}{epsilon}", hint="train it again (docs/training-privacy.md, Runs that misread their data)"
     )
 
 

@@ -32,7 +32,7 @@ def test_every_case_names_a_test_that_is_there() -> None:
     assert missing == []
 
 
-@pytest.mark.parametrize("page", ["privacy.md", "private.md", "trust.md"])
+@pytest.mark.parametrize("page", ["training-privacy.md", "private-images.md", "trust.md"])
 def test_every_guarantee_about_privacy_and_trust_names_a_test_that_is_there(page: str) -> None:
     """Each section of these pages ends with a comment that lists its guarantees, each with its tests."""
     text = (ROOT / "docs" / page).read_text(encoding="utf-8")

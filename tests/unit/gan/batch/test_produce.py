@@ -214,6 +214,7 @@ def test_embedded_generator_is_small_complete_and_described() -> None:
     assert hash_of_parts(parts) == start.config.start_sha256
     assert (EARLIER / f"{parts.split()[0]}.safetensors").is_file()
     assert stages[1].artifact == loaded.digest
+    card = (ASSETS / "MODEL_CARD.md").read_text()
     assert "non-commercial" in card
     assert f"{loaded.images_seen:,}" in card
 
