@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import logging
 import os
+import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, redirect_stdout
 
 from ..errors import ConfigError, MissingPackageError
 from ..system.packages import install_hint
@@ -16,6 +17,7 @@ def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
     """Provide a Ray cluster for the duration of a `with` statement.
 
     Connect to the cluster at `address`. Without an address, start a local one with `workers` processes.
+    Meanwhile, what is printed goes to standard error, because Ray prints its warnings, such as about a dead worker.
 
     Raises:
         MissingPackageError: Ray is not installed.
@@ -38,10 +40,11 @@ def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
     except Exception as error:  # Ray raises a plain Exception when its processes take too long to start
         where = address or "started here"
         raise ConfigError(f"no Ray cluster answers ({where}: {str(error).splitlines()[0]})") from error
-    try:
-        yield
-    finally:
-        ray.shutdown()
+    with redirect_stdout(sys.stderr):
+        try:
+            yield
+        finally:
+            ray.shutdown()
 
 
 def cluster_cores() -> int:

@@ -130,3 +130,24 @@ def test_a_detector_that_workers_cannot_get_is_refused(tmp_path, monkeypatch):
 def test_a_copy_of_the_real_detector_finds_the_same():
     detector, image = open_detector(YUNET), np.asarray(picture_of(make_portrait(200)).convert("RGB"))
     assert pickle.loads(pickle.dumps(detector)).network(image).tolist() == detector.network(image).tolist()
+
+
+@pytest.mark.netns
+@pytest.mark.timeout(600)
+def test_on_ray_a_dead_worker_costs_only_its_image(tmp_path):
+    source, out = crops(tmp_path / "in", (64, failing.DIES, 64, 64)), tmp_path / "out"
+    script = (
+        "import sys; from pathlib import Path; from facechain.cli.anonymize.face_options import FaceOptions; "
+        "from facechain.cli.main import main; from support.failing_detector import FailingDetector; "
+        f"FaceOptions.open_detector = lambda _: FailingDetector(Path({str(tmp_path / 'processes')!r})); main()"
+    )
+    command = ["anonymize", source, "--out", out, "--json", "--engine", "ray", "--workers", "1"]
+    done = subprocess.run(
+        [*ONLY_LOOPBACK, sys.executable, "-c", script, *command],
+        env=os.environ | PATH,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert "01.png: the worker process ended on this image" in done.stderr
+    assert len(json.loads(done.stdout)["images"]) == len(set(results(out).values())) == 3
