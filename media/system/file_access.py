@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from .platforms import IS_POSIX
+from .platforms import IS_POSIX, UnsupportedSystemError
 
 ONLY_FOLDER: Final[int] = getattr(os, "O_DIRECTORY", 0)
 """The flag for `open_descriptor` that refuses anything but a folder."""
@@ -54,6 +54,13 @@ def sync_folder(folder: Path) -> None:
             sync_descriptor(descriptor)
         finally:
             os.close(descriptor)
+
+
+def sync_everything() -> None:
+    """Write all changed files of all file systems to their disks."""
+    if not IS_POSIX:
+        raise UnsupportedSystemError("syncing all files")
+    os.sync()
 
 
 def allow_rename(descriptor: int) -> None:

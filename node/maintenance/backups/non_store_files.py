@@ -16,6 +16,7 @@ from typing import Final
 
 from ....media.files.atomic_write import Durability, write_file
 from ....media.files.temporary import is_temporary, temporary_folder
+from ....media.system.file_access import sync_everything
 from ...settings.data_dir import PRIVATE_MODE, DataDir
 from ...settings.service_user import Access
 
@@ -91,7 +92,7 @@ def save_files(root: Path, backup: Path, *, reading: Access = nullcontext) -> tu
         _copy(item, root / item.name, backup / (item.saved_as or item.name), reading, in_use=True)
         for item in present
     )
-    os.sync()  # one call for what may be a million files
+    sync_everything()  # one call for what may be a million files
     return copied
 
 
@@ -143,7 +144,7 @@ def restore_files(
             with temporary_folder(root) as scratch:
                 copied.append(_copy(item, source, scratch / item.name, reading))
                 (scratch / item.name).rename(target)
-    os.sync()
+    sync_everything()
     return tuple(copied), tuple(kept)
 
 

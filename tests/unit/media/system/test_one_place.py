@@ -15,7 +15,7 @@ SOURCES = [
 ]
 NOT_EVERYWHERE = re.compile(
     r"(fcntl|grp|msvcrt|psutil|pty|pwd|resource|termios|tty|winreg)"
-    r"|os\.(open|fsync|fdatasync|name|uname|fork|register_at_fork|killpg|[gs]et(e?[ug]id|groups|pgid|sid|loadavg)"
+    r"|os\.(open|f?sync|fdatasync|name|uname|fork|register_at_fork|killpg|[gs]et(e?[ug]id|groups|pgid|sid|loadavg)"
     r"|[fl]?chown|fchmod|nice|f?statvfs|sysconf|p(read|write|ipe2)|fwalk|mkfifo|sched_\w+|pidfd_\w+|posix_\w+"
     r"|O_(?!RDONLY|WRONLY|RDWR|CREAT|EXCL|APPEND|TRUNC)\w+)"
     r"|signal\.(SIG(?!INT|TERM|_)\w+|pidfd_\w+|pthread_\w+|alarm|setitimer)"
