@@ -114,12 +114,11 @@ def anonymize_files(
 ) -> AnonymizationReport:
     """Replace the faces in photographs, and save the results in the folder `out`. One failure does not stop the rest.
 
-    A photograph whose result is already in `out` counts as finished, so an interrupted call can be repeated.
+    Results keep their relative names. One that is already in `out` counts as finished, so a call can be repeated.
 
     Args:
         paths: one or several images, folders, zip archives and `s3://` URLs. Links to files are followed.
-        out: a new or empty folder, or one with earlier results of the same `detector` and `steer`. Results
-            keep their relative names. It may be an `s3://` URL.
+        out: a folder or `s3://` URL that is new, empty, or has earlier results of the same `detector` and `steer`.
         detector: finds the faces. Get one from `open_detector`, or pass `ALIGNED` for aligned face crops.
         steer: as in `anonymize_image`.
         marker: signs each result with a face as partly generated; see `facechain.media.marks.open_marker`.
@@ -150,11 +149,13 @@ def anonymize_files(
         replace=replace,
         keep_credit=keep_credit,
     )
-    review_folder = review_folder or (decisions and f"{decisions}.review")
-    review = None if review_folder is None else ReviewFolder(review_folder, decisions)
-    pool = Workers(count=workers, engine=engine, ray_address=ray_address)
-    with open_run(paths, out, anonymizer, review, on_left_out) as run:
-        return run.finish_all(on_progress, pool)
+    with open_run(paths, out, anonymizer, _review(review_folder, decisions), on_left_out) as run:
+        return run.finish_all(on_progress, Workers(count=workers, engine=engine, ray_address=ray_address))
+
+
+def _review(folder: Path | str | None, decisions: Path | str | None) -> ReviewFolder | None:
+    folder = folder or (decisions and f"{decisions}.review")
+    return None if folder is None else ReviewFolder(folder, decisions)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

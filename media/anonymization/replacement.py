@@ -340,7 +340,7 @@ def _surroundings(image: Array, kept: Array, placement: Placement) -> Array:
 
 def _in_colours_of(surroundings: Array, painted: Array) -> Array:
     """Return the crop with the new face (`painted`), converted to greyscale if the photograph around it is grey."""
-    if np.ptp(surroundings, axis=2).max() >= GREY_SPREAD:
+    if np.ptp(cv2.split(surroundings), axis=0).max() >= GREY_SPREAD:  # far faster than along the last axis
         return painted
     return cv2.cvtColor(cv2.cvtColor(painted, cv2.COLOR_RGB2GRAY), cv2.COLOR_GRAY2RGB)
 
