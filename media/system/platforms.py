@@ -2,7 +2,7 @@
 
 import io
 import sys
-from typing import Final
+from typing import Final, Literal
 
 from ..errors import REFUSED, ExplainedError
 
@@ -16,7 +16,7 @@ def _has_posix_calls() -> bool:
 
 
 if sys.platform == "win32":  # a literal, so that type checkers skip the calls that Windows lacks
-    IS_POSIX: Final = False
+    IS_POSIX: Final[Literal[False]] = False  # noqa: PYI064 - mypy narrows only on the explicit type
 else:
     IS_POSIX: Final = _has_posix_calls()
     """Whether the system has the calls of Linux and macOS, such as file locks, user ids and `fork`."""
