@@ -249,7 +249,7 @@ class LazyGroup(click.Group):
         Raises UnsupportedSystemError for a command that cannot run on this operating system.
         """
         name = SPELLINGS.get(args[0], args[0])
-        if not (IS_POSIX or ctx.resilient_parsing) and name in COMMANDS and name not in ON_WINDOWS:
+        if not (ctx.resilient_parsing or IS_POSIX) and name in COMMANDS and name not in ON_WINDOWS:
             hint = f"run it in WSL; on Windows itself, these commands work: {', '.join(ON_WINDOWS)}"
             raise UnsupportedSystemError(f"'facechain {name}'", hint=hint)
         return super().resolve_command(ctx, [name, *args[1:]])

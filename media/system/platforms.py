@@ -21,9 +21,9 @@ else:
     IS_POSIX: Final = _has_posix_calls()
     """Whether the system has the calls of Linux and macOS, such as file locks, user ids and `fork`."""
 
-IS_LINUX: Final = IS_POSIX and sys.platform.startswith("linux")
+IS_LINUX: Final[bool] = IS_POSIX and sys.platform.startswith("linux")
 
-HAS_BUILT_IN_DESKTOP: Final = not IS_POSIX or sys.platform.startswith("darwin")
+HAS_BUILT_IN_DESKTOP: Final[bool] = not IS_POSIX or sys.platform.startswith("darwin")
 """Whether programs can show a window without an X11 or Wayland display, as on macOS and Windows."""
 
 
