@@ -35,6 +35,11 @@ from ..common.output import say
     help="Steps of the last stage, which adds the fine detail.  [default: as many as --steps]",
 )
 @click.option(
+    "--perceptual",
+    is_flag=True,
+    help="Also judge the faces with an ImageNet network: slower steps, cleaner faces. Needs the extra 'perceptual'.",
+)
+@click.option(
     "--seed", type=click.IntRange(0, 2**63 - 1), default=0, help="Decides initial weights, order and noise."
 )
 @click.option(
@@ -53,6 +58,7 @@ def train_anonymizer(
     steps: int,
     probe_steps: int,
     enlarger_steps: int | None,
+    perceptual: bool,
     seed: int,
     resume: bool,
     detector: Path | None,
@@ -82,6 +88,7 @@ def train_anonymizer(
         steps=steps,
         probe_steps=probe_steps,
         enlarger_steps=enlarger_steps,
+        perceptual=perceptual,
         seed=seed,
         resume=resume,
         progress=progress,

@@ -18,6 +18,7 @@ from ...media.anonymization.blending import BRIGHTEST, FADE, SKIN_OFFSET, contin
 from ...media.anonymization.face_crop import (
     AGE,
     ATTRIBUTES,
+    CONTEXT,
     CROP,
     FACE,
     PADDED_MASK,
@@ -31,6 +32,7 @@ from ...media.anonymization.face_crop import (
 )
 from ...media.anonymization.skin_tone import measure_tone, skin_likelihood
 from .augment import degrade, vary
+from .networks import face_box
 from .training_data import Examples
 
 Chances = NDArray[np.float64]
@@ -64,8 +66,8 @@ class FaceBatch:
     skin: Tensor
     """Each face's skin colour plus `SKIN_OFFSET`, shaped (N, 3, 1, 1). The face's pixels were divided by it."""
     real: Tensor
-    background: Tensor
-    """The images with each face erased, and the hole filled in from the pixels around it."""
+    context: Tensor
+    """The images with their surroundings (N, 3, 64, 56). Each face is erased, and filled in from the pixels around it."""
     counted: Tensor
     """Marks the pixels that training compares with the real face, as 1 or 0 in the shape (N, 1, 48, 40).
 
@@ -74,11 +76,11 @@ class FaceBatch:
     """
 
     def blended(self, colours: Tensor, opacity: Tensor) -> Tensor:
-        """Blend painted faces onto `background`, and return the result. Where `counted` is 0, keep the real pixels."""
-        return self.real.lerp(self.background.lerp(colours, opacity * _FADE), self.counted)
+        """Blend painted faces onto the erased images, and return the result. Where `counted` is 0, keep the real pixels."""
+        return self.real.lerp(face_box(self.context).lerp(colours, opacity * _FADE), self.counted)
 
     def detailed(self, examples: Examples) -> Tensor:
-        """Return this batch's real faces in high resolution, as targets for the network that enlarges faces."""
+        """Return this batch's real faces and their surroundings in high resolution, as targets for the network that enlarges faces."""
         faces = np.stack([examples.detailed(int(index)) for index in self.indices])
         faces[self.is_mirrored] = faces[self.is_mirrored, :, ::-1]
         return _relative(faces, self.skin)
@@ -145,6 +147,8 @@ def draw_faces(examples: Examples, chances: Chances, count: int, rng: np.random.
     values[flips] = mirrored(values[flips])
     crops, visible = (_flipped(array[indices], flips) for array in (examples.crops, examples.visible))
     skin = torch.from_numpy(values[:, SKIN, None, None] + SKIN_OFFSET)
+    erased = crops.astype(np.float32)
+    erased[:, *FACE] = continued(crops)
     return FaceBatch(
         indices=indices,
         is_mirrored=flips,
@@ -152,7 +156,7 @@ def draw_faces(examples: Examples, chances: Chances, count: int, rng: np.random.
         conditions=torch.from_numpy(np.column_stack([scaled(values), examples.sharpness[indices]])),
         skin=skin,
         real=_relative(crops[:, *FACE], skin),
-        background=_relative(continued(crops), skin),
+        context=_relative(erased[:, *CONTEXT], skin),
         counted=torch.from_numpy(visible & _INSIDE)[:, None].float(),
     )
 

@@ -22,8 +22,9 @@ from torch import Tensor, nn
 from torch.nn import functional
 
 from ...media.anonymization.blending import FADE
-from ...media.anonymization.face_crop import DETAIL, VALUES
+from ...media.anonymization.face_crop import CONTEXT, DETAIL, FACE, PADDED_MASK, VALUES
 from ...media.anonymization.model_v2 import CODE
+from ..model.perceptual_discriminator import FrozenFeatures
 
 CONDITIONS: Final = len(VALUES) + 1
 """The number of inputs that describe the face to paint.
@@ -36,6 +37,25 @@ LEAK: Final = 0.2
 PAINT_WIDTHS: Final = (160, 96, 48)
 """The number of channels in the face-painting network at its resolutions 6 x 5, 12 x 10 and 24 x 20."""
 _CELLS: Final = 6 * 5
+_TOP, _LEFT = (face.start - context.start for face, context in zip(FACE, CONTEXT, strict=True))
+_Y, _X = torch.meshgrid(torch.arange(48.0), torch.arange(40.0), indexing="ij")
+_BESIDE: Final = (_X - 20).abs() - 13.5 + 0.3 * (_Y - 19).clamp(min=0)
+OUTSIDE: Final = torch.stack([_BESIDE, 10 - _Y, _Y - 35]).clamp(min=0).norm(dim=0)
+"""Each pixel's distance from the inner face, which holds the brows, the eyes, the nose and the mouth."""
+
+
+def face_box(images: Tensor, scale: float = 1) -> Tensor:
+    """Cut the face's 48 x 40 pixels from images with surroundings. `scale` is the images' size relative to 64 x 56."""
+    top, left, height, width = (round(length * scale) for length in (_TOP, _LEFT, 48, 40))
+    return images[:, :, top : top + height, left : left + width]
+
+
+def with_margin(faces: Tensor, scale: int = 1) -> Tensor:
+    """Pad faces with zeros to the size of their surroundings; the inverse of `face_box`."""
+    for axis, before in ((2, _TOP), (3, _LEFT)):  # exporting `functional.pad` to ONNX gives warnings
+        zeros = (0 * faces.narrow(axis, 0, scale * length) for length in (before, 16 - before))
+        faces = torch.cat([next(zeros), faces, next(zeros)], axis)
+    return faces
 
 
 def _activated(layer: nn.Conv2d | nn.Linear) -> nn.Sequential:
@@ -148,11 +168,49 @@ class Painter(nn.Module):
         return 0.2 * planes[:, :3], torch.sigmoid(planes[:, 3:] + 3), state
 
 
-class Enlarger(nn.Module):
-    """A network that lays a painted face over a background (N, 3, 48, 40) and enlarges it by the factor `DETAIL`.
+class _RimNetwork(nn.Module):
+    """A U-Net that joins a painted face to its surroundings, by continuing hairline, jaw and background.
 
-    It has few layers on purpose. The background can thus influence the edge of the new face, but not its
-    eyes, nose or mouth.
+    Its output is multiplied by zero from the brows to the mouth, so the surroundings cannot shape those parts.
+    """
+
+    mask: Tensor
+    rim: Tensor
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.register_buffer("mask", torch.from_numpy(PADDED_MASK[CONTEXT]).float(), persistent=False)
+        self.register_buffer("rim", (OUTSIDE / 2.5).clamp(max=1)[None, None], persistent=False)
+        self.down = nn.ModuleList(_halvings(7, 40, 64, 96))
+        self.up = nn.ModuleList(
+            nn.Sequential(_same(a, a), nn.Conv2d(a, b, 1)) for a, b in pairwise((96, 64, 40))
+        )
+        self.finish = nn.Sequential(_same(40, 48), nn.Conv2d(48, 4 * 4 + PAINT_WIDTHS[-1], 1))
+        for parameter in self.finish[-1].parameters():
+            nn.init.zeros_(parameter)
+
+    def forward(self, context: Tensor, change: Tensor) -> tuple[Tensor, Tensor]:
+        """Return the corrected `change` (N, 3, 48, 40) that the painted face makes to `context`, and features of the rim."""
+        state, skipped = (
+            torch.cat([2 * context, 3 * with_margin(change), 0 * context[:, :1] + self.mask], 1),
+            [],
+        )
+        for layer in self.down:
+            skipped.append(state)
+            state = layer(state)
+        for layer in self.up:
+            state = _resized(layer(state), 2) + skipped.pop()
+        output = self.finish(face_box(state, 0.5))
+        planes = functional.pixel_shuffle(output[:, :16], 2) * self.rim
+        corrected = change * (1 + 0.5 * planes[:, 3:]) + 0.2 * planes[:, :3]
+        return corrected, output[:, 16:] * functional.avg_pool2d(self.rim, 2)
+
+
+class Enlarger(nn.Module):
+    """A network that fits a painted face into its surroundings (N, 3, 64, 56) and enlarges it by the factor `DETAIL`.
+
+    The layers that enlarge are few on purpose. The surroundings can thus influence the rim of the new face,
+    but not its eyes, nose or mouth.
     """
 
     fade: Tensor
@@ -160,6 +218,7 @@ class Enlarger(nn.Module):
     def __init__(self) -> None:
         super().__init__()
         self.register_buffer("fade", torch.from_numpy(FADE)[None, None], persistent=False)
+        self.rim = _RimNetwork()
         self.halved = nn.Conv2d(3, PAINT_WIDTHS[-1], 4, 2, 1)
         self.coarse = nn.Sequential(_same(PAINT_WIDTHS[-1], 48), _same(48, 48), nn.Conv2d(48, 32, 1))
         self.colours = nn.Conv2d(3, 32, 3, 1, 1)
@@ -169,9 +228,15 @@ class Enlarger(nn.Module):
         nn.init.zeros_(self.finish.weight)
         nn.init.zeros_(cast("Tensor", self.finish.bias))
 
-    def forward(self, background: Tensor, colours: Tensor, opacity: Tensor, features: Tensor) -> Tensor:
-        small = background + opacity * self.fade * (colours - background)
-        coarse = self.coarse(0.5 * features + self.halved(4 * small))
+    def joined(self, context: Tensor, colours: Tensor, opacity: Tensor) -> tuple[Tensor, Tensor]:
+        """Return the painted face in its surroundings before it is enlarged (N, 3, 48, 40), and features of its rim."""
+        background = face_box(context)
+        change, features = self.rim(context, opacity * self.fade * (colours - background))
+        return background + change, features
+
+    def forward(self, context: Tensor, colours: Tensor, opacity: Tensor, features: Tensor) -> Tensor:
+        small, rim = self.joined(context, colours, opacity)
+        coarse = self.coarse(0.5 * features + rim + self.halved(4 * small))
         state = _resized(coarse, 2) + self.colours(4 * small) + self.position
         detail = functional.pixel_shuffle(self.finish(state + self.fine(state)), DETAIL)
         return _resized(small, DETAIL) + 0.1 * detail
@@ -223,3 +288,31 @@ class Critic(nn.Module):
         scores = [head(features) for head, features in zip(self.heads, outputs[2:], strict=True)]
         whole = self.whole(outputs[-1])
         return [*scores, 0.3 * whole[:, 0] + 0.1 * (whole[:, 1:] * conditions).sum(dim=1)], outputs[1:]
+
+
+class FeatureCritic(nn.Module):
+    """A second GAN discriminator, which scores a face with its surroundings by features of a frozen ImageNet network.
+
+    It finds flaws in far fewer steps than a discriminator on pixels does (Sauer et al. 2021).
+
+    Raises:
+        MissingPackageError: the ImageNet network is not installed.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        # In a tuple, the frozen network stays out of the parameters and the checkpoints.
+        self._frozen = (FrozenFeatures(128).eval().to(memory_format=torch.channels_last),)
+        self.heads = nn.ModuleList(
+            nn.Sequential(
+                _activated(nn.Conv2d(channels, 64, 1)),
+                *([_same(64, 64)] if stage else _halvings(64, 32)),
+                nn.Conv2d(64 if stage else 32, 1, 1),
+            )
+            for stage, channels in enumerate(self._frozen[0].channels)
+        )
+
+    def forward(self, images: Tensor) -> tuple[list[Tensor], list[Tensor]]:
+        """Return a map of realism scores and a feature map for each stage, for `images` in about [-1, 1]."""
+        features = self._frozen[0](images)
+        return [head(stage) for head, stage in zip(self.heads, features, strict=True)], features

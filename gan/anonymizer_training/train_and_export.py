@@ -39,6 +39,7 @@ def train_anonymizer(
     steps: int,
     probe_steps: int,
     enlarger_steps: int | None = None,
+    perceptual: bool = False,
     seed: int = 0,
     resume: bool = False,
     progress: Progress = lambda _done, _losses: None,
@@ -48,6 +49,9 @@ def train_anonymizer(
     `data` is the FairFace data set, or a folder or zip of aligned face crops. Returns the summary of the run
     that is also saved as `training.json`.
 
+    With `perceptual`, the last stage has a second discriminator, on the features of an ImageNet network. A
+    step then takes about twice as long, and the faces become clean much sooner.
+
     The faces of held-out people are never used. Validation faces are used only for sample images, and to
     measure how accurately the model recognises attributes such as a smile.
 
@@ -55,7 +59,7 @@ def train_anonymizer(
         ConfigError: another process is using `out`; or `out` holds a run and `resume` is false; or `resume`
             is true and `out` holds no matching run.
         DatasetError: the data cannot be read, has too few people, or lacks attribute labels.
-        MissingPackageError: onnx is not installed.
+        MissingPackageError: onnx is not installed, or the ImageNet network that `perceptual` needs.
     """
     require_onnx()
     keep_large_blocks()
@@ -66,6 +70,7 @@ def train_anonymizer(
             probe_steps=probe_steps,
             painter_steps=steps,
             enlarger_steps=enlarger_steps or steps,
+            perceptual=perceptual,
             seed=seed,
             data_digest=faces.digest,
         )

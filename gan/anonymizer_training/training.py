@@ -14,6 +14,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
+from statistics import fmean
 from typing import Final
 
 import numpy as np
@@ -65,6 +66,8 @@ class Plan:
     enlarger_steps: int
     seed: int
     data_digest: str
+    perceptual: bool = False
+    """Whether the last stage also has a discriminator on the features of an ImageNet network."""
 
 
 class Training:
@@ -82,7 +85,7 @@ class Training:
             torch.manual_seed(plan.seed)
             self._probing = ProbeTrainer()
             self.painting = PainterTrainer(self._probing.probe)
-            self.enlarging = EnlargerTrainer(self.painting, self._probing.probe)
+            self.enlarging = EnlargerTrainer(self.painting, self._probing.probe, perceptual=plan.perceptual)
         self.probe = self._probing.probe
         self._parts = self._probing.parts | self.painting.parts | self.enlarging.parts
         self.done = 0
@@ -154,7 +157,7 @@ class Training:
             parts = {name: part.state_dict() for name, part in self._parts.items()}
             save_state(checkpoint_folder(self._folder, self.done) / STATE_FILE, state | parts)
             drop_old_states(self._folder)
-            yield {name: sum(row[name] for row in history) / len(history) for name in history[0]}
+            yield {name: fmean(row[name] for row in history if name in row) for name in history[-1]}
 
     def _restore(self, state: Mapping[str, object]) -> None:
         if state.get("plan") != asdict(self.plan):

@@ -22,7 +22,7 @@ from ...media.anonymization.face_crop import (
     ATTRIBUTES,
     CROP,
     DETAIL,
-    DETAILED_FACE,
+    DETAILED_CONTEXT,
     FACE,
     GLASSES,
     MALE,
@@ -88,7 +88,7 @@ class Examples:
     confidence: Floats
     """The face detector's confidence in each face. It is lower for faces that are covered, dark or turned away."""
     detailed: Callable[[int], Pixels]
-    """A function that takes an example's index, and returns its face region at three times the crop's resolution."""
+    """A function that takes an example's index, and returns its face with the surroundings, at three times the crop's resolution."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -261,7 +261,7 @@ def _examples(
 
     def detailed(index: int) -> Pixels:
         frame = placements[index].padded(MARGIN).enlarged(DETAIL)
-        return frame.cut(source(index), PADDED_SIDE * DETAIL, interpolation=cv2.INTER_CUBIC)[DETAILED_FACE]
+        return frame.cut(source(index), PADDED_SIDE * DETAIL, interpolation=cv2.INTER_CUBIC)[DETAILED_CONTEXT]
 
     sharpness = np.linspace(-1, 1, count, dtype=np.float32)[detail.argsort().argsort()]
     return Examples(

@@ -16,6 +16,7 @@ from typing import Final, cast
 
 import numpy as np
 import torch
+from numpy.typing import NDArray
 from torch import Tensor, nn
 from torch.nn import functional
 
@@ -35,7 +36,17 @@ from ...media.anonymization.model_v2 import CODE
 from ..model.ema import AveragedModel
 from .batches import Chances, FaceBatch, draw_faces, draw_for_probe
 from .muon_optimizer import Muon, is_hidden_kernel
-from .networks import Critic, Encoder, Enlarger, Painter, Probe
+from .networks import (
+    OUTSIDE,
+    Critic,
+    Encoder,
+    Enlarger,
+    FeatureCritic,
+    Painter,
+    Probe,
+    face_box,
+    with_margin,
+)
 from .training_data import Examples
 
 Parts = dict[str, nn.Module | torch.optim.Optimizer]
@@ -46,11 +57,13 @@ PROBE_BLIND: Final = 6
 """Number of faces per batch that are erased, so that the probe learns to guess from their surroundings alone."""
 BATCH: Final = 24
 ENLARGER_BATCH: Final = 6
-REBUILT: Final = 4
+REBUILT: Final = 3
 """Number of faces in each of the enlarger's batches that are reconstructions of real faces.
 
 The other faces are painted from random latent vectors, as they are when a photograph is anonymised.
 """
+RIM_STEPS: Final = 2000
+"""The last stage begins with up to this many cheap steps that train only the rim of the face."""
 ENLARGER_RATES: Final = (2.5e-4, 8e-4, 6e-4)
 """Learning rates in the last training stage, for the painter, the enlarger and the critic (discriminator)."""
 CODE_NATS: Final = 55.0
@@ -62,9 +75,9 @@ PAINTER_WEIGHTS: Final = {"pixels": 4.0, "edges": 6.0, "features": 1.0, "code": 
 ENLARGER_WEIGHTS: Final = {
     "pixels": 4.0,
     "features": 1.0,
-    "critic": 0.4,
+    "critic": 0.1,
     "values": 0.05,
-    "rim": 0.2,
+    "seam": 6.0,
     "grid": 3.0,
 }
 
@@ -81,6 +94,8 @@ _RIM: Final = (1.35 - _FOCUS).clamp(min=0) * (_FADE > 0)
 
 Without it, the painter invents hair and background that do not match the photograph.
 """
+_SEAM: Final = (OUTSIDE / 4).clamp(max=1)
+"""Weight of each pixel in the loss that makes a random face end in the real image's hair, jaw and background."""
 
 
 class _Optimizers:
@@ -243,18 +258,21 @@ class EnlargerTrainer:
     A copy of the painter, which draws the small faces, is trained further along with it.
     """
 
-    def __init__(self, painting: PainterTrainer, probe: Probe) -> None:
+    def __init__(self, painting: PainterTrainer, probe: Probe, *, perceptual: bool) -> None:
         self._painting, self._probe = painting, probe
-        self._generator, self._critic = nn.ModuleList([Painter(), Enlarger()]), Critic()
-        networks = [net.to(memory_format=torch.channels_last) for net in (*self._generator, self._critic)]
+        self._generator = nn.ModuleList([Painter(), Enlarger()])
+        self._critics = nn.ModuleList([Critic(), *([FeatureCritic()] if perceptual else [])])
+        networks = [net.to(memory_format=torch.channels_last) for net in (*self._generator, self._critics)]
         self._optimizers = [
             torch.optim.Adam(net.parameters(), betas=(0.5, 0.99), fused=True) for net in networks
         ]
+        self._rim_optimizers = _Optimizers(cast("Enlarger", self._generator[1]).rim, muon=0.01, adam=2e-3)
         self._average = AveragedModel(self._generator, half_life_images=1500, ramp=0.05)
         self.parts: Parts = {
             "generator": self._generator,
             "average": self._average.module,
-            "critic": self._critic,
+            "critics": self._critics,
+            **self._rim_optimizers.parts("rim"),
             **{f"gan_adam_{number}": optimizer for number, optimizer in enumerate(self._optimizers)},
         }
 
@@ -267,12 +285,41 @@ class EnlargerTrainer:
         painter, enlarger = cast("tuple[Painter, Enlarger]", self._average.module)
         return painter if has_started else self._painting.painter, enlarger
 
+    def _rim_step(self, batch: FaceBatch, rng: np.random.Generator, progress: float) -> dict[str, float]:
+        """Teach the enlarger to end a random face in the real image's hair, jaw and background, without a discriminator."""
+        painter, enlarger = cast("tuple[Painter, Enlarger]", self._generator)
+        with torch.no_grad():
+            colours, opacity, _ = painter(batch.conditions, 0.85 * _normal(BATCH, rng))
+        joined = batch.real.lerp(enlarger.joined(batch.context, colours, opacity)[0], batch.counted)
+        error = joined - batch.blended(colours, opacity).lerp(batch.real, _SEAM)
+        loss = error.abs().mean() + error.diff(dim=2).abs().mean() + error.diff(dim=3).abs().mean()
+        self._rim_optimizers.step(loss, progress)
+        return {"rim": loss.item(), "seam": ((joined - batch.real) * _SEAM).abs().mean().item()}
+
+    def _judge(
+        self, images: Tensor, batch: FaceBatch, shift: NDArray[np.int64]
+    ) -> tuple[list[Tensor], list[Tensor]]:
+        """Return the scores and the feature maps of all discriminators, for faces with their surroundings.
+
+        The discriminator on ImageNet features sees the images with `shift` pixels cut from their four sides.
+        Without that, the generator learns patterns that fool it only at one position.
+        """
+        scores, layers = self._critics[0](face_box(images, DETAIL), batch.conditions)
+        for critic in self._critics[1:]:
+            top, bottom, left, right = shift
+            more = critic(_as_seen(images[:, :, 12 + top : -1 - bottom, left : -1 - right], batch.skin))
+            scores, layers = scores + more[0], layers + more[1]
+        return scores, layers
+
     def step(
         self, examples: Examples, chances: Chances, rng: np.random.Generator, done: int, steps: int
     ) -> dict[str, float]:
         painter, enlarger = self._generator
         if not done:
             painter.load_state_dict(self._painting.painter.state_dict())
+        if done < (rim_steps := min(RIM_STEPS, steps // 4)):
+            return self._rim_step(draw_faces(examples, chances, BATCH, rng), rng, done / rim_steps)
+        done, steps = done - rim_steps, steps - rim_steps
         batch = draw_faces(examples, chances, ENLARGER_BATCH, rng)
         with torch.no_grad():
             mean, log_variance = self._painting.encode(batch)
@@ -280,11 +327,12 @@ class EnlargerTrainer:
             code = torch.cat([(mean + (log_variance / 2).exp() * noise)[:REBUILT], 0.85 * noise[REBUILT:]])
         real = batch.detailed(examples)
         weight = functional.interpolate(batch.counted, scale_factor=DETAIL, mode="bilinear") * _DETAILED_FADE
-        colours, opacity, features = painter(batch.conditions, code)
-        fake = real.lerp(enlarger(batch.background, colours, opacity, features), weight)
+        change = weight * (enlarger(batch.context, *painter(batch.conditions, code)) - face_box(real, DETAIL))
+        fake, shift = real + with_margin(change, DETAIL), rng.integers(0, 9, 4)
         (real_scores, real_layers), (fake_scores, fake_layers) = (
-            self._critic(faces, batch.conditions) for faces in (real, fake)
+            self._judge(images, batch, shift) for images in (real, fake)
         )
+        fake = face_box(fake, DETAIL)
         margins = [one - two for one, two in zip(real_scores, fake_scores, strict=True)]
         small = functional.avg_pool2d(fake, DETAIL)
         errors = _estimate_errors(self._probe(_as_seen(small, batch.skin)[REBUILT:]), batch.values[REBUILT:])
@@ -293,17 +341,17 @@ class EnlargerTrainer:
             "features": _feature_distance(
                 *([item[:REBUILT] for item in side] for side in (fake_layers, real_layers))
             ),
-            "critic": torch.stack([functional.softplus(margin).mean() for margin in margins]).mean(),
+            "critic": torch.stack([functional.softplus(margin).mean() for margin in margins]).sum(),
             "values": (errors[:, POSE].sum() + errors[:, ATTRIBUTES].sum()) / len(errors),
             "grid": _grid_pattern(fake),
-            "rim": (opacity * _RIM).mean(),
+            "seam": ((small - batch.real)[REBUILT:] * _SEAM).abs().mean(),
         }
         torch.autograd.backward(
             _weighted(losses, ENLARGER_WEIGHTS), inputs=list(self._generator.parameters()), retain_graph=True
         )
         # The second term keeps the critic's scores, and with them its gradients, from growing without bound.
         fooled = [(functional.softplus(-margin) + 0.02 * margin**2).mean() for margin in margins]
-        torch.autograd.backward(torch.stack(fooled).sum(), inputs=list(self._critic.parameters()))
+        torch.autograd.backward(torch.stack(fooled).sum(), inputs=list(self._critics.parameters()))
         for optimizer, rate in zip(self._optimizers, ENLARGER_RATES, strict=True):
             _step(optimizer, rate, done / steps)
         self._average.update(self._generator, images_seen=(done + 1) * ENLARGER_BATCH, batch=ENLARGER_BATCH)

@@ -16,6 +16,7 @@ import numpy as np
 from .backdrop import draw_backdrop
 from .blending import BRIGHTEST, DETAILED_FADE, SKIN_OFFSET, continued, padded_without_face
 from .face_crop import (
+    CONTEXT,
     DETAIL,
     DETAILED_FACE,
     FACE,
@@ -77,15 +78,15 @@ class ModelV2:
         background, skin = surroundings.copy(), values[SKIN] + SKIN_OFFSET
         background[FACE] = np.rint(continued(surroundings[None])[0])
         side = -1 if values[YAW] + rng.uniform(-0.5, 0.5) < 0 else 1  # the network's faces all look right
-        relative = (background[FACE] + SKIN_OFFSET) / skin - 1
+        relative = (background + SKIN_OFFSET) / skin - 1
         planes = self._painter(
             values=_requested(mirrored(values) if side < 0 else values)[None],
             code=rng.standard_normal((1, CODE), dtype=np.float32),
-            background=np.minimum(relative, BRIGHTEST)[:, ::side].transpose(2, 0, 1)[None],
+            background=np.minimum(relative[CONTEXT], BRIGHTEST)[:, ::side].transpose(2, 0, 1)[None],
         )
         face = planes[0].transpose(1, 2, 0)[:, ::side]
         # Where the network let a very bright background through, restore what was cut off above.
-        excess = cv2.resize(np.maximum(relative - BRIGHTEST, 0), None, fx=DETAIL, fy=DETAIL)
+        excess = cv2.resize(np.maximum(relative[FACE] - BRIGHTEST, 0), None, fx=DETAIL, fy=DETAIL)
         face = ((face + excess * np.clip(face - BRIGHTEST + 1.2, 0, 1) + 1) * skin - SKIN_OFFSET).clip(0, 255)
         result, opacity = enlarged(background, PADDED_SIDE * DETAIL), DETAILED_FADE[..., None]
         result[DETAILED_FACE] = np.rint(opacity * face + (1 - opacity) * result[DETAILED_FACE])

@@ -25,7 +25,7 @@ from .alignment import Array, Box, Placement, clipped, union, within
 from .covers import FILL as FILL  # noqa: PLC0414 - released under this path
 from .covers import Cover, CoverArea
 from .detection import Face
-from .face_crop import CROP, DETAIL, MARGIN, PADDED_SIDE, SIDE, enlarged
+from .face_crop import CROP, DETAIL, MARGIN, PADDED_SIDE, SIDE, SKIN, enlarged
 from .fill_reasons import FillReason
 from .quality import Network, find_flaw, looks_blurred
 
@@ -149,9 +149,10 @@ class _FaceMaker:
 
         `values` are the real face's attributes. If they are None, they are guessed from the surroundings.
         """
-        crop = _surroundings(self.image, self.kept, patch.placement)
         if values is None:
+            crop = _surroundings(self.image, self.kept, patch.placement, FILL)
             values = self.painter.describe(crop[None, *CROP], blind=True)[0]
+        crop = _surroundings(self.image, self.kept, patch.placement, values[SKIN])
         if (stand_in := self.from_stand_in(patch, crop, values, rng)) is not None:
             return stand_in, True
         new = self.paint(patch, crop, values, rng)
@@ -324,16 +325,17 @@ def _erase(image: Array, patches: Iterable[_Patch], areas: Iterable[CoverArea]) 
     return kept
 
 
-def _surroundings(image: Array, kept: Array, placement: Placement) -> Array:
+def _surroundings(image: Array, kept: Array, placement: Placement, fill: Array | int) -> Array:
     """Crop the area around an erased face, and fill the erased pixels from the colours near them.
 
     `kept` is 0 where the image was erased, and 255 elsewhere. Erased pixels are black, so resampling darkens
-    their neighbours. Dividing by the resampled `kept` undoes that.
+    their neighbours. Dividing by the resampled `kept` undoes that. Pixels with nothing near them, such as a
+    forehead at the image's edge, get the colour `fill`.
     """
     colour = placement.cut(image, PADDED_SIDE).astype(np.float32)
     share = placement.cut(kept, PADDED_SIDE).astype(np.float32) / 255
     wide_colour, wide_share = cv2.blur(colour, (13, 13)), cv2.blur(share, (13, 13))
-    guess = (wide_colour + 0.01 * FILL) / (wide_share[..., None] + 0.01)
+    guess = (wide_colour + 0.01 * fill) / (wide_share[..., None] + 0.01)
     filled = np.where(share[..., None] > 0.1, colour / np.maximum(share, 0.1)[..., None], guess)
     return np.asarray(np.clip(np.rint(filled), 0, 255), np.uint8)
 

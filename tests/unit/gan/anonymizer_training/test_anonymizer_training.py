@@ -18,6 +18,7 @@ from facechain.gan.anonymizer_training.batches import (
 )
 from facechain.gan.anonymizer_training.exported_generator import FaceSampler
 from facechain.gan.anonymizer_training.muon_optimizer import Muon
+from facechain.gan.anonymizer_training.networks import OUTSIDE, Enlarger
 from facechain.gan.anonymizer_training.train_and_export import RECORD_FILE, train_anonymizer
 from facechain.gan.anonymizer_training.training import Plan, Training, estimate
 from facechain.gan.anonymizer_training.training_data import (
@@ -46,7 +47,7 @@ from support.commands import failure, output
 from support.photographs import YUNET, needs_yunet
 
 PEOPLE = 40
-STEPS = {"steps": 2, "probe_steps": 2}
+STEPS = {"steps": 2, "probe_steps": 2, "enlarger_steps": 4}
 
 
 class Interrupted(Exception):
@@ -116,13 +117,31 @@ def test_the_exported_networks_equal_those_in_torch(finished, data, split):
     )
     assert np.array_equal(described, expected)
 
-    shapes = {"values": (1, len(VALUES)), "code": (1, CODE), "background": (1, 3, 48, 40)}
+    shapes = {"values": (1, len(VALUES)), "code": (1, CODE), "background": (1, 3, 64, 56)}
     given = {
         name: np.random.default_rng(5).standard_normal(shape, np.float32) for name, shape in shapes.items()
     }
     expected = FaceSampler(trained, examples)(*map(torch.from_numpy, given.values())).numpy()
     assert expected.std() > 0.05  # flat images would be equal too easily
     assert np.abs(OnnxNetwork((out / PAINTER_FILE).read_bytes())(**given) - expected).max() < 0.01
+
+
+def test_the_surroundings_shape_the_rim_of_a_face_and_not_its_middle():
+    torch.manual_seed(0)
+    enlarger, face, opaque = Enlarger(), torch.randn(1, 3, 48, 40), torch.ones(1, 1, 48, 40)
+    torch.nn.init.normal_(enlarger.rim.finish[-1].weight)
+    one, other = (enlarger.joined(torch.randn(1, 3, 64, 56), face, opaque)[0] for _ in range(2))
+    difference = (one - other).abs().amax(dim=(0, 1))
+    assert difference[OUTSIDE == 0].max() < 1e-5
+    assert difference[(OUTSIDE > 2) & (enlarger.fade[0, 0] == 1)].min() > 1e-3
+
+
+def test_the_discriminator_on_imagenet_features_changes_the_model_and_is_not_saved(finished, data, tmp_path):
+    record = train_anonymizer(data, tmp_path, detector, **STEPS, perceptual=True)
+    assert record["perceptual"]
+    assert record["model_digest"] != finished[1]["model_digest"]
+    growth = newest_state(tmp_path).stat().st_size - newest_state(finished[0]).stat().st_size
+    assert growth < 5e6  # the frozen network alone has 15 MB
 
 
 def test_muon_takes_equal_steps_along_strong_and_weak_directions():
@@ -144,7 +163,7 @@ def test_a_resumed_run_ends_with_the_same_model(finished, data, tmp_path, monkey
 
         return progress
 
-    for step in (1, 3, 5):  # within each of the three stages
+    for step in (1, 3, 5, 6):  # within each stage, and after the steps that train only the rim
         with pytest.raises(Interrupted):
             train_anonymizer(data, tmp_path, detector, **STEPS, resume=step > 1, progress=stop_at(step))
     record = train_anonymizer(data, tmp_path, detector, **STEPS, resume=True)
