@@ -1,6 +1,7 @@
 """Every build has a version of its own, and a later one sorts higher."""
 
 import os
+import re
 import runpy
 import shutil
 import subprocess
@@ -10,6 +11,7 @@ import pytest
 from packaging.version import Version
 
 from facechain.node.wire.limits import MAX_USER_AGENT_BYTES
+from facechain.version import RELEASED
 
 ROOT = Path(__file__).parents[2]
 FILE = Path(".layout/facechain/version.py")
@@ -59,12 +61,12 @@ def checkout(tmp_path: Path) -> Path:
 
 def test_a_commit_is_named_by_its_time_and_hash(checkout: Path) -> None:
     name = commit(checkout)
-    assert str(version(checkout)) == f"0.1.0.post20260921141320+{name}"
+    assert str(version(checkout)) == f"0.3.0.post20260921141320+{name}"
 
 
 @pytest.mark.slow
 def test_later_commits_sort_higher_also_within_a_second(checkout: Path) -> None:
-    versions = [Version("0.1.0")]
+    versions = [Version("0.3.0")]
     for at in (NOON, NOON, NOON, NOON + 1, NOON + 1, NOON + 86_400):
         commit(checkout, at=at)
         versions.append(version(checkout))
@@ -90,14 +92,14 @@ def test_changed_files_are_told_and_sort_higher(checkout: Path) -> None:
     (checkout / "cli" / "new.py").touch()
     os.utime(checkout / "cli" / "new.py", (NOON + 10**8, NOON + 10**8))
     changed = version(checkout)
-    assert str(changed) == f"0.1.0.post20291122000000+{name}.modified"
+    assert str(changed) == f"0.3.0.post20291122000000+{name}.modified"
     assert changed > clean
 
 
 def test_files_without_git_say_that_their_commit_is_unknown(checkout: Path) -> None:
     shutil.rmtree(checkout / ".git")
     os.utime(checkout / FILE, (NOON, NOON))
-    assert str(version(checkout)) == "0.1.0.post20260921141320+unknown.commit"
+    assert str(version(checkout)) == "0.3.0.post20260921141320+unknown.commit"
 
 
 def test_a_container_build_names_its_commit_without_git(
@@ -110,8 +112,8 @@ def test_a_container_build_names_its_commit_without_git(
             without_git.setenv("PATH", "")
             assert version(checkout).local == f"{name}.unchecked"
     monkeypatch.setenv("PATH", "")
-    monkeypatch.setenv("FACECHAIN_BUILD_VERSION", "0.2.0")
-    assert str(version(checkout)) == "0.2.0"
+    monkeypatch.setenv("FACECHAIN_BUILD_VERSION", "0.4.0")
+    assert str(version(checkout)) == "0.4.0"
 
 
 def test_a_repository_around_a_copy_of_the_source_is_not_its_own(checkout: Path, tmp_path: Path) -> None:
@@ -124,8 +126,8 @@ def test_a_repository_around_a_copy_of_the_source_is_not_its_own(checkout: Path,
 def test_a_tagged_commit_is_a_release(checkout: Path) -> None:
     commit(checkout)
     before = version(checkout)
-    git(checkout, "tag", "v0.2.0")
-    assert str(version(checkout)) == "0.2.0"
+    git(checkout, "tag", "v0.4.0")
+    assert str(version(checkout)) == "0.4.0"
     assert version(checkout) > before
 
 
@@ -134,3 +136,12 @@ def test_peers_can_be_told_the_longest_version(checkout: Path) -> None:
     for _ in range(12):
         commit(checkout)
     assert len(f"facechain/{version(checkout)}") + len(".modified") <= MAX_USER_AGENT_BYTES
+
+
+def test_builds_count_from_the_newest_release_in_the_manual_and_the_changelog() -> None:
+    manual, changelog = (
+        (ROOT / name).read_text("utf-8") for name in ("docs/compatibility.md", "CHANGELOG.md")
+    )
+    releases = re.findall(r"^\| (\d+\.\d+\.\d+) \| ([\d-]+) \|", manual, re.MULTILINE)
+    assert releases == re.findall(r"^## (\S+) \((.*)\)$", changelog, re.MULTILINE)[::-1]
+    assert releases[-1][0] == RELEASED
