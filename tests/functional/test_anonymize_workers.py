@@ -19,11 +19,10 @@ from support import marking
 from support.deadline import wait_until
 from support.failing_detector import FailingDetector
 from support.photographs import YUNET, file_of, needs_yunet, opened, scene
+from support.namespaces import ONLY_LOOPBACK
 from support.portrait import make_portrait, picture_of
 
 PATH = {"PYTHONPATH": os.pathsep.join(str(Path(__file__).parents[2] / name) for name in (".layout", "tests"))}
-ONLY_LOOPBACK = ("unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh")
-"""Ray probes an outside address to find its own, so it runs where there is none."""
 
 
 def crops(folder, sides):

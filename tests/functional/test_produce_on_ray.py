@@ -16,13 +16,15 @@ from facechain.gan.model.presets import TINY
 from facechain.gan.training.runs import TrainingRun
 from support.deadline import wait_until
 from support.faces import made_faces, write_zip
+from support.namespaces import ONLY_LOOPBACK
 
 LAYOUT = Path(__file__).parents[2] / ".layout"
 DEADLINE_SECONDS = 500
 IMAGES = 48
 WORKER = b"ray::MapWorker"
 
-pytestmark = pytest.mark.timeout(600)  # a cluster is some ten processes, and half of them load torch
+# A cluster is some ten processes, and half of them load torch.
+pytestmark = [pytest.mark.netns, pytest.mark.timeout(600)]
 
 
 @pytest.fixture(scope="module")
@@ -48,7 +50,7 @@ def produce(trained: dict[str, Path], out: Path) -> list[str]:
 
 def start(arguments: list[str]) -> subprocess.Popen[str]:
     return subprocess.Popen(
-        [sys.executable, "-m", "facechain.cli", *arguments],
+        [*ONLY_LOOPBACK, sys.executable, "-m", "facechain.cli", *arguments],
         env=os.environ | {"PYTHONPATH": str(LAYOUT), "OMP_NUM_THREADS": "1"},
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
