@@ -18,8 +18,8 @@ from support import failing_detector as failing
 from support import marking
 from support.deadline import wait_until
 from support.failing_detector import FailingDetector
-from support.photographs import YUNET, file_of, needs_yunet, opened, scene
 from support.namespaces import ONLY_LOOPBACK
+from support.photographs import YUNET, file_of, needs_yunet, opened, scene
 from support.portrait import make_portrait, picture_of
 
 PATH = {"PYTHONPATH": os.pathsep.join(str(Path(__file__).parents[2] / name) for name in (".layout", "tests"))}
