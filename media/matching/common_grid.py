@@ -7,20 +7,26 @@ image reaches from (0, 0) to (1, 1), so it is valid at every resolution.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final, Self
 
 import cv2
 import numpy as np
 from numpy.typing import NDArray
+from PIL import Image
 
 from ..pixels.pixel_hashing import Pixels
+from ..pixels.scaling import reduced
 
 Array = NDArray[Any]
 Placement = NDArray[np.float64]
 
 WORKING_SIDE_PIXELS: Final = 1_280
 """Images whose longer side has more pixels than this are scaled down to it before they are compared."""
+
+ANTIALIASED_PIXELS_MAX: Final = 2**24
+"""A larger image is first reduced by averaging, which limits the time and memory that an anti-aliasing filter takes."""
 
 GRID_SIDE_MIN: Final = 8
 
@@ -35,8 +41,7 @@ class WorkingCopy:
     @classmethod
     def of(cls, pixels: Pixels) -> Self:
         """Convert decoded pixels to RGB and greyscale arrays, scaled down if they are too large."""
-        samples = np.frombuffer(pixels.rgb, np.uint8).reshape(pixels.height, pixels.width, 3)
-        rgb = resized(samples, min(1.0, WORKING_SIDE_PIXELS / max(pixels.width, pixels.height)))
+        rgb = resized(_samples(pixels), min(1.0, WORKING_SIDE_PIXELS / max(pixels.width, pixels.height)))
         return cls(rgb=rgb, luma=cv2.cvtColor(rgb, cv2.COLOR_RGB2GRAY))
 
     @property
@@ -55,6 +60,10 @@ class AlignedImages:
     """A mask that is True at the pixels where `image` and `reference` overlap."""
 
 
+def _samples(pixels: Pixels) -> Array:
+    return np.frombuffer(pixels.rgb, np.uint8).reshape(pixels.height, pixels.width, 3)
+
+
 def resized(samples: Array, scale: float) -> Array:
     """Return an image at another scale, with at least one pixel a side."""
     height, width = samples.shape[:2]
@@ -68,6 +77,23 @@ def resized_to(samples: Array, width: int, height: int) -> Array:
         return samples
     shrinks = width * height < samples.shape[0] * samples.shape[1]
     return cv2.resize(samples, (width, height), interpolation=cv2.INTER_AREA if shrinks else cv2.INTER_CUBIC)
+
+
+def antialiased_overlay(
+    image: Pixels, reference: Pixels, placement: Placement, side_max: int
+) -> AlignedImages:
+    """Align two images at up to `side_max` pixels a side, scaling them with a Lanczos filter to avoid moiré.
+
+    Averaging is faster, but turns fine stripes, such as a barcode's, into broad bands. These bands differ between
+    an image and its cropped or rotated copy.
+    """
+
+    def filtered(samples: Array, width: int, height: int) -> Array:
+        size = max(1, width), max(1, height)
+        return np.asarray(Image.fromarray(samples).resize(size, Image.Resampling.LANCZOS))
+
+    ours, theirs = (_samples(reduced(pixels, ANTIALIASED_PIXELS_MAX)) for pixels in (image, reference))
+    return SharedGrid(ours, theirs, placement, side_max, resize=filtered).overlay(placement)
 
 
 def blurred(samples: Array, sigma: float) -> Array:
@@ -95,16 +121,24 @@ def extent(placement: Placement, image_size: Array) -> Array:
 class SharedGrid:
     """Resamples two images to a common resolution: that of the coarser one, and at most `side_max` pixels a side."""
 
-    def __init__(self, image: Array, reference: Array, placement: Placement, side_max: int) -> None:
+    def __init__(
+        self,
+        image: Array,
+        reference: Array,
+        placement: Placement,
+        side_max: int,
+        *,
+        resize: Callable[[Array, int, int], Array] = resized_to,
+    ) -> None:
         image_size, size = np.array(image.shape[1::-1]), np.array(reference.shape[1::-1])
         spans = extent(placement, image_size)
         scale = min(1.0, side_max / size.max(), float((spans / size).min()))
         width, height = np.maximum(GRID_SIDE_MIN, np.rint(size * scale)).astype(int).tolist()
-        self._reference = resized_to(reference, width, height).astype(np.float32)
+        self._reference = resize(reference, width, height).astype(np.float32)
         # Pixels of the image for each pixel of the grid, along the image's axes.
         steps = np.linalg.norm(placement[:2, :2] * image_size[:, None] / (width, height), axis=1)
-        reduced = np.rint(image_size / np.maximum(1.0, steps)).astype(int).tolist()
-        self._image = resized_to(image, *reduced).astype(np.float32)
+        across, down = np.rint(image_size / np.maximum(1.0, steps)).astype(int).tolist()
+        self._image = resize(image, across, down).astype(np.float32)
 
     def overlay(self, placement: Placement) -> AlignedImages:
         """Shift, scale and rotate the checked image so that it lies over the reference image, and return the two.

@@ -133,7 +133,8 @@ def compare(image: Pixels, reference: Pixels) -> Comparison:
 
 def _compare(image: Pixels, reference: Pixels) -> Comparison:
     from .alignment import placements
-    from .common_grid import WorkingCopy
+    from .common_grid import WorkingCopy, antialiased_overlay
+    from .differences import find_differences
 
     sizes = (image.width, image.height), (reference.width, reference.height)
     if sizes[0] == sizes[1] and image.rgb == reference.rgb:
@@ -142,21 +143,30 @@ def _compare(image: Pixels, reference: Pixels) -> Comparison:
         )
     ours, theirs = WorkingCopy.of(image), WorkingCopy.of(reference)
     best = Comparison(outcome=ComparisonOutcome.DIFFERENT, image_size=sizes[0], reference_size=sizes[1])
-    tried = []
+    tried, best_placement = [], None
     for placement in placements(ours, theirs):
         differences = _differences(ours, theirs, placement)
         if differences is not None and differences.changed_share < best.changed_share:
-            best = _describe(differences, placement, ours, *sizes)
+            best, best_placement = _describe(differences, placement, ours, *sizes), placement
             if best.changed_share == 0:
                 return best
         tried.append(placement)
-    if min(*sizes[0], *sizes[1]) >= LARGE_SIDE_PIXELS:
-        for placement in tried:
-            for differences, better in _second_looks(ours, theirs, placement):
-                if differences.changed_share < best.changed_share / 2 or best.changed_share == 1:
-                    best = _describe(differences, better, ours, *sizes)
-            if best.changed_share == 0:
-                break
+    if min(*sizes[0], *sizes[1]) < LARGE_SIDE_PIXELS:
+        return best
+    for placement in tried:
+        for differences, better in _second_looks(ours, theirs, placement):
+            if differences.changed_share < best.changed_share / 2 or best.changed_share == 1:
+                best, best_placement = _describe(differences, better, ours, *sizes), better
+        if best.changed_share == 0:
+            return best
+    if best_placement is not None:
+        # What looks edited may be moiré from our own scaling. The filter is no replacement for averaging:
+        # a copy that was itself scaled by averaging has the moiré in its pixels.
+        differences = find_differences(
+            antialiased_overlay(image, reference, best_placement, COMPARED_SIDE_PIXELS)
+        )
+        if differences.changed_share < best.changed_share / 2 and _is_copy(differences):
+            return _describe(differences, best_placement, ours, *sizes)
     return best
 
 

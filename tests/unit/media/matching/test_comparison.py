@@ -205,3 +205,16 @@ def test_a_tile_that_was_cropped_to_fit_a_collage_is_a_copy() -> None:
         collage.paste(ImageOps.fit(tile, (280, 280)), (280 * place, 0))
     assert compared(collage, wide).outcome is ComparisonOutcome.CHANGED
     assert compared(collage, scene(9, (560, 280))).outcome is ComparisonOutcome.DIFFERENT
+
+
+def test_fine_stripes_are_no_edit_and_hide_none() -> None:
+    samples = np.array(scene(10, (1024, 400)))
+    for left, period in ((100, 2.0), (400, 2.3), (700, 2.6)):
+        samples[100:220, left : left + 120] = 128 + 120 * np.cos(np.arange(120) * 2 * np.pi / period)[:, None]
+    original = Image.fromarray(samples)
+    cropped = original.crop((31, 13, 990, 380))
+    for copy in (cropped, original.rotate(8, Image.Resampling.BICUBIC)):
+        assert compared(copy, original).outcome is ComparisonOutcome.SAME
+    ImageDraw.Draw(cropped).rectangle((410, 130, 430, 150), "black")
+    (region,) = compared(cropped, original).regions
+    assert edges(region.image) == pytest.approx((410, 130, 430, 150), abs=12)
