@@ -117,7 +117,12 @@ def _proposals(image: WorkingCopy, reference: WorkingCopy) -> Iterator[tuple[Pla
         yield placement, sides
     for placement in _by_keypoints(image.luma, reference.luma):
         yield placement, sides
-        yield placement, sides[-1:]  # at a low resolution, the neighbours in a collage can pull it away
+        # The neighbours in a collage can pull the refinement away, most of all at a low resolution.
+        yield placement, sides[-1:]
+        if min(*image.luma.shape, *reference.luma.shape) > sides[-1] and _is_plausible(
+            placement, image, reference
+        ):
+            yield placement, []
 
 
 def _refined(image: WorkingCopy, reference: WorkingCopy, placement: Placement, side: int) -> Placement | None:
@@ -234,7 +239,11 @@ def _by_keypoints(image: Array, reference: Array) -> Iterator[Placement]:
         if descriptors is None:
             return
         pairs = cv2.BFMatcher().knnMatch(descriptors, described, k=2)
-        matches = [best for best, second in pairs if best.distance < NEAREST_RATIO * second.distance]
+        distinct = [best for best, second in pairs if best.distance < NEAREST_RATIO * second.distance]
+        # Keep the best match for each spot. In a repeated pattern, many keypoints match the same one, and
+        # RANSAC would prefer the transform that shrinks the whole reference to that spot.
+        distinct.sort(key=lambda match: -match.distance)
+        matches = list({tuple(targets[match.trainIdx]): match for match in distinct}.values())
         if len(matches) < KEYPOINT_MATCHES_MIN:
             continue
         matrix, agreeing = cv2.estimateAffinePartial2D(

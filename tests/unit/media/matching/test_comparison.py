@@ -2,6 +2,7 @@
 
 import io
 from dataclasses import dataclass
+from itertools import product
 
 import numpy as np
 import pytest
@@ -218,3 +219,17 @@ def test_fine_stripes_are_no_edit_and_hide_none() -> None:
     ImageDraw.Draw(cropped).rectangle((410, 130, 430, 150), "black")
     (region,) = compared(cropped, original).regions
     assert edges(region.image) == pytest.approx((410, 130, 430, 150), abs=12)
+
+
+def test_a_tile_with_a_repeated_pattern_is_found_in_a_collage() -> None:
+    original, collage, font = scene(11, (512, 512)), scene(12, (640, 640)), ImageFont.load_default(18)
+    draw = ImageDraw.Draw(original)
+    draw.rectangle((0, 160, 512, 512), "black")
+    for place in product(range(16, 496, 48), range(192, 496, 48)):
+        draw.text(place, "R", "white", font)
+    collage.paste(original.resize((300, 300)), (330, 10))
+    # All keypoints of the pattern match this one letter best.
+    ImageDraw.Draw(collage).rectangle((100, 400, 180, 480), "black")
+    ImageDraw.Draw(collage).text((130, 430), "R", "white", font)
+    found = compared(collage, original)
+    assert (found.outcome, found.changed_share) == (ComparisonOutcome.CHANGED, 0)
