@@ -22,20 +22,6 @@ from ..errors import AlreadyWatermarkedError, WatermarkImpossibleError, Watermar
 from ..pixels.pixel_hashing import Pixels
 from ..pixels.scaling import reduced
 from .cancellation import cancelling_change
-from .embedding_v1 import (  # noqa: F401 - released under this module's path
-    FLAT_SHARES,
-    FLAT_TRIAL_PIXELS,
-    FLAT_TRIALS,
-    LONGEST_PUSH,
-    MARGIN,
-    SIMILARITY_FLOOR,
-    SMALL_STRENGTH,
-    STRENGTHS,
-    STRONGEST,
-    TRIAL_ERRORS,
-    TRIAL_QUALITY,
-    Numbers,
-)
 from .error_correction import encode, nearest_words, word_of
 from .high_pass import LumaPlane, faint_detail, fold, grey_of, unfold, working_copy
 from .reading import local_amplitudes, pilot_correlation, read_unmoved
