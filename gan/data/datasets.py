@@ -31,6 +31,7 @@ from .identities import (
 )
 from .ingest_statistics import IngestStatistics
 from .list_files import MAX_ENTRY_BYTES, list_files
+from .private_records import SourceImage, distinct_records, record_warnings
 
 __all__ = [
     "ARCHIVE_SUFFIX",
@@ -77,6 +78,8 @@ class FaceSet:
         census: counts of the files that were used and left out.
         former_digest: `digest` as facechain 0.1.0 computed it, with duplicate images included.
         people_source: where `identities` come from.
+        files: every image file, with the duplicates, for private runs. Empty in a subset.
+        record_warnings: what the operator of a private run should know about how files became its records.
     """
 
     images: Pixels
@@ -87,6 +90,8 @@ class FaceSet:
     census: IngestStatistics = field(default_factory=IngestStatistics, compare=False)
     former_digest: str = ""
     people_source: PeopleSource = PeopleSource.TABLE
+    files: tuple[SourceImage, ...] = field(default=(), compare=False, repr=False)
+    record_warnings: tuple[str, ...] = ()
 
     def __len__(self) -> int:
         return len(self.names)
@@ -100,17 +105,43 @@ class FaceSet:
         """Return this data set with its people identified by `rule`, as a training run with that rule sees it."""
         if rule is PeopleRule.TABLES_OR_GUESS:
             return self
-        identities, source = self.identities, PeopleSource.TABLE
-        if self.people_source is not source and rule is PeopleRule.TABLES_OR_FOLDERS:
-            identities, source = tuple(folder_of(name).name for name in self.names), PeopleSource.FOLDERS
-        elif self.people_source is not source:
-            identities = ("",) * len(self)
+        faces = self if rule is PeopleRule.TABLES_OR_FOLDERS else self._file_by_file(rule)
+        identities, source = faces.identities, self.people_source
+        if source is not PeopleSource.TABLE and rule is PeopleRule.TABLES:
+            identities, source = ("",) * len(faces), PeopleSource.TABLE
+        elif source is not PeopleSource.TABLE and rule is not PeopleRule.NAMED_FILES:
+            identities, source = tuple(folder_of(name).name for name in faces.names), PeopleSource.FOLDERS
         # Otherwise a person would have the spelling of their first image, which one more image can change.
         identities = tuple(map(normalise_name, identities))
         outdated = people_remarks(self.identities, self.people_source)
         remarks = [line for line in self.census.remarks if line not in outdated]
         census = replace(self.census, remarks=remarks + people_remarks(identities, source))
-        return replace(self, identities=identities, people_source=source, census=census)
+        return replace(faces, identities=identities, people_source=source, census=census)
+
+    def _file_by_file(self, rule: PeopleRule) -> FaceSet:
+        """Return the records of a private run, of which no file changes more than one."""
+        files = list(self.files)
+        if not files:
+            return self
+        if self.people_source is not PeopleSource.TABLE and rule is not PeopleRule.TABLES:
+            files = [replace(file, person=folder_of(file.name).name) for file in files]
+            if rule is PeopleRule.NAMED_FILES:
+                guessed = set(map(normalise_name, self.identities))
+                files = [file for file in files if normalise_name(file.person) in guessed]
+        if rule is PeopleRule.NAMED_FILES:
+            files = [file for file in files if file.person]
+        records = distinct_records(files, self.images)
+        images, names = self.images, tuple(record.name for record in records)
+        if names != self.names or any(record.pixels is not None for record in records):
+            images = np.stack([record.image(images) for record in records]) if records else images[:0]
+        return replace(
+            self,
+            images=images,
+            names=names,
+            identities=tuple(record.person for record in records),
+            files=(),
+            record_warnings=record_warnings(records, len(self)),
+        )
 
     def subset(self, chosen: NDArray[np.bool_]) -> FaceSet:
         """Return the images where `chosen` (N,) is true. The subset keeps the whole data set's digest."""
@@ -120,6 +151,7 @@ class FaceSet:
             images=self.images[keep],
             names=tuple(self.names[i] for i in keep),
             identities=tuple(self.identities[i] for i in keep),
+            files=(),
         )
 
 
@@ -180,6 +212,18 @@ def open_dataset(
         census=census,
         former_digest=intake.former_digest,
         people_source=people.source,
+        files=_source_images(intake, people),
+    )
+
+
+def _source_images(intake: ImageLoader, people: IdentityResolver) -> tuple[SourceImage, ...]:
+    names = [*intake.names, *intake.copy_names]
+    persons = people.name_each_alone([*intake.paths, *(path for path, _ in intake.copies)])
+    originals = [*range(len(intake.names)), *(number for _, number in intake.copies)]
+    images: list[Pixels | None] = [*(None for _ in intake.names), *intake.copy_pixels]
+    return tuple(
+        SourceImage(name=name, person=person, original=original, pixels=pixels)
+        for name, person, original, pixels in zip(names, persons, originals, images, strict=True)
     )
 
 

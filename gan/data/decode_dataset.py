@@ -76,6 +76,11 @@ class ImageLoader:
         self.names: list[str] = []
         self.paths: list[str] = []
         self.file_hashes: list[bytes] = []
+        self.copy_names: list[str] = []
+        """The name in the data set of each file in `copies`."""
+        self.copy_pixels: list[Pixels | None] = []
+        """The image of each file in `copies`, or None if it has exactly the pixels of the image that it duplicates."""
+        self._near_copies: dict[bytes, Pixels] = {}
         self.copies: list[tuple[str, int]] = []
         """The path of each image that was skipped as a duplicate, and the index of the image that it duplicates.
 
@@ -135,6 +140,8 @@ class ImageLoader:
         if self._once_anywhere:
             self._numbers[content] = self._originals.place(file.path, frame)
             if self._numbers[content] < len(self._frames):
+                if not np.array_equal(frame, self._frames[self._numbers[content]]):
+                    self._near_copies[content] = frame
                 self._skip_duplicate(file, content)
                 return
         self._add(file.name, file.path, frame)
@@ -145,6 +152,8 @@ class ImageLoader:
         self._census.leave(COPY)
         if content in self._numbers:
             self.copies.append((file.path, self._numbers[content]))
+            self.copy_names.append(file.name)
+            self.copy_pixels.append(self._near_copies.get(content))
 
     def _paths_with(self, content: bytes, side: TrainingSplit) -> Iterator[str]:
         return (place for place, other in self._places[content] if None in {side, other} or side == other)

@@ -19,7 +19,7 @@ from typing import Final
 
 from .csv_tables import Columns, CsvRow, first_line, read_table, read_text
 from .ingest_statistics import UNUSED_TABLE, IngestStatistics
-from .label_path_matching import FILE_COLUMNS, TableValues, match_tables
+from .label_path_matching import FILE_COLUMNS, TableValues, match_each_alone, match_tables
 from .list_files import File
 
 LABELS_NAME: Final = "labels.csv"
@@ -54,9 +54,13 @@ class PeopleRule(StrEnum):
     TABLES_OR_GUESS = "tables or guess"
     """Without a table, folders are people if the layout of the whole data set suggests it."""
     TABLES = "tables"
-    """Without a table, nobody is named. No image's person depends on the other images."""
+    """For private runs: each file is judged alone. Without a table, nobody is named."""
     TABLES_OR_FOLDERS = "tables or folders"
-    """Without a table, each image's folder is its person. No image's person depends on the other images."""
+    """Without a table, each image's folder is its person."""
+    FOLDERS_BY_FILE = "tables or folders, file by file"
+    """For private runs: each file is judged alone. Without a table, its folder is its person."""
+    NAMED_FILES = "named files"
+    """For private runs per person: each file is judged alone, and left out if no table or guess names its person."""
 
 
 class PeopleSource(StrEnum):
@@ -138,6 +142,15 @@ class IdentityResolver:
             named = _by_numbering(paths)
         self._census.remarks += people_remarks(named, self.source)
         return tuple(named)
+
+    def name_each_alone(self, paths: Sequence[str]) -> list[str]:
+        """Return the person that the tables give each of `paths`, or "", regardless of which other files exist."""
+        tables = (
+            [TableValues(folder="", values=self._celeba), *self._tables]
+            if self.source is PeopleSource.TABLE
+            else []
+        )
+        return [who or "" for who in match_each_alone(tables, paths)]
 
     def _by_tables(self, paths: Sequence[str]) -> list[str]:
         identities = match_tables([TableValues(folder="", values=self._celeba), *self._tables], paths)

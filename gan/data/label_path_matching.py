@@ -42,12 +42,28 @@ def match_tables(tables: Sequence[TableValues[Value]], paths: Sequence[str]) -> 
 
     A row with the image's exact path comes first, and of several such rows the one in the last table.
     """
-    by_path = {path: value for table in tables for path, value in table.paths()}
-    found = [by_path.get(path, by_path.get(_file_name(path))) for path in paths]
+    found = _exact_matches(tables, paths)
     for table in tables:
         if None in found:
             fill_gaps(table, paths, found)
     return found
+
+
+def match_each_alone(tables: Sequence[TableValues[Value]], paths: Sequence[str]) -> list[Value | None]:
+    """Return the label that the tables give each path, or None, regardless of which other files exist.
+
+    A row with the exact path comes first, then a similar row of a table above the image, then one of any table.
+    """
+    found = _exact_matches(tables, paths)
+    for table, folder in [*((table, table.folder) for table in tables), *((table, "") for table in tables)]:
+        if None in found:
+            _fill_from_rows(table, folder, paths, found, ignored=set())
+    return found
+
+
+def _exact_matches(tables: Sequence[TableValues[Value]], paths: Sequence[str]) -> list[Value | None]:
+    by_path = {path: value for table in tables for path, value in table.paths()}
+    return [by_path.get(path, by_path.get(_file_name(path))) for path in paths]
 
 
 def fill_gaps(table: TableValues[Value], paths: Sequence[str], found: list[Value | None]) -> None:
@@ -56,13 +72,24 @@ def fill_gaps(table: TableValues[Value], paths: Sequence[str], found: list[Value
     `found` has one label or None for each of `paths`, and is changed in place. A table applies to its own
     folder and the subfolders. If it names no file there, it applies to the whole data set.
     """
-    present = set(paths)
     spelled = set(map(comparable_path, paths))
     is_beside = any(comparable_path(path) in spelled for path, _ in table.paths())
-    folder = comparable_path(table.folder) + "/" if table.folder and is_beside else ""
+    _fill_from_rows(table, table.folder if is_beside else "", paths, found, ignored=set(paths))
+
+
+def _fill_from_rows(
+    table: TableValues[Value],
+    folder: str,
+    paths: Sequence[str],
+    found: list[Value | None],
+    *,
+    ignored: set[str],
+) -> None:
+    """Fill in the missing labels of the images under `folder`, without the rows whose paths are `ignored`."""
+    folder = comparable_path(folder) + "/" if folder else ""
     rows: dict[str, list[tuple[str, Value]]] = defaultdict(list)
     for path, value in table.paths():
-        if path not in present:
+        if path not in ignored:
             row = comparable_path(path.removeprefix(table.folder))
             for spelling in {row, _without_suffix(row)}:
                 rows[_file_name(spelling)].append((spelling, value))

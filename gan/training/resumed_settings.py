@@ -31,7 +31,8 @@ class ResumedSettings:
             "--images": config.total_images,
             "--seed": config.seed,
             "--holdout-share": self.holdout_share,
-            "--folders-are-people": config.people is PeopleRule.TABLES_OR_FOLDERS,
+            "--folders-are-people": config.people
+            in {PeopleRule.TABLES_OR_FOLDERS, PeopleRule.FOLDERS_BY_FILE},
             "--from": config.start_sha256 or "random weights",
             "--dp-epsilon": config.privacy.epsilon,
             "--dp-delta": config.privacy.delta,

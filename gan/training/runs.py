@@ -141,7 +141,7 @@ class TrainingRun:
             start.check_public(faces.digest)
         self.folder = folder
         self.group = group
-        config = replace(config, people=self._people_rule(config, faces, resume=resume))
+        config = replace(config, people=self._people_rule(config, faces, resume=newest is not None))
         self._as_read, self._faces = faces, faces.named_by(config.people)
         is_declared = self._faces.people_source is PeopleSource.FOLDERS
         if not resume and (is_declared or config.privacy.unit is PrivacyUnit.IDENTITY):
@@ -163,19 +163,24 @@ class TrainingRun:
 
     def _people_rule(self, config: TrainingConfig, faces: FaceSet, *, resume: bool) -> PeopleRule:
         """Return how this run identifies people. A resumed run keeps its rule, and with it its held-out people."""
-        if config.people is not PeopleRule.TABLES_OR_GUESS:
+        if config.people not in {PeopleRule.TABLES_OR_GUESS, PeopleRule.TABLES_OR_FOLDERS}:
             return config.people
         if resume:
             return PeopleRule((read_document(self.folder / CONFIG_FILE) or {}).get("people", config.people))
-        return private_people_rule(faces, config.privacy.unit) if config.privacy.active else config.people
+        return (
+            private_people_rule(faces, config.privacy.unit, config.people)
+            if config.privacy.active
+            else config.people
+        )
 
     def privacy_facts(self) -> dict[str, object]:
         """Return the run's differential privacy guarantee so far, as its training record states it."""
         return with_people_source(self.trainer.privacy_facts(), self._faces.people_source)
 
     def people_warnings(self) -> tuple[str, ...]:
-        """Return the warnings about people that were guessed from folder names, if the run is private."""
-        return guess_warnings(self.config.privacy.unit, self._as_read, self.training)
+        """Return the warnings about copies and about people guessed from folder names, if the run is private."""
+        guessed = guess_warnings(self.config.privacy.unit, self._as_read, self.training)
+        return (*guessed, *self.training.record_warnings)
 
     def person_guarantee(self) -> PersonGuarantee:
         """Return what the run's differential privacy guarantee so far means for a whole person."""

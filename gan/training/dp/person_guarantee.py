@@ -37,15 +37,21 @@ class PersonGuarantee:
     warnings: tuple[str, ...] = ()
 
 
-def private_people_rule(faces: FaceSet, unit: PrivacyUnit) -> PeopleRule:
-    """Return how a new private run identifies people, unless the user has declared that folders are people.
+def private_people_rule(
+    faces: FaceSet, unit: PrivacyUnit, asked: PeopleRule = PeopleRule.TABLES_OR_GUESS
+) -> PeopleRule:
+    """Return how a new private run identifies people, given the rule that its configuration has `asked` for.
 
     Whether an image is held out must not depend on other images, but the guess from folder names does. It is
     kept only for a guarantee per person. Such a run needs a person for every image, so if the guess changes,
     the run is refused instead of getting another split.
     """
-    is_guess_needed = unit is PrivacyUnit.IDENTITY and faces.people_source is PeopleSource.GUESS
-    return PeopleRule.TABLES_OR_GUESS if is_guess_needed else PeopleRule.TABLES
+    if asked is PeopleRule.TABLES_OR_FOLDERS and faces.people_source is not PeopleSource.TABLE:
+        return PeopleRule.FOLDERS_BY_FILE
+    if unit is not PrivacyUnit.IDENTITY:
+        return PeopleRule.TABLES
+    # Unnamed images must stay in the data set, so that the trainer refuses it.
+    return PeopleRule.NAMED_FILES if all(faces.identities) else PeopleRule.TABLES_OR_GUESS
 
 
 def with_people_source(guarantee: Mapping[str, object], source: PeopleSource) -> dict[str, object]:
@@ -75,7 +81,7 @@ def person_guarantee(guarantee: Mapping[str, object], faces: FaceSet, training: 
     `faces` is the whole data set as it was read, and `training` the part that the run trained on.
     """
     unit = PrivacyUnit(str(guarantee.get("dp_unit", PrivacyUnit.NONE)))
-    warnings = guess_warnings(unit, faces, training)
+    warnings = (*guess_warnings(unit, faces, training), *training.record_warnings)
     if unit is not PrivacyUnit.IMAGE:
         return PersonGuarantee(warnings=warnings)
     named, trained = training if any(training.identities) else faces, set(training.names)

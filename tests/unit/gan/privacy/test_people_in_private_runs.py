@@ -80,6 +80,71 @@ def test_one_more_spelling_of_a_name_moves_no_other_image(data, start):
     assert set(start(private()).training.names) & set(FACES.names) == before
 
 
+def records(root, rule):
+    training, held_out = split_by_identity(
+        open_dataset(root, resolution=16).named_by(rule), holdout_share=SHARE
+    )
+    return {
+        (who, image.tobytes(), side is training)
+        for side in (training, held_out)
+        for who, image in zip(side.identities, side.images, strict=True)
+    }
+
+
+@pytest.mark.parametrize("rule", [PeopleRule.TABLES, PeopleRule.FOLDERS_BY_FILE, PeopleRule.NAMED_FILES])
+def test_removing_any_file_changes_at_most_its_own_record(rule, tmp_path):
+    one, two, three, four, five = made_faces(people=5, per_person=1).images
+    files = {
+        "a/near.png": one,
+        "b/near.png": one ^ 1,
+        "c/other.png": one ^ 1,
+        "a/same.png": two,
+        "b/twin.png": two,
+        "c/unnamed.png": two,
+        "c/unnamed too.png": two,
+        "a/row.png": three,
+        "z/a/row.png": four,
+        "c/beside.png": five,
+        "d/far.png": 255 - five,
+    }
+    for name, image in files.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_bytes(png(image))
+    if rule is not PeopleRule.FOLDERS_BY_FILE:
+        (tmp_path / "labels.csv").write_text(
+            "file,identity\na/near.png,A\na/same.png,A\nb/twin.png,B\na/row.png,C\n"
+        )
+        (tmp_path / "c/labels.csv").write_text("file,identity\nbeside.png,D\nfar.png,E\n")
+    before = records(tmp_path, rule)
+    assert len(before) >= 7
+    for name, image in files.items():
+        (tmp_path / name).unlink()
+        changed = before ^ records(tmp_path, rule)
+        (tmp_path / name).write_bytes(png(image))
+        assert {pixels for _, pixels, _ in changed} <= {image.tobytes()}, name
+        assert len({who for who, _, _ in changed}) <= 1, name
+        assert sum(is_trained for _, _, is_trained in changed) <= 1, name
+
+
+@pytest.mark.parametrize("unit", [PrivacyUnit.IMAGE, PrivacyUnit.IDENTITY])
+def test_a_private_run_warns_of_copies_that_count_as_images(unit, data, start):
+    original = data / FACES.names[0]
+    shutil.copy(original, original.with_name("exact copy.png"))
+    original.with_suffix(".webp").write_bytes(png(FACES.images[0] ^ 1))
+    run = start(private(unit))
+    assert run.training_images + run.heldout_images == len(FACES) + 1
+    assert "separate images in a private run: 1." in run.people_warnings()[-1]
+    assert run.people_warnings()[-1] in run.person_guarantee().warnings
+
+
+def test_a_blank_identity_falls_back_to_the_row_with_the_file_name(tmp_path):
+    (tmp_path / "a").mkdir()
+    (tmp_path / "a/1.png").write_bytes(EXTRA)
+    (tmp_path / "labels.csv").write_text("file,identity\na/1.png,\n1.png,ann\n")
+    faces = open_dataset(tmp_path, resolution=16)
+    assert {faces.named_by(rule).identities for rule in PeopleRule} == {("ann",)}
+
+
 def test_a_guarantee_per_person_is_refused_if_one_more_file_changes_the_guess(data, start):
     (data / "extra.png").write_bytes(EXTRA)
     with pytest.raises(PrivacyError, match="needs the person of every image"):
