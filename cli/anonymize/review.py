@@ -6,7 +6,7 @@ import os
 import sys
 import threading
 from collections.abc import Iterable
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -112,11 +112,13 @@ async def _serve(session: ReviewSession) -> None:
 
     server = ReviewServer(session)
     call_on_signals(INTERRUPTS, server.finished.set)
-    async with server.listening():
+    async with server.listening(), AsyncExitStack() as stack:
         say(f"Review the results at {server.url}")
         say("Anyone who has this address can see the originals. Ctrl-C ends the review.")
         say(f"Each decision is saved at once, in {session.folder.path}")
         has_desktop = HAS_BUILT_IN_DESKTOP or {"DISPLAY", "WAYLAND_DISPLAY"} & os.environ.keys()
         if has_desktop and sys.stderr.isatty():
-            threading.Thread(target=webbrowser.open, args=(server.launch_url,), daemon=True).start()
+            with suppress(OSError):  # the printed address works without it
+                address = stack.enter_context(server.launch_file()).as_uri()
+                threading.Thread(target=webbrowser.open, args=(address,), daemon=True).start()
         await server.finished.wait()

@@ -11,8 +11,9 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+import tempfile
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -49,17 +50,23 @@ class ReviewServer:
         self.finished = asyncio.Event()
         """Set when the person ends the review."""
         self._origin, self._token = "", secrets.token_urlsafe(32)
-        self._launch_token: str | None = secrets.token_urlsafe(32)
 
     @property
     def url(self) -> str:
         """The page's address."""
         return f"{self._origin}/{self._token}/"
 
-    @property
-    def launch_url(self) -> str:
-        """An address that leads to the page only once. Other users can read it in a browser's command line."""
-        return f"{self._origin}/{self._launch_token}"
+    @contextmanager
+    def launch_file(self) -> Iterator[Path]:
+        """Yield a private HTML file that leads to the page. A browser's command line would show the address to all."""
+        with tempfile.TemporaryDirectory(prefix="facechain-review-") as folder:  # only its owner can enter it
+            file = Path(folder, "review.html")
+            file.write_text(
+                f'<!doctype html><title>Review</title><meta http-equiv="refresh" content="0;url={self.url}">'
+                f'<a href="{self.url}">Open the review</a>',
+                encoding="utf-8",
+            )
+            yield file
 
     @asynccontextmanager
     async def listening(self) -> AsyncIterator[None]:
@@ -88,9 +95,6 @@ class ReviewServer:
         if host.partition(":")[0] not in HOST_NAMES:
             raise web.HTTPForbidden(text=f"The review page answers only at {HOST} or localhost.")
         token = request.raw_path.split("/")[1] if request.raw_path.startswith("/") else ""
-        if self._launch_token and _is_same(token, self._launch_token):
-            self._launch_token = None
-            raise web.HTTPSeeOther(f"/{self._token}/")
         if not _is_same(token, self._token):
             raise web.HTTPForbidden(
                 text="Open the whole address that `facechain anonymize --review` printed."

@@ -55,11 +55,13 @@ async def test_only_the_page_itself_gets_an_answer(page, tmp_path):
     assert ((tmp_path / "out" / "party.tif").read_bytes(), server.finished.is_set()) == (before, False)
 
 
-async def test_the_address_for_the_browser_s_command_line_works_once(page):
-    server, client = page
-    path = "/" + server.launch_url.rpartition("/")[2]
-    assert str((await client.get(path)).url) == server.url
-    assert (await client.get(path)).status == 403
+async def test_the_browser_s_command_line_names_only_a_private_file(page):
+    server, _ = page
+    with server.launch_file() as file:
+        assert f'content="0;url={server.url}"' in file.read_text()
+        assert server.url.split("/")[-2] not in file.as_uri()
+        assert file.parent.stat().st_mode & 0o077 == 0
+    assert not file.parent.exists()
 
 
 async def test_both_images_come_upright_in_a_format_for_browsers_and_are_not_cached(page):
