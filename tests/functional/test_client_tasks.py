@@ -1,14 +1,16 @@
 """Proofs, compliance, retractions and private batches, as a program gets at them: without a command or a data directory."""
 
 import hashlib
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.enums_and_permissions import Kind, Role, RoleAction
-from facechain.consensus.payloads import RoleProposal
+from facechain.consensus.payloads import Cancel, RoleProposal
 from facechain.node.client import (
     AsyncNodeClient,
     NodeClient,
@@ -162,3 +164,18 @@ def test_one_value_is_not_taken_for_a_list_of_its_characters(
         assert [item.error for item in client.audit_many(one)] == [None]
     with pytest.raises(UsageError, match=r"pathlib\.Path or bytes, not str"):
         client.submit("cat.png", key=SUBMITTER)
+
+
+def test_a_statement_is_not_signed_on_the_event_loop(
+    client: NodeClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    threads, sign = [], LedgerKey.sign
+    monkeypatch.setattr(
+        LedgerKey, "sign", lambda *given: threads.append(threading.get_ident()) or sign(*given)
+    )
+
+    async def say(api) -> int:
+        await Author(key=SUBMITTER, network_id=None).say(api, Kind.CANCEL, Cancel(note=""), wait=0, timeout=0)
+        return threading.get_ident()
+
+    assert client.ask(say) != threads[0]

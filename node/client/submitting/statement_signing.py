@@ -10,6 +10,7 @@ import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from ..base.asyncio_bridge import in_thread
 from ..base.errors import RefusedError
 
 if TYPE_CHECKING:
@@ -44,7 +45,8 @@ class Author:
 
         status = await self.greet(client)
         account = await client.account(self.key.public)
-        statement = sign_statement(
+        statement = await in_thread(  # a signing command may be slow
+            sign_statement,
             self.key,
             status.network_id,
             payload=payload,

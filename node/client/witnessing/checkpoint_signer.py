@@ -10,6 +10,7 @@ import time
 from itertools import islice
 from typing import TYPE_CHECKING, Final, Self
 
+from ..base.asyncio_bridge import in_thread
 from ..base.checkpoint_status import MARGIN_BLOCKS
 from ..base.errors import RefusedError, UsageError
 from ..base.http import NodeRefused
@@ -89,7 +90,7 @@ class CheckpointSigner:
         """
         for _ in range(SIGNINGS_MAX):
             try:
-                return await client.submit(self._sign(vote))
+                return await client.submit(await in_thread(self._sign, vote))
             except NodeRefused as error:
                 if error.code not in SEQUENCE_REFUSALS:
                     raise
