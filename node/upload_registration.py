@@ -133,7 +133,8 @@ class MarkingClients:
         self._closing = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
         self._leftovers: dict[bytes, asyncio.Task[None]] = {}
-        self._certificate = CertificateWatch(config)
+        self._certificate = CertificateWatch.of_marking(config)
+        self._detector_certificate = CertificateWatch.of_detector(config)
         self._asking = asyncio.Lock()
         self._uploads = UploadDecoder()
         """Marking has its own decoding slots, because it may wait for a signer while detection must go on."""
@@ -143,27 +144,34 @@ class MarkingClients:
         certificate_files(self._config).read()
 
     async def status(self) -> MarkingStatus:
-        """Return the size and age of the backlog of all keys, and when the signing certificate expires."""
+        """Return the size and age of the backlog of all keys, and when the signing certificates expire."""
         async with self._asking:
             return await in_thread(self._status)
 
     def _status(self) -> MarkingStatus:
-        expiry = self._certificate.check()
+        expiry, detector_expiry = self._certificate.check(), self._detector_certificate.check()
         try:
             queues = [(queue.count(), queue.oldest_ms()) for _, queue in open_queues(self._config.data_dir)]
         except (OSError, ClientError):
-            return MarkingStatus(backlog=None, backlog_age_seconds=None, certificate_expiry=expiry)
+            return MarkingStatus(
+                backlog=None,
+                backlog_age_seconds=None,
+                certificate_expiry=expiry,
+                detector_certificate_expiry=detector_expiry,
+            )
         ages = (time.time() - oldest / 1_000 for _, oldest in queues if oldest is not None)
         return MarkingStatus(
             backlog=sum(count for count, _ in queues),
             backlog_age_seconds=max((0.0, *ages)),
             certificate_expiry=expiry,
+            detector_certificate_expiry=detector_expiry,
         )
 
     async def _watch_certificate(self) -> None:
-        """Log the state of the certificate until the node stops, whether or not any image is marked."""
+        """Log the state of both certificates until the node stops, whether or not any image is marked."""
         while not self._closing.is_set():
             await in_thread(self._certificate.check)
+            await in_thread(self._detector_certificate.check)
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._closing.wait(), CERTIFICATE_CHECK_SECONDS)
 

@@ -81,6 +81,12 @@ groups:
         annotations:
           summary: "the certificate with which {{ $labels.instance }} signs marked images expires within 30 days, or has expired"
           action: "replace its files with renewed ones; the node needs no restart"
+      - alert: FacechainDetectorCertificateExpiring
+        expr: facechain_detector_certificate_expiry_seconds - time() < 30 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "the certificate with which {{ $labels.instance }} signs detection results expires within 30 days, or has expired"
+          action: "replace its files with renewed ones; the node needs no restart"
       - alert: FacechainMarkingFails
         expr: increase(facechain_marking_failures_total{reason=~"backlog-full|certificate-expired|marking-unavailable|signing-failed|store-unavailable|time-stamp-unavailable|unauthorized-author"}[10m]) > 0
         labels: {severity: critical}

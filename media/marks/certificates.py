@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import datetime as dt
 import itertools
+import logging
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, TypeVar
@@ -20,6 +21,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import NameOID, ObjectIdentifier
 
 from ..errors import CertificateError
+from .daily_reminder import log_daily
 
 RSA_BITS_MIN: Final = 2048
 CURVES: Final = {"secp256r1": "es256", "secp384r1": "es384", "secp521r1": "es512"}
@@ -75,14 +77,31 @@ class Certificates:
         return b"".join(item.public_bytes(serialization.Encoding.PEM) for item in self.chain)
 
     @property
+    def first_to_expire(self) -> x509.Certificate:
+        """The certificate of the chain whose validity ends first: the signer's, or that of an issuer."""
+        return min(self.chain, key=lambda item: item.not_valid_after_utc)
+
+    @property
     def expires_soon(self) -> bool:
-        """Whether the signer's certificate expires within 30 days, or has expired."""
-        return self.own.not_valid_after_utc - dt.datetime.now(dt.UTC) < dt.timedelta(days=RENEWAL_DAYS)
+        """Whether a certificate of the chain expires within 30 days, or has expired."""
+        end = self.first_to_expire.not_valid_after_utc
+        return end - dt.datetime.now(dt.UTC) < dt.timedelta(days=RENEWAL_DAYS)
 
     @property
     def validity(self) -> str:
-        """A sentence that says when the signer's certificate expires."""
-        return _validity(self.own)
+        """A sentence that says which certificate of the chain expires first, and when."""
+        first = self.first_to_expire
+        return (
+            _validity(first)
+            if first == self.own
+            else f"{_validity(first, 'issuer')}, in the chain of {self.name}"
+        )
+
+    def remind_of_expiry(self) -> None:
+        """Log once a day that the chain expires soon, or as an error that it has expired."""
+        if self.expires_soon:
+            level = logging.ERROR if _has_expired(self.first_to_expire) else logging.WARNING
+            log_daily(level, f"{self.validity}; {RENEW_ADVICE}", about=self.chain)
 
 
 def check_not_expired(certificate: x509.Certificate) -> None:
@@ -95,10 +114,10 @@ def _has_expired(certificate: x509.Certificate) -> bool:
     return certificate.not_valid_after_utc < dt.datetime.now(dt.UTC)
 
 
-def _validity(certificate: x509.Certificate) -> str:
+def _validity(certificate: x509.Certificate, kind: str = "signing") -> str:
     verb = "expired" if _has_expired(certificate) else "expires"
     end = certificate.not_valid_after_utc
-    return f"the signing certificate of {name_of(certificate)} {verb} on {end:%Y-%m-%d at %H:%M} UTC"
+    return f"the {kind} certificate of {name_of(certificate)} {verb} on {end:%Y-%m-%d at %H:%M} UTC"
 
 
 def read_certificates(pem: bytes, source: str) -> Certificates:

@@ -7,9 +7,7 @@ library then reads the finished file back, so that no invalid manifest is ever h
 from __future__ import annotations
 
 import io
-import logging
 import threading
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
@@ -22,7 +20,7 @@ from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 
 from ..errors import CertificateError, MarkError, SigningError
 from .c2pa_reader import open_context, read_store
-from .certificates import RENEW_ADVICE, Certificates, check_not_expired
+from .certificates import Certificates, check_not_expired
 from .signatures.finish_manifest import finish_manifest
 from .signatures.sign_command import COMMAND_SECONDS as COMMAND_SECONDS  # noqa: PLC0414 - a released name
 from .signatures.sign_command import run_sign_command, split_command
@@ -34,11 +32,8 @@ HASHES: Final = {
     "es512": hashes.SHA512(),
     "ps256": hashes.SHA256(),
 }
-REMINDER_SECONDS: Final = 86_400.0
-"""How often the log repeats that the signing certificate is about to expire."""
 
 _PSS: Final = padding.PSS(mgf=padding.MGF1(HASHES["ps256"]), salt_length=padding.PSS.DIGEST_LENGTH)
-_log: Final = logging.getLogger("facechain.marking")
 
 
 class Signer:
@@ -64,7 +59,6 @@ class Signer:
         self._authority = None if time_stamp_url is None else TimeStampAuthority(time_stamp_url)
         self._context = open_context()
         self._lock = threading.Lock()
-        self._remind_at = 0.0
 
     def sign(self, builder: Any, media_type: str, data: bytes) -> bytes:
         """Sign the manifest in the C2PA library's `builder`, and return the image file `data` with it embedded.
@@ -96,9 +90,7 @@ class Signer:
                 self.certificates, self._key = certificates, _load_key(key)
                 self._command = self._command and CommandKey(self._command.command, certificates)
             check_not_expired(self.certificates.own)
-            if self.certificates.expires_soon and time.monotonic() >= self._remind_at:
-                self._remind_at = time.monotonic() + REMINDER_SECONDS
-                _log.warning("%s; %s", self.certificates.validity, RENEW_ADVICE)
+            self.certificates.remind_of_expiry()
             return self._native, self._command or partial(_sign_with_key, self._key, self.certificates)
 
     def _read_back(self, signed: bytes) -> None:

@@ -1,28 +1,24 @@
-"""Finds the certificate with which a node signs marked images, and watches for its renewal and its expiry."""
+"""Finds the certificates with which a node signs marked images and detection results, and watches them expire."""
 
 from __future__ import annotations
 
 import logging
 import threading
-import time
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Self
 
 from ...consensus.base.exit_codes import ReportedError
 from ...media.errors import CertificateError
+from ...media.marks.daily_reminder import log_daily
 from ...media.marks.signatures.certificate_files import FILE_BYTES_MAX, CertificateFiles, read_pem
 from ..keys.private_files import read_private_file
 
 if TYPE_CHECKING:
     from ...media.marks.certificates import Certificates
     from .config import NodeConfig
-
-REMINDER_SECONDS: Final = 86_400.0
-"""How often the log repeats the same warning about the certificate."""
-
-_log: Final = logging.getLogger(__name__)
 
 
 def is_certificate_named(config: NodeConfig) -> bool:
@@ -49,14 +45,35 @@ def private_certificate_files(chain: Path, key: Path | None) -> CertificateFiles
 
 
 class CertificateWatch:
-    """Follows a node's marking certificate through renewals, and logs when it expires soon or cannot be used."""
+    """Follows one of a node's certificate chains through renewals, and logs when it expires soon or cannot be used."""
 
-    def __init__(self, config: NodeConfig) -> None:
-        self._config = config
+    def __init__(
+        self, chain: Path | None, find_files: Callable[[], CertificateFiles | None], failure: str
+    ) -> None:
+        """`find_files` returns None while there is no certificate. `failure` says what an unusable one prevents."""
+        self._chain, self._find_files, self._failure = chain, find_files, failure
         self._files: CertificateFiles | None = None
         self._in_use: Certificates | None = None
-        self._logged = ("", 0.0)
         self._lock = threading.Lock()
+
+    @classmethod
+    def of_marking(cls, config: NodeConfig) -> Self:
+        """Return a watch on the certificate that signs marked images."""
+        return cls(
+            config.certificate_files[0],
+            lambda: certificate_files(config) if has_certificate(config) else None,
+            "this node cannot mark images",
+        )
+
+    @classmethod
+    def of_detector(cls, config: NodeConfig) -> Self:
+        """Return a watch on the certificate that signs detection results."""
+        chain, key = config.detector_certificate, config.detector_certificate_key
+        return cls(
+            chain,
+            lambda: None if chain is None else private_certificate_files(chain, key),
+            "detector_certificate cannot sign detection results",
+        )
 
     def check(self) -> float | None:
         """Look at the certificate's files, and return the Unix time at which it expires; None if there is none.
@@ -67,31 +84,22 @@ class CertificateWatch:
             try:
                 return self._check()
             except (OSError, ReportedError) as error:
-                self._remind(logging.ERROR, f"this node cannot mark images: {error}")
+                log_daily(logging.ERROR, f"{self._failure}: {error}", about=self._chain)
         from cryptography import x509  # noqa: PLC0415
 
         with suppress(OSError, ValueError):
-            pem = read_pem(self._config.certificate_files[0])
-            return x509.load_pem_x509_certificate(pem).not_valid_after_utc.timestamp()
+            if self._chain is not None:
+                chain = x509.load_pem_x509_certificates(read_pem(self._chain))
+                return min(item.not_valid_after_utc for item in chain).timestamp()
         return None
 
     def _check(self) -> float | None:
         if self._files is None or self._in_use is None:
-            if not has_certificate(self._config):
+            self._files = self._find_files()
+            if self._files is None:
                 return None
-            self._files = certificate_files(self._config)
             self._in_use, _ = self._files.read()
         elif (renewed := self._files.read_if_renewed()) is not None:
             self._in_use, _ = renewed
-        from ...media.marks.certificates import RENEW_ADVICE  # noqa: PLC0415
-
-        expiry = self._in_use.own.not_valid_after_utc.timestamp()
-        if self._in_use.expires_soon:
-            level = logging.ERROR if expiry < time.time() else logging.WARNING
-            self._remind(level, f"{self._in_use.validity}; {RENEW_ADVICE}")
-        return expiry
-
-    def _remind(self, level: int, message: str) -> None:
-        if message != self._logged[0] or time.monotonic() >= self._logged[1] + REMINDER_SECONDS:
-            self._logged = (message, time.monotonic())
-            _log.log(level, "%s", message)
+        self._in_use.remind_of_expiry()
+        return self._in_use.first_to_expire.not_valid_after_utc.timestamp()

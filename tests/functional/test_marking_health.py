@@ -5,6 +5,7 @@ import json
 import logging
 import re
 import threading
+import time
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
@@ -54,7 +55,9 @@ async def marking_node(config, key=SUBMITTER):
 
         async def metrics():
             async with session.get("/metrics") as answer:
-                found = re.findall(r"^facechain_marking_(\S+) (\S+)$", await answer.text(), re.MULTILINE)
+                found = re.findall(
+                    r"^facechain_(?:marking_|(?=detector_))(\S+) (\S+)$", await answer.text(), re.MULTILINE
+                )
             return {name: float(value) for name, value in found}
 
         yield SimpleNamespace(post=post, metrics=metrics)
@@ -83,6 +86,7 @@ async def test_an_expiry_is_announced_and_a_renewal_needs_no_restart(tmp_path, c
     assert diagnosis(config).state == "good"
     assert round((after["certificate_expiry_seconds"] - before["certificate_expiry_seconds"]) / 86_400) == 80
     assert (after["images_total"], after["backlog_images"]) == (2, 2)
+    assert caplog.text.count("certificate of Old expires on") == 1
     assert after['failures_total{reason="certificate-expired"}'] == 1
     assert after["backlog_age_seconds"] > before["backlog_age_seconds"] > 0
 
@@ -98,10 +102,23 @@ async def test_an_expired_certificate_is_a_problem_everywhere(tmp_path, caplog):
         assert (await node.post())["code"] == "certificate-expired"
 
 
-def test_doctor_also_checks_the_certificate_of_the_detector(tmp_path):
-    chain, key = signer_files(tmp_path, issued(days=10)).values()
-    config = NodeConfig(data_dir=tmp_path, detector_certificate=chain, detector_certificate_key=key)
-    assert {item.name: item.state for item in examine_files(config)}["detector certificate"] == "warning"
+@pytest.mark.parametrize("ending", ["days", "issuer_days"])
+@pytest.mark.parametrize("use", ["mark", "detector"])
+async def test_doctor_log_and_metric_warn_of_each_certificate_of_each_chain(use, ending, tmp_path, caplog):
+    files = signer_files(tmp_path, issued(**{ending: 10}))
+    config = NodeConfig(data_dir=tmp_path, **{f"{use}_{name}": path for name, path in files.items()})
+    prefix = "detector_" if use == "detector" else ""
+    sentence = (
+        "signing certificate of Generator expires"
+        if ending == "days"
+        else "issuer certificate of Root expires"
+    )
+    (finding,) = (item for item in examine_files(config) if item.name.endswith("certificate"))
+    assert (finding.state, sentence in finding.found) == ("warning", True)
+    async with marking_node(config) as node:
+        await until(lambda: sentence in caplog.text)
+        expiry = (await node.metrics())[f"{prefix}certificate_expiry_seconds"]
+    assert (round((expiry - time.time()) / 86_400), caplog.text.count(sentence)) == (10, 1)
 
 
 async def test_a_node_without_a_certificate_is_not_warned(tmp_path, caplog):

@@ -45,6 +45,7 @@ def issued(
     public: Any = None,
     purposes: tuple[str, ...] = ("1.3.6.1.4.1.62558.2.1",),
     days: float = 90,
+    issuer_days: float = 999,
 ) -> TrialChain:
     """Return a signer's certificate as an authority issues it, by default for C2PA claim signing alone.
 
@@ -54,7 +55,7 @@ def issued(
     key, now, pem = key or ec.generate_private_key(ec.SECP256R1()), dt.datetime.now(dt.UTC), b""
     for name, holder, usage in ((subject, key, "digital_signature"), (root_name, root_key, "key_cert_sign")):
         issuer, owner = map(x509.Name.from_rfc4514_string, (root_name, name))
-        serial, end = x509.random_serial_number(), now + dt.timedelta(days if holder is key else 999)
+        serial, end = x509.random_serial_number(), now + dt.timedelta(days if holder is key else issuer_days)
         certified = public if public and holder is key else holder.public_key()
         builder = x509.CertificateBuilder(issuer, owner, certified, serial, now - dt.timedelta(9), end)
         for extension in (

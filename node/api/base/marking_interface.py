@@ -50,6 +50,8 @@ class MarkingStatus:
     backlog_age_seconds: float | None = 0.0
     certificate_expiry: float | None = None
     """The Unix time at which the signing certificate expires, or None if the node has none."""
+    detector_certificate_expiry: float | None = None
+    """The Unix time at which the certificate that signs detection results expires, or None if there is none."""
 
 
 class MarkedUpload(Protocol):

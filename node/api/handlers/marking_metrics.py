@@ -68,3 +68,8 @@ class MarkingMetrics:
             ),
         ):
             yield GaugeMetricFamily(f"facechain_marking_{name}", about, value=value)
+        yield GaugeMetricFamily(
+            "facechain_detector_certificate_expiry_seconds",
+            "End of the certificate that signs detection results, Unix seconds",
+            value=status.detector_certificate_expiry,
+        )

@@ -1,0 +1,26 @@
+"""Logs a lasting problem with a signing certificate once a day, however many parts of a process notice it."""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Hashable
+from typing import Final
+
+REMINDER_SECONDS: Final = 86_400.0
+"""How often the log repeats the same message about a certificate."""
+
+_log: Final = logging.getLogger("facechain.marking")
+_lock: Final = threading.Lock()
+_logged_at: Final[dict[tuple[Hashable, str], float]] = {}
+
+
+def log_daily(level: int, message: str, *, about: Hashable) -> None:
+    """Log `message`, unless this process has logged it about the same object within the last day."""
+    with _lock:
+        now, last = time.monotonic(), _logged_at.get((about, message))
+        if last is not None and now < last + REMINDER_SECONDS:
+            return
+        _logged_at[about, message] = now
+    _log.log(level, "%s", message)
