@@ -175,9 +175,8 @@ def _describe_os(error: OSError) -> str:
 def _install_advice(error: ModuleNotFoundError) -> str | None:
     """Return how to install a missing module, or None if its absence indicates a bug."""
     module = (error.name or "").partition(".")[0]
-    if module == "cv2" and (
-        installed := installed_opencv()
-    ):  # removing another OpenCV package took its files
+    # If an OpenCV package is installed but `cv2` is missing, uninstalling another one has deleted its files.
+    if module == "cv2" and (installed := installed_opencv()):
         return opencv_repair_hint(installed)
     return install_hint(EXTRAS[module]) if module in EXTRAS else None
 

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 
 class _PathOrUrl(click.Path):
-    """A local path as for `click.Path`, or an `s3://` URL, which stays a text."""
+    """A click parameter that is either a local path, as for `click.Path`, or an `s3://` URL, which stays a string."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         return value if str(value).startswith("s3://") else super().convert(value, param, ctx)

@@ -1,4 +1,4 @@
-"""The options of `facechain anonymize` that choose how faces are found, and what they get in place of a new face."""
+"""The options of `facechain anonymize` that choose how faces are found, and how unreplaced ones are covered."""
 
 from __future__ import annotations
 

@@ -139,7 +139,8 @@ def load_faces(
 ) -> "FaceSet":
     """Load a data set of faces. Unless `quiet`, show a progress bar and report which images were skipped.
 
-    `people` is a training run's rule for identifying people. If it declares folders to be people, none are guessed.
+    `people` is a training run's rule for deciding who is in each image. If that rule says that each folder is
+    one person, it replaces the guess from folder names.
     """
     from ...gan.data.datasets import open_dataset
     from ...gan.data.identities import PeopleRule

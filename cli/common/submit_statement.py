@@ -62,7 +62,7 @@ def report_receipt(
     data_dir: DataDir,
     as_json: bool,
 ) -> None:
-    """Print a statement's receipt and, if it is part of a decision of the administrators, how far that has got."""
+    """Print a statement's receipt. For an administrator's proposal or vote, also print how many approvals it has."""
     from ...node.client.base.api_tokens import ask_node
 
     try:

@@ -85,7 +85,7 @@ def _summary(group: OutboxBatch) -> dict[str, Any]:
 
 
 def _marking_rows(backlog: Backlog) -> list[dict[str, Any]]:
-    """Describe a key's queue of marked images like batches: one for the unsent images, and one for the others."""
+    """Return the rows of `outbox list` for one key's marked images: one for the unsent, one for the unconfirmed."""
     key = backlog.key.hex()
     row = {
         "id": key,

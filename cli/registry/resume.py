@@ -81,9 +81,10 @@ async def _send_marked(
     *,
     wait: int,
 ) -> dict[str, Any]:
-    """Send one key's marked images, signed by that key or its successor. Return their number and the key as JSON.
+    """Send the marked images that wait under one key. Return their number and the public key as JSON.
 
-    The key is taken from `--key` or else from the data directory, and is opened only if something must be signed.
+    They are signed by that key, or by its successor after a key rotation. The private key comes from `--key`
+    or else from the data directory, and is opened only if something must be signed.
     """
     from ...node.client.marking.backlog import deliver_backlog
     from ...node.client.marking.queue_delivery import QueueKey

@@ -24,9 +24,9 @@ REVIEW: Final = "review"
 FACES_KEPT: Final = "faces_kept"
 IMAGES_CHECKED: Final = "images_checked"
 LISTS_MAX: Final = 32
-"""Most details that list single images, of the 64 that a stage can have. Beyond it, only totals are stated."""
+"""Most details of a stage that may list single images; it can have 64 in all. Beyond this, only totals are stated."""
 LIST_BYTES_MAX: Final = 1_000
-"""Longest such list. The protocol allows 1,024 bytes for a detail."""
+"""Maximum size of one list of hash prefixes. The protocol allows 1,024 bytes for each detail of a stage."""
 PREFIX_DIGITS_MIN: Final = 4
 _REVIEW: Final = re.compile(r"(not )?checked, ([0-9]{1,9}) kept")
 
@@ -43,7 +43,11 @@ class DeclaredReview:
 
 
 def review_details(reviews: Mapping[bytes, DeclaredReview]) -> dict[str, str]:
-    """Return the details of a stage that declare the review of each image. `reviews` is keyed by pixel hash."""
+    """Return the (key, value) details for a provenance stage that say which anonymised images a person checked.
+
+    `reviews` is keyed by pixel hash. If the images differ too much to be listed, only the totals are
+    returned.
+    """
     totals = {
         FACES_KEPT: str(sum(review.faces_kept for review in reviews.values())),
         IMAGES_CHECKED: str(sum(review.is_checked for review in reviews.values())),
@@ -69,12 +73,12 @@ def review_details(reviews: Mapping[bytes, DeclaredReview]) -> dict[str, str]:
 
 
 def is_review_list(key: str) -> bool:
-    """Return whether a detail of a stage describes the review of single images, instead of the whole batch."""
+    """Return whether `key` names one of a provenance stage's details that say which images a person checked."""
     return key.partition("_")[0] == REVIEW
 
 
 def declared_review(details: Iterable[tuple[str, str]], pixel_hash: bytes) -> DeclaredReview | None:
-    """Return what the details of a stage declare about the review of one image; None if they do not say."""
+    """Return what a provenance stage's `details` declare about a person's review of one image; None if nothing."""
     lists = {key: text for key, text in details if is_review_list(key)}
     declared = lists.pop(REVIEW, "")
     for text in lists.values():

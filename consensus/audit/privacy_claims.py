@@ -19,9 +19,8 @@ PER_RECORD: Final = "per record"
 BY_POSITION: Final = "by position in the batch"
 """Describes a flawed way of drawing the random flips, shifts and labels for training images.
 
-Releases 0.1.0 and 0.2.0 of facechain drew them by an image's position in its batch, which
-breaks the differential privacy bound ε. Training statements from those releases do not say how they were
-drawn.
+Releases 0.1.0 and 0.2.0 of facechain drew them by an image's position in its batch, which breaks the
+differential privacy bound ε. Training statements from those releases do not say how they were drawn.
 """
 
 NOT_COVERED: Final = "dp_not_covered"

@@ -45,7 +45,7 @@ OUTSIDE: Final = torch.stack([_BESIDE, 10 - _Y, _Y - 35]).clamp(min=0).norm(dim=
 
 
 def face_box(images: Tensor, scale: float = 1) -> Tensor:
-    """Cut the face's 48 x 40 pixels from images with surroundings. `scale` is the images' size relative to 64 x 56."""
+    """Cut the central face area, 48 x 40 pixels, out of images of 64 x 56. All four lengths are multiplied by `scale`."""
     top, left, height, width = (round(length * scale) for length in (_TOP, _LEFT, 48, 40))
     return images[:, :, top : top + height, left : left + width]
 
@@ -190,7 +190,11 @@ class _RimNetwork(nn.Module):
             nn.init.zeros_(parameter)
 
     def forward(self, context: Tensor, change: Tensor) -> tuple[Tensor, Tensor]:
-        """Return the corrected `change` (N, 3, 48, 40) that the painted face makes to `context`, and features of the rim."""
+        """Adjust a painted face so that its edge fits the surrounding image `context`.
+
+        `change` (N, 3, 48, 40) is the painted face minus the pixels that it covers. Return the adjusted
+        `change`, and feature maps of the face's edge for the layers that enlarge it.
+        """
         state, skipped = (
             torch.cat([2 * context, 3 * with_margin(change), 0 * context[:, :1] + self.mask], 1),
             [],
@@ -229,7 +233,7 @@ class Enlarger(nn.Module):
         nn.init.zeros_(cast("Tensor", self.finish.bias))
 
     def joined(self, context: Tensor, colours: Tensor, opacity: Tensor) -> tuple[Tensor, Tensor]:
-        """Return the painted face in its surroundings before it is enlarged (N, 3, 48, 40), and features of its rim."""
+        """Blend a painted face into `context` at low resolution. Return it (N, 3, 48, 40), and feature maps of its edge."""
         background = face_box(context)
         change, features = self.rim(context, opacity * self.fade * (colours - background))
         return background + change, features
@@ -313,6 +317,6 @@ class FeatureCritic(nn.Module):
         )
 
     def forward(self, images: Tensor) -> tuple[list[Tensor], list[Tensor]]:
-        """Return a map of realism scores and a feature map for each stage, for `images` in about [-1, 1]."""
+        """Return the realism scores and the feature maps at each depth of the network. `images` are in about [-1, 1]."""
         features = self._frozen[0](images)
         return [head(stage) for head, stage in zip(self.heads, features, strict=True)], features

@@ -174,9 +174,8 @@ def read_attributes(data: Path, faces: FaceSet) -> Floats:
 
 def _read_labels(row: CsvRow) -> _Labels:
     """Return whether a table's row says yes to each attribute, or None where it says neither yes nor no."""
-    cells = {
-        name: re.sub(r"[.,]0+$", "", row.value((name,)).lower()) for name in COLUMNS
-    }  # pandas writes 1.0
+    # Drop a trailing ".0", because pandas writes 1 as 1.0.
+    cells = {name: re.sub(r"[.,]0+$", "", row.value((name,)).lower()) for name in COLUMNS}
     return tuple(_LABELS[cell] == COLUMNS[name] if cell in _LABELS else None for name, cell in cells.items())
 
 

@@ -63,7 +63,7 @@ REBUILT: Final = 3
 The other faces are painted from random latent vectors, as they are when a photograph is anonymised.
 """
 RIM_STEPS: Final = 2000
-"""The last stage begins with up to this many cheap steps that train only the rim of the face."""
+"""The last stage of training begins with up to this many cheap steps, which train only the edge of the face."""
 ENLARGER_RATES: Final = (2.5e-4, 8e-4, 6e-4)
 """Learning rates in the last training stage, for the painter, the enlarger and the critic (discriminator)."""
 CODE_NATS: Final = 55.0
@@ -95,7 +95,7 @@ _RIM: Final = (1.35 - _FOCUS).clamp(min=0) * (_FADE > 0)
 Without it, the painter invents hair and background that do not match the photograph.
 """
 _SEAM: Final = (OUTSIDE / 4).clamp(max=1)
-"""Weight of each pixel in the loss that makes a random face end in the real image's hair, jaw and background."""
+"""Per-pixel weights of the loss that makes a painted face's edge match the real hair, jaw and background."""
 
 
 class _Optimizers:
@@ -286,7 +286,10 @@ class EnlargerTrainer:
         return painter if has_started else self._painting.painter, enlarger
 
     def _rim_step(self, batch: FaceBatch, rng: np.random.Generator, progress: float) -> dict[str, float]:
-        """Teach the enlarger to end a random face in the real image's hair, jaw and background, without a discriminator."""
+        """Do one training step that makes a painted face's edge match the real hair, jaw and background.
+
+        It uses a pixel loss and no discriminator.
+        """
         painter, enlarger = cast("tuple[Painter, Enlarger]", self._generator)
         with torch.no_grad():
             colours, opacity, _ = painter(batch.conditions, 0.85 * _normal(BATCH, rng))

@@ -56,10 +56,11 @@ def calibrate_filter(
 
 
 def calibration_split(faces: FaceSet, *, holdout_share: float, people: PeopleRule) -> tuple[FaceSet, FaceSet]:
-    """Split a generator's data set into the two sides whose pairs set the threshold of a release filter.
+    """Split a generator's data set into two groups of people. Pairs across them set a release filter's threshold.
 
-    These are its training and held-out faces, unless the run ignored a guess from folder names and held out
-    single images. The guess is then used, so that no person is on both sides.
+    The groups are normally the training faces and the held-out faces. A private run may have held out single
+    images although the folder names suggest who is who. The split then follows the folders, so that no person
+    is in both groups.
     """
     named = faces if _has_ignored_guess(faces, people) else faces.named_by(people)
     return split_by_identity(named, holdout_share=holdout_share)

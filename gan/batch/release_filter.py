@@ -24,11 +24,11 @@ from ..errors import FilterError
 
 FEATURES = "within-class-whitened-pca"
 PLAIN_FEATURES = "whitened-pca"
-"""The features if no person has two images, so that it is unknown how photographs of one person vary."""
+"""The name of the release filter's features when no person has two images to show how one person varies."""
 NOT_MEASURED = "not measured"
 COMPONENTS = 128
 FACES_PER_COMPONENT = 16
-"""Limits the components that are whitened by their own variance. Weak ones of a small set would only fit noise."""
+"""If no person has two images, keep about one principal component for this many faces. More would fit noise."""
 SHRINKAGE = 0.1
 RIDGE = 1e-6
 DEFAULT_FALSE_MATCH_RATE = 1e-5
@@ -169,9 +169,9 @@ class ReferenceFilter:
         return "top-1-similarity"
 
     def add_references(self, faces: FaceSet) -> None:
-        """Also reject what resembles these faces, at the threshold that is already calibrated.
+        """Make the filter also reject images that resemble `faces`, without calibrating its threshold again.
 
-        They must show other people than the faces that the filter has.
+        `faces` must show other people than the filter's present reference faces.
         """
         added = [self._embedder.embed(view) for view in (faces.images, faces.images[:, :, ::-1])]
         self._references = np.concatenate([self._references, *added])
@@ -235,7 +235,10 @@ class ReferenceFilter:
 
 
 def unnamed_caveat(training: FaceSet, held_out: FaceSet, consequence: str) -> dict[str, str]:
-    """Return the detail of a record that says that images name no person, and the `consequence`. It may be empty."""
+    """Return a caveat for a provenance record if some images have no named person, and otherwise an empty dict.
+
+    `consequence` completes the sentence, and says what this means for the reported figures.
+    """
     identities = (*training.identities, *held_out.identities)
     if all(identities):
         return {}

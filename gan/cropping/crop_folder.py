@@ -39,7 +39,7 @@ RECORD_FILE: Final = "crops.jsonl"
 SINGLE: Final = "single"
 GROUP: Final = "group"
 COLUMNS: Final = ("file", "identity", "carried_over")
-"""The columns of `labels.csv`. An `identity` that differs from the name that was `carried_over` was set by hand."""
+"""The columns of `labels.csv`. `carried_over` is the name from the photograph; another `identity` was set by hand."""
 
 _INSTRUCTIONS: Final = (
     "<p><b>These are real faces: keep this folder private.</b> Delete the files that show no face, or a person who "
@@ -50,7 +50,7 @@ _INSTRUCTIONS: Final = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoredCrop:
-    """One crop, by its path in the output folder."""
+    """A face crop that was saved. `name` is its path in the output folder."""
 
     name: str
     fingerprint: Fingerprint
@@ -118,10 +118,10 @@ class CropFolder(ResultFolder):
         return sorted(crops, key=lambda crop: crop.name)
 
     def save_listings(self, people: Mapping[str, str]) -> dict[str, str]:
-        """Write `labels.csv` and the contact sheet, and return the person of each crop, or "" if it is unknown.
+        """Write `labels.csv` and the contact sheet. Return the person in each crop, or "" if that is unknown.
 
-        `people` has the names that are carried over from the photographs, by crop. A crop that is not among
-        them keeps its row. Names that were set by hand, and further columns, are kept too.
+        `people` maps crops to the names that their photographs give them. A crop that is not in `people`
+        keeps its row. Names that were set by hand, and additional columns, are kept too.
         """
         earlier, rows = self._label_rows(), []
         for crop in self.crops():

@@ -39,7 +39,7 @@ from .duplicate_faces import Fingerprint, KnownFaces, hash_of
 from .face_crops import CropOptions, DropReason, crop_faces
 
 _ODD_CHARACTERS = re.compile(r"[\x00-\x1f\u00a0\ufeff\ud800-\udfff;]")
-"""Matches what a cell of `labels.csv` would not keep as it is, so that the row would not name its file."""
+"""Matches the characters of a file name that would not survive being written to `labels.csv` and read back."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -115,14 +115,14 @@ def crop_photographs(
 
 
 class _Cropper:
-    """Cuts the faces out of one photograph after another, and stores those that are no duplicates."""
+    """Cuts the faces out of photographs and saves them, except for duplicates of earlier faces."""
 
     def __init__(self, folder: CropFolder, detector: FaceSearch, options: CropOptions) -> None:
         self._folder, self._detector, self._options = folder, detector, options
         self._known = self._recorded_faces()
 
     def take(self, file: File) -> bool:
-        """Finish a photograph. Return False if an earlier run has done so."""
+        """Crop the faces of one photograph and record it as finished. Return False if an earlier run has done so."""
         data = file.read()
         digest = hashlib.sha256(data).hexdigest()
         if (earlier := self._folder.entries.get(file.path)) is not None:
@@ -229,9 +229,10 @@ def _list_photographs(photos: Path, out: Path, *, folders_are_people: bool) -> F
 
 
 def _carried_over(entries: Mapping[str, PhotographEntry], labelled: Mapping[str, str]) -> dict[str, str]:
-    """Return the person in each crop of the photographs in `labelled`, or "" unless that is certain.
+    """Return the person in each crop, or "" unless that is certain. `labelled` has the person in each photograph.
 
-    A duplicate can name its original. If two copies name different people, neither counts.
+    A face that was dropped as a duplicate passes its name on to the crop that it duplicates. If two copies
+    name different people, the crop gets no name.
     """
     names: dict[str, dict[str, str]] = defaultdict(dict)
     present = [entry for entry in entries.values() if entry.photograph in labelled]

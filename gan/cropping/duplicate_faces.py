@@ -19,9 +19,9 @@ from ...media.pixels.perceptual_hashing import HASH_BYTES, hamming, perceptual_h
 from .face_crops import INNER_FACE, standard_crop
 
 DISTANCE_MAX: Final = 32
-"""Most of the 256 bits in which the perceptual hashes of duplicates differ."""
+"""Two faces count as duplicates if their 256-bit perceptual hashes differ in at most this many bits."""
 NEAREST_MAX: Final = 8
-"""Most earlier faces at whose place a photograph is cut again. A fixed camera takes many similar photographs."""
+"""Most earlier crops with which a face is compared by position. A fixed camera takes many similar photographs."""
 _HALF_PIXEL: Final = 0.5 + 0.5j
 
 Item = TypeVar("Item")
@@ -36,7 +36,7 @@ class Fingerprint:
     photograph: str
     """The perceptual hash of the whole photograph, in hex."""
     place: tuple[float, ...]
-    """The x and y of the crop's origin and of its step, as shares of the photograph's width."""
+    """The crop's `Placement` as (origin x, origin y, step x, step y), each divided by the photograph's width."""
 
     @classmethod
     def of(cls, photograph: Array, photograph_hash: str, placement: Placement) -> Fingerprint:

@@ -21,7 +21,7 @@ from ...media.anonymization.quality import CONFIDENCE_MIN, FACE_WIDTH
 from ..data.datasets import Pixels
 
 ZOOM: Final = 1.04
-"""The anonymizer's alignment shows this much more than CelebA's framing: the median over 150 faces of CelebA."""
+"""The anonymizer's crop is wider than CelebA's framing by this factor (the median over 150 faces of CelebA)."""
 INNER_FACE: Final = (slice(26, 56), slice(17, 47))
 """The rows and columns from the brows to below the mouth, in a crop of 64 x 64 pixels."""
 RIVAL_SIZE: Final = 0.5
@@ -53,7 +53,7 @@ class CropOptions:
     min_face: int = 32
     """Least width of a face in its photograph, from cheek to cheek, in pixels."""
     min_sharpness: float = 0.3
-    """Least result of the function `sharpness`."""
+    """Faces for which the function `sharpness` gives less than this are dropped as blurred."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

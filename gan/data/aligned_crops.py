@@ -19,7 +19,7 @@ from .person_folders import check_folders_are_people
 SAMPLE_IMAGES: Final = 100
 """Number of images by which the framing of a data set is judged."""
 RESOLUTION_MIN: Final = 32
-"""In smaller images, the eyes and the mouth cannot be located."""
+"""The smallest image side, in pixels, at which the eyes and the mouth can be located to check the alignment."""
 
 
 def open_aligned_crops(path: Path) -> FaceSet:
@@ -34,10 +34,11 @@ def open_aligned_crops(path: Path) -> FaceSet:
 
 
 def open_people(path: Path, *, folders_are_people: bool = False) -> FaceSet:
-    """Decode aligned faces for a release that counts people, such as a k-anonymous set.
+    """Decode aligned faces with the person in each, for a use that counts people, such as a k-anonymous set.
 
     Raises:
-        DatasetError: the images cannot be read, or their people are folders that do not seem to be one per person.
+        DatasetError: the images cannot be read, or their people are folders that do not seem to be one per
+            person.
     """
     faces = open_aligned_crops(path)
     if folders_are_people:

@@ -18,7 +18,7 @@ from ..errors import ConfigError
 
 SEED_TEXT_TAG = "facechain/seed-text/v1"
 LEAST_DISTINCT_BYTES = 20
-"""A seed with fewer different bytes has a pattern. Fewer than one in a million random seeds do."""
+"""A 32-byte seed with fewer distinct bytes counts as not random. Fewer than one in a million random seeds do."""
 
 
 def latent_batch(seed: bytes, indices: Sequence[int], dimension: int) -> NDArray[np.float32]:

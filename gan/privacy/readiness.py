@@ -1,6 +1,7 @@
-"""Tells before a training run whether its data set is fit for it, and for the privacy report and the release filter.
+"""Checks before training whether a data set suits the run, the later privacy report and the release filter.
 
-The findings are for the operator. They are computed from real faces without noise, so no record contains them.
+The findings are for the operator. They are computed from real faces without noise, so no record contains
+them.
 """
 
 from __future__ import annotations
@@ -31,9 +32,9 @@ UNKNOWN_PEOPLE: Final = (
 
 
 def data_warnings(faces: FaceSet, unit: PrivacyUnit) -> Iterator[str]:
-    """Warn of images that are not aligned faces, and of a guarantee whose meaning for a person is unknown.
+    """Yield warnings if the images are not aligned faces, or if the privacy loss of a whole person is unknown.
 
-    `faces` is a run's whole data set as it was read, and `unit` is what its guarantee protects.
+    `faces` is a run's whole data set as it was read, and `unit` is what its differential privacy protects.
     """
     if is_aligned(faces) is False:
         yield NOT_ALIGNED

@@ -55,7 +55,7 @@ They select the bounding box, 48 x 40 pixels, of the region that gets replaced.
 DETAIL: Final = 3
 """New faces are drawn at this many times the resolution of the face crop, and are about 105 pixels wide."""
 CONTEXT: Final = (slice(6 + MARGIN, 70 + MARGIN), slice(4 + MARGIN, 60 + MARGIN))
-"""The row and column slices of a padded face crop, 64 x 56 pixels, from which the rim of a new face is continued."""
+"""The row and column slices of a padded face crop that show the face with its surroundings, 64 x 56 pixels."""
 DETAILED_FACE, DETAILED_CONTEXT = (
     tuple(slice(part.start * DETAIL, part.stop * DETAIL) for part in area) for area in (FACE, CONTEXT)
 )

@@ -35,7 +35,7 @@ WARNING_FILE: Final = "warning.txt"
 BLOCK_POINTS: Final = 4096
 """Most people that are grouped at once, unless k is large. Larger blocks give tighter groups but take longer."""
 BLOCK_GROUPS: Final = 16
-"""A block may always have this many groups, however large k is."""
+"""People are grouped in blocks. However large k is, a block is not split if it has at most this many groups."""
 CHUNK: Final = 64
 """Number of face images whose attributes, such as age, are estimated in one call."""
 

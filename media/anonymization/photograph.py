@@ -43,7 +43,7 @@ class AnonymizedImage:
     notes: tuple[str, ...]
     """Messages for the user about properties that were lost, such as a colour profile."""
     treatments: tuple[Treatment, ...] = ()
-    """What was to be done with each face or rectangle. `treat_image` repeats the result from them."""
+    """What was requested for each face or rectangle. Passing these to `treat_image` gives the same result again."""
     outcomes: tuple[CoveredFace | None, ...] = ()
     """What became of the target of each of the `treatments`, in their order; None if it was kept."""
     suggestions: tuple[Face, ...] = ()

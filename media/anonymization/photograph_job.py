@@ -104,11 +104,13 @@ class FinishedPhotograph:
     is_marked: bool
     notes: tuple[str, ...] = ()
     other_options: tuple[str, ...] = ()
-    """Which of the options `replace`, `cover` and `keep_credit` an earlier result is known not to follow."""
+    """The options, among `replace`, `cover` and `keep_credit`, that had another value when an earlier result was made."""
 
 
 def finish_photograph(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPhotograph | None:
-    """Return the result that a photograph should have; None if the earlier file is not a result that can be used.
+    """Anonymise a photograph or correct its earlier result, and sign it if requested. No file is written.
+
+    Return None if a file has the result's name but cannot be used, such as the result of another photograph.
 
     Raises:
         ImageRejected: the photograph cannot be read.
@@ -118,7 +120,7 @@ def finish_photograph(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPho
 
 
 def draw_photograph(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPhotograph | None:
-    """Do all of `finish_photograph` except signing the result."""
+    """Anonymise a photograph or correct its earlier result as `finish_photograph` does, but do not sign it."""
     decisions, earlier, notes = job.decisions, job.earlier and job.earlier[0], tuple[str, ...]()
     if job.earlier is None:
         data, state, notes = _first_result(job.photograph, anonymizer)
@@ -127,7 +129,8 @@ def draw_photograph(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPhoto
     else:
         return known
     if decisions is not None:
-        # The file's hash also changes with its metadata, so any hash counts that this result was made from.
+        # Editing a photograph's metadata changes its hash, so accept every hash that this result was made
+        # from.
         originals = {None, state.photograph_hash, *(item.photograph_hash for item in job.states)}
         if decisions.photograph_hash not in originals:
             decisions, notes = decisions.only_hiding(), (*notes, OTHER_ORIGINAL)
@@ -154,7 +157,10 @@ def draw_photograph(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPhoto
 def mark_photograph(
     job: PhotographJob, done: FinishedPhotograph | None, marker: Marker | None
 ) -> FinishedPhotograph | None:
-    """Sign what `draw_photograph` returned, if it has faces and no mark. Return None if another program edited it."""
+    """Add a signed C2PA manifest to the result `done`, if it has replaced or covered areas and no manifest yet.
+
+    Return None if `done` is None, or if another program has edited the file.
+    """
     if done is None or marker is None or done.is_marked or not done.entry.has_faces:
         return done
     data, entry = done.data or (job.earlier and job.earlier[0]), done.entry
@@ -172,9 +178,9 @@ def mark_photograph(
 
 
 def _other_options(entry: ResultEntry, state: ResultState | None, anonymizer: Anonymizer) -> tuple[str, ...]:
-    """Return the names of the options that a result does not follow. Faces with a decision do not count.
+    """Return the names of the options of `anonymizer` that had another value when an earlier result was made.
 
-    Without `state`, neither the kind of a cover nor the choice about the credit is known.
+    Faces that a review decided about do not count. Without `state`, only `replace` can be checked.
     """
     if state is None:
         return ("replace",) if entry.replaced and not anonymizer.replace else ()
@@ -229,9 +235,11 @@ def _state(
 def _earlier_state(
     job: PhotographJob, result: bytes, entry: ResultEntry, anonymizer: Anonymizer
 ) -> ResultState | FinishedPhotograph | None:
-    """Return how an earlier result was made, or the job's whole answer if that need not be known.
+    """Find out how the earlier anonymised file `result` was made, so that it can be corrected or signed.
 
-    The state that was saved for the file wins over the entry, which is older if a rewrite was interrupted.
+    Return a `FinishedPhotograph` instead if the file needs neither and has no saved state, and None if it
+    cannot be used. A state that was saved for the file wins over `entry`, which is older if a rewrite was
+    interrupted.
     """
     file_hash, photograph_hash = sha256(result), sha256(job.photograph).hex()
     by_hash = {state.entry.file_hash: state for state in reversed(job.states)}
@@ -270,7 +278,8 @@ def _corrected(
     changed = {at for at, area in enumerate(areas) if _drawing(area) != before.get(at)}
     is_edited = sha256(result) != entry.file_hash
     if changed or (is_edited and job.accepts_edits):
-        # Another program may have put real faces back, and an entry names only one model.
+        # Draw unchanged areas again too if another program edited the file, since it may have put real faces
+        # back. Do the same with new faces if the model has changed, since an entry names only one model.
         is_other_model = _method(anonymizer, areas, entry.method.stand_ins) != entry.method
         refreshed = {
             at
@@ -299,7 +308,7 @@ def _drawing(area: Area) -> Treatment | None:
 
 
 def _aligned(area: Area, original: BareImage, anonymizer: Anonymizer) -> Area:
-    """Try to align the face in a drawn box or a suggestion, if it is to be replaced."""
+    """If a drawn box or a doubtful detection is to get a new face, try to align the real face in it first."""
     if area.kind is AreaKind.FACE or area.action is not Action.REPLACE or area.face.placement:
         return area
     face = face_in_box(original, area.face.box, anonymizer.detector)
@@ -311,7 +320,11 @@ def _aligned(area: Area, original: BareImage, anonymizer: Anonymizer) -> Area:
 def _method(
     anonymizer: Anonymizer, areas: Sequence[Area], earlier_stand_ins: str | None = None
 ) -> AnonymizationMethod:
-    """Return the method to record. Without stand-ins of its own, it names those that earlier faces came from."""
+    """Return the model and options to record for a result.
+
+    If the result has faces from stand-in portraits but `anonymizer` has no stand-ins, `earlier_stand_ins` is
+    recorded.
+    """
     is_used = any(area.outcome and area.outcome.has_stand_in for area in areas)
     stand_ins = earlier_stand_ins if anonymizer.stand_ins is None else anonymizer.stand_ins.digest
     return replace(anonymizer.method, stand_ins=stand_ins if is_used else None)

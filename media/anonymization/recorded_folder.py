@@ -116,7 +116,7 @@ class RecordedFolder(ResultFolder):
         self._is_appending = False
 
     def flush(self) -> None:
-        """Make sure that every added image has reached `location`. In a local folder, each does so at once."""
+        """Upload any images that are still waiting, if the folder is in S3. For a local folder, do nothing."""
 
     def _load(self) -> None:
         file = self.path / RECORD_FILE

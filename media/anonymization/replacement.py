@@ -134,7 +134,7 @@ class _FaceMaker:
     stand_ins: StandIns | None
 
     def without(self, boxes: Sequence[Box]) -> _FaceMaker:
-        """Return a maker that cannot see the real faces in `boxes` either, although they stay in the image."""
+        """Return a copy in whose image the real faces in `boxes` are erased, so that kept faces cannot shape new ones."""
         if not boxes:
             return self
         image, kept = self.image.copy(), self.kept.copy()

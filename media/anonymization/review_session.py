@@ -175,7 +175,7 @@ class ReviewSession:
 
 
 def _merged(earlier: AnonymizedFile, later: AnonymizedFile | None) -> AnonymizedFile:
-    """Describe a result after two steps of one run, of which the later may have changed nothing."""
+    """Combine two reports on the same anonymised file from one run, such as before and after a correction."""
     if later is None:
         return earlier
     return replace(

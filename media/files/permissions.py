@@ -19,7 +19,10 @@ from .temporary import temporary_file
 
 
 def is_private(path: Path, found: os.stat_result) -> bool:
-    """Return whether a secret at `path`, with the status `found`, is closed to other users or can be made so."""
+    """Return whether the permissions of the secret at `path` are acceptable, given its `stat` result `found`.
+
+    They are if only the owner has access, or in the cases for containers that this module describes.
+    """
     mode = access_bits(found)
     if mode & stat.S_IRWXO or not mode & stat.S_IRWXG:
         return not mode & stat.S_IRWXO
@@ -29,12 +32,12 @@ def is_private(path: Path, found: os.stat_result) -> bool:
 
 
 def make_private(path: Path, found: os.stat_result) -> bool:
-    """Return `is_private`, after removing the group's access if it came with a group-writable volume."""
+    """Return whether a secret's permissions are acceptable. On a group-writable volume, first remove the group's access."""
     if not is_private(path, found):
         return False
     if access_bits(found) & stat.S_IRWXG and _is_on_group_volume(path, found):
         _close_to_group(path)
-        if stat.S_ISDIR(found.st_mode):  # the files in it can no longer be recognised by their folder
+        if stat.S_ISDIR(found.st_mode):  # once it is closed, its files no longer look like a volume's
             for name in os.listdir(path):  # noqa: PTH208
                 _close_to_group(path / name)
     return True

@@ -49,7 +49,7 @@ class FailedFile:
     source: str
     error: Exception
     is_optional: bool = False
-    """Whether this is an archive, a GIF or the like that was only found in a folder. `facechain mark` just warns."""
+    """Whether `facechain mark` only warns of this failure: the file, such as an archive or a GIF, was found in a folder."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -109,9 +109,9 @@ def mark_files(
 
 
 def _is_optional(image: FoundImage, error: Exception) -> bool:
-    """Return whether the fault lies with a file of a folder that release 0.2.0 did not try to mark.
+    """Return whether a failure deserves only a warning, because release 0.2.0 would have skipped the file.
 
-    That release took only the files with the suffix of a still image, and opened no archives.
+    In a folder, that release took only the files with the suffix of a still image, and opened no archives.
     """
     if isinstance(error, SigningError | CertificateError) or not image.given.is_dir():
         return False

@@ -1,4 +1,4 @@
-"""The system's means of locking files against other processes.
+"""Locks files against other processes, in the way that the operating system allows.
 
 Linux and macOS have `flock`. Windows has no such call for folders, but it refuses to remove a file that is
 open. There, an open marker file serves as the lock. Either kind of lock ends with its process.
@@ -21,7 +21,7 @@ RETRY_SECONDS: Final = 0.05
 """The pause between attempts to create a marker file that another process holds."""
 
 RENAME_SECONDS_MAX: Final = 60
-"""On Windows, a temporary file that changed this recently may be closed only because it is about to be renamed."""
+"""On Windows, a closed temporary file counts as abandoned only after this long, since it may be about to be renamed."""
 
 
 def lock(descriptor: int, *, wait: bool, shared: bool = False) -> None:

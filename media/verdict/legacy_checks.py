@@ -1,7 +1,6 @@
 """Old functions that check whether an image's metadata declares it AI-generated.
 
-They are kept for code written against release 0.2.0. New code uses
-`rules.make_verdict`.
+They are kept for code written against release 0.2.0. New code uses `rules.make_verdict`.
 """
 
 from __future__ import annotations

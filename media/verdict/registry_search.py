@@ -314,7 +314,11 @@ async def list_originals(registry: Registry, lookup: Lookup) -> list[Candidate]:
 
 
 async def _with_source_type(registry: Registry, candidate: Candidate, original: Judgement) -> Candidate:
-    """Note on a matching image whether the checked image may be its source, given its verified registration."""
+    """Set `may_be_source` on a match that is only partly AI-generated, if the checked image lacks its marks.
+
+    The checked image could then be the photograph from which the match was made. `original` is the audit
+    result for the match.
+    """
     provenance = None if original.primary is None else original.primary.story
     if provenance is None or not provenance.is_composite or candidate.has_watermark:
         return candidate

@@ -27,7 +27,10 @@ ROUNDS: Final = 5
 GAIN_SIGMA: Final = 14
 """The radius, in pixels of a straightened image, over which a watermark's local amplitude is fitted."""
 WAVE_GAIN_MAX: Final = 2.5
-"""The most by which one wave of a watermark is assumed to exceed the others. Any more belongs to the image."""
+"""When a watermark is fitted for removal, no wave may exceed this multiple of the usual amplitude.
+
+Anything stronger is taken to be part of the image.
+"""
 
 
 def cancelling_change(grey: Image, code: bytes) -> LumaPlane | None:

@@ -1,8 +1,8 @@
 """Searches for the watermark in an image that was cropped, rotated, stretched, mirrored or placed among others.
 
-The watermark repeats on a square grid, so a watermarked image resembles itself when it is shifted by one
-step of that grid. The search cuts the image into overlapping windows, and looks for
-such a grid, at any angle, in each window's autocorrelation.
+The watermark repeats on a square grid, so a watermarked image resembles itself when it is shifted by one step
+of that grid. The search cuts the image into overlapping windows, and looks for such a grid, at any angle, in
+each window's autocorrelation.
 
 A grid does not show where the pattern starts, which way is up, or whether it is a watermark at all. The
 pattern's fixed synchronisation waves, the "pilots", answer these questions.

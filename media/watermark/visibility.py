@@ -39,7 +39,7 @@ def busy_share(light: LumaPlane) -> LumaPlane:
 
 def _texture(light: LumaPlane) -> LumaPlane:
     contrasts = [blurred(np.abs(cv2.filter2D(light, -1, kernel)), 1.2) for kernel in CURVATURES]
-    texture = np.minimum.reduce(contrasts)  # an edge has no contrast along itself, a texture has
+    texture = np.minimum.reduce(contrasts)  # an edge is flat along its direction, but a texture is not
     return blurred(np.asarray(cv2.erode(texture, np.ones((3, 3)))), 1)
 
 

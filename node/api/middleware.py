@@ -54,7 +54,7 @@ LENIENT_PATHS: Final = frozenset(
         *("/v1/objects", "/v1/objects/{hash}", "/v1/objects/missing"),
     }
 )
-"""The exceptions to that rule. Release 0.2.0 ignored unknown parameters on these routes, so they only warn."""
+"""The writing routes that only warn of an unknown query parameter, because release 0.2.0 ignored it there."""
 WARNING_HEADER: Final = "Facechain-Warning"
 IGNORED_CHARACTERS_MAX: Final = 200
 OPEN_PATHS: Final = frozenset({"/healthz"})

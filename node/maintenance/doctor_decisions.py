@@ -1,4 +1,4 @@
-"""Checks for `facechain doctor` that the administrators can still decide, and that no decision is left waiting."""
+"""Checks for `facechain doctor` that the administrators' quorum survives a lost key, and that no vote is overdue."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def examine_decisions(
 
 
 def _still_open(proposals: list[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
-    """Return the open proposals, except those whose question another proposal has settled since."""
+    """Return the open role proposals, except those for whose key and role another proposal has taken effect since."""
     settled: dict[tuple[str, str], int] = {}
     for item in proposals:
         question = item["role"], item["key"]

@@ -131,7 +131,7 @@ class DataDir:
         return self.root / "references"
 
     def open_secrets(self) -> list[Path]:
-        """Return the keys, tokens and folders that other users can access, and that are therefore refused."""
+        """Return the paths of the keys, tokens and folders that other users can access. A node refuses to use those."""
         from ...media.files.permissions import is_private  # noqa: PLC0415 - most commands need not load it
 
         paths = (path for pattern in _SECRETS for path in sorted(self.root.glob(pattern)) if path.exists())

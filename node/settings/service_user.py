@@ -96,15 +96,15 @@ def acting_for_owner(root: Path, *, switch: bool = False, everywhere: bool = Fal
 
 
 def current_access() -> Access:
-    """Return the rights that the process has now, so that it can go back to them inside a block of `access_to`."""
+    """Capture the user as whom the process now accesses files. The result switches back to that user for a block."""
     return partial(_as_user, _current_user()) if is_root_acting_as_user() else nullcontext
 
 
 def access_to(path: Path) -> Access:
-    """Return the rights with which to use a path that was named on the command line, such as a backup.
+    """Return a function that switches to the right user for a path from the command line, such as a backup.
 
-    While root acts as a data directory's owner, these are root's own rights, unless the owner could have
-    redirected the path. Otherwise they are the present rights.
+    While root acts as a data directory's owner, that user is root, unless the owner could have redirected the
+    path with a link. Otherwise it is the present user.
     """
     if not is_root_acting_as_user():
         return nullcontext
@@ -192,7 +192,10 @@ def _inodes_of_root(root: Path, skip: frozenset[str]) -> Iterator[int]:
 
 
 def _hand_over(root: Path, owner: User, older: set[int], skip: frozenset[str]) -> None:
-    """Give `owner` root's files and folders below `root`, except those whose inode numbers are in `older`."""
+    """Make `owner` the owner of the files and folders that the root user has created in the data directory `root`.
+
+    Those whose inode numbers are in `older` existed before, and stay as they are.
+    """
     with suppress(OSError):
         for folder, below, names, descriptor in walk_open_folders(root):
             for name in (*below, *names):
@@ -203,7 +206,10 @@ def _hand_over(root: Path, owner: User, older: set[int], skip: frozenset[str]) -
 
 
 def _give(name: str, folder: int, owner: User, older: set[int]) -> None:
-    """Change the owner of one new file or folder of root. The check and the change use the same descriptor."""
+    """Make `owner` the owner of the entry `name` of an open folder, if the root user has newly created it.
+
+    The check and the change use the same descriptor, so the entry cannot be swapped in between.
+    """
 
     def is_new(found: os.stat_result) -> bool:
         is_plain = stat.S_ISDIR(found.st_mode) or (stat.S_ISREG(found.st_mode) and found.st_nlink == 1)

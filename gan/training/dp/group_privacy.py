@@ -76,9 +76,8 @@ def _sampled_epsilon(*, images: int, noise: float, rate: float, steps: int, delt
     losses = special.logsumexp(log_weights + counts * (edges - counts / 2) / noise**2, axis=0)
     present = (np.exp(log_weights) * _normal_masses((edges - counts) / noise)).sum(axis=0)
     absent = _normal_masses(edges / noise)
-    left = delta * (
-        1 - 4 * TAIL_SHARE
-    )  # for the binomial's tail, the Gaussian's two, and that of the total loss
+    # Four tails are cut off: the binomial's, the Gaussian's two, and that of the total loss.
+    left = delta * (1 - 4 * TAIL_SHARE)
     return max(
         _composed_epsilon(present, absent, losses[:-1], losses[1:], steps=steps, delta=left),
         _composed_epsilon(absent, present, -losses[1:], -losses[:-1], steps=steps, delta=left),
@@ -127,7 +126,10 @@ def _composed_epsilon(
 
 
 def _loss_range(masses: Floats, losses: Floats, steps: int, tail: float) -> tuple[float, float]:
-    """Return bounds that the summed loss of `steps` steps passes with a probability of at most `tail` each."""
+    """Return a lower and an upper Chernoff bound on the total privacy loss of `steps` steps.
+
+    The loss falls outside each bound with a probability of at most `tail`.
+    """
     losses, logs = losses[masses > 0], np.log(masses[masses > 0])
     least, most = (
         float(

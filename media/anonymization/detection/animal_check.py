@@ -19,13 +19,16 @@ from ..face_crop import SIDE
 from .candidates import CLEAR, Candidate
 
 WEAK: Final = ((0.75, 0.7), (0.85, 0.5))
-"""Pairs of a first confidence, and the best confidence on looking again.
+"""Pairs of limits: on a detection's confidence, and on its best confidence when the detector is run on it again.
 
-Only a detection that stays below both values of a pair can be taken for an animal.
+Only a detection that stays below both limits of a pair can be taken for an animal.
 """
 CLOSE_UP: Final = 0.8
 CLOSE_UP_BONUS: Final = 0.1
-"""Added to the confidence of a face that is higher than `CLOSE_UP` of the image's shorter side, which the detector underrates."""
+"""Added to the confidence of a close-up, which the detector underrates.
+
+A close-up is a face whose height exceeds the fraction `CLOSE_UP` of the image's shorter side.
+"""
 STEADY: Final = 0.8
 """A detection is a person, whatever its skin, if the detector finds it again with this mean confidence."""
 PLAIN: Final = 0.75

@@ -39,9 +39,9 @@ class Findings:
 
     faces: tuple[Face, ...]
     suggestions: tuple[Face, ...] = ()
-    """Detections that are too doubtful to be treated, most confident first. A person should look at them."""
+    """Detections that are too doubtful to be replaced or covered, most confident first. A person should check them."""
     warnings: tuple[str, ...] = ()
-    """Sentences that say why a real face may remain although `faces` are treated."""
+    """Warnings for the user that a real face may remain even after all `faces` are replaced or covered."""
 
     def merged(self, other: Findings) -> Findings:
         """Add what a second search of the same image found, apart from the faces that are already listed."""

@@ -36,7 +36,7 @@ VIEW_SIDE_MAX: Final = 4_096
 BENT_RADIANS: Final = math.radians(35)
 """A face that is further above or below the horizon is too stretched to be replaced."""
 WIDTH_MAX: Final = 2**15 - 2
-"""OpenCV cannot resample a larger image, so views are taken from a smaller copy of it."""
+"""The longest image side that OpenCV can resample. A larger panorama is shrunk before views are taken from it."""
 PLAIN_EDGE: Final = 3
 """An edge whose colours vary less than this (standard deviation, of 255) is a margin or a backdrop, not a seam."""
 _BAND: Final = 64
@@ -120,9 +120,10 @@ class _View:
 
 
 def search_panorama(image: Array, sphere: Sphere, search: FaceSearch, flat: Findings) -> Findings:
-    """Add the faces that only a viewer shows properly to `flat`, the findings in the flat RGB image.
+    """Search a 360-degree panorama as a viewer shows it, and add the faces to `flat`, those found in the file as it is.
 
-    They are covered. A face across the seam is listed once for each half.
+    The added faces are to be covered, not replaced. One that the left and right edges split is listed once
+    for each half.
     """
     source, factor = image, min(WIDTH_MAX / max(image.shape), 1)
     if factor < 1:

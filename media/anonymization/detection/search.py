@@ -50,9 +50,9 @@ Below `ANIMAL_HEIGHT`, where a needless cover does little harm, every upright de
 """
 
 ANIMAL_HEIGHT: Final = 40
-"""A doubtful detection of at least this many pixels is checked for being an animal or an object."""
+"""A doubtful detection that is at least this many pixels high is checked for being an animal or an object."""
 ANIMAL_HEIGHT_AMONG_PEOPLE: Final = 96
-"""The same limit in an image with a clear face or a crowd, where most doubtful detections are half-hidden people."""
+"""Replaces `ANIMAL_HEIGHT` in an image with a clear face or a crowd, where doubtful detections are mostly people."""
 CROWD: Final = 4
 """An image with this many likely faces shows a crowd."""
 SECOND_ZOOMS: Final = (2 / 3, 1, 5 / 3)
@@ -197,9 +197,10 @@ class FaceSearch:
     def _credible(
         self, image: Array, candidates: Sequence[Candidate], listed: CandidateIndex
     ) -> Iterator[tuple[Candidate, bool]]:
-        """Yield the detections that should be treated as faces, each with whether it is confirmed and upright.
+        """Yield the detections that count as faces, each with whether it is confirmed and upright.
 
-        Confirmed ones come first. Those that `listed` explains are left out, and the caller may add to it.
+        Confirmed ones come first. A detection is skipped if `listed` already has that face. The caller may
+        add to `listed` while it iterates.
         """
         doubtful = []
         for candidate in candidates:

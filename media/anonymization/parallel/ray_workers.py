@@ -1,4 +1,4 @@
-"""Anonymises photographs in the tasks of a Ray cluster. Use it inside `with connected(...)`."""
+"""Anonymises photographs in the tasks of a Ray cluster, which `media.workers.ray_cluster.connected` has joined."""
 
 from __future__ import annotations
 

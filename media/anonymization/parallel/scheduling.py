@@ -38,7 +38,7 @@ MEMORY_SHARE: Final = 0.75
 """The part of the machine's free memory that all worker processes together may use."""
 FEW_IMAGES: Final = 32
 FEW_PIXELS: Final = 2_000_000
-"""Up to this many pixels in `FEW_IMAGES` images are anonymised without workers, whose start would take longer."""
+"""At most `FEW_IMAGES` images with this many pixels in all get no worker processes, whose start would take longer."""
 
 MakeJob: TypeAlias = Callable[[FoundImage], PhotographJob]
 Drawn: TypeAlias = tuple[PhotographJob, FinishedPhotograph | None]
@@ -173,7 +173,7 @@ def _is_worth_workers(images: Sequence[FoundImage]) -> bool:
 
 
 def _is_built_in(anonymizer: Anonymizer) -> bool:
-    """Return whether detector and painter are facechain's. A caller's own may have state, or be unfit to copy."""
+    """Return whether detector and painter are facechain's own. A caller's may have state, or may not be picklable."""
     parts: list[object] = [anonymizer.detector, anonymizer.painter, anonymizer.painter.model]
     if isinstance(anonymizer.detector, FaceSearch):
         parts += filter(None, (anonymizer.detector.network, anonymizer.detector.second_network))

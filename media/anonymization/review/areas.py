@@ -42,10 +42,10 @@ class Area:
     face: Face
     """The area's position. A drawn box has a placement only after a face was aligned in it."""
     default: Action | None = None
-    """What happens without a decision; None if the pixels then stay."""
+    """What to do with the area if a review decides nothing; None to leave its pixels as they are."""
     seed: int = field(default_factory=lambda: secrets.randbelow(SEEDS))
     is_repeatable: bool = True
-    """False if the result shows a face or cover that the same treatment would not draw again."""
+    """False if the face or cover in the result could not be drawn again identically, as when its seed is lost."""
     decision: Decision | None = None
     outcome: CoveredFace | None = None
     """What the result shows here; None if it shows the original pixels."""
@@ -120,14 +120,15 @@ def recovered_areas(entry: ResultEntry, found: Findings, default: Action) -> tup
 
 
 def decided_areas(areas: Sequence[Area], decisions: PhotographDecisions, size: tuple[int, int]) -> list[Area]:
-    """Return the areas with `decisions` in place of all earlier ones. Their outcomes are not updated.
+    """Apply a review's `decisions` to the areas of a photograph, in place of all earlier decisions.
 
-    The earlier areas keep their positions in the list, and a box that is no longer wanted gets the action
-    `drop`. `size` is the photograph's width and height.
+    Nothing is drawn, so the `outcome` of each area stays. The earlier areas keep their positions in the list,
+    and a box that is no longer wanted gets the action `drop`. `size` is the photograph's width and height.
 
     Raises:
         ConfigError: a box lies outside the photograph, or a face that is to be kept was not detected. The
-            latter is no error if the decisions name the photograph's hash, since another search may have found it.
+            latter is no error if the decisions name the photograph's hash, since another search may have
+            found it.
     """
     detected = [at for at, area in enumerate(areas) if area.kind is not AreaKind.BOX]
     wanted = [item.box for item in decisions.faces]

@@ -36,11 +36,11 @@ def redraw(
     refreshed: Collection[int],
     draw: Draw,
 ) -> tuple[BareImage, list[Area]]:
-    """Return the new result, and the areas with their new outcomes.
+    """Draw some areas of the anonymised image `result` again. Return the new image, and the updated areas.
 
-    `areas` have their new decisions, but still the outcomes that `result` shows. `changed` has the positions
-    of those that must be drawn again. So has `refreshed`, but the pixels around their frames stay, since a
-    person may have painted over something there.
+    `areas` have their new decisions, but still the outcomes that `result` shows. `changed` and `refreshed`
+    are indices of the areas to draw again. For those only in `refreshed`, the pixels around the frame stay,
+    since a person may have painted over something there.
     """
     tight, changed = set(refreshed) - set(changed), {*changed, *refreshed}
     while True:

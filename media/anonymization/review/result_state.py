@@ -29,12 +29,12 @@ class ResultState:
     photograph_hash: str
     """The SHA-256, in hex, of the original file."""
     unmarked_hash: str
-    """The SHA-256, in hex, of the result before it got a C2PA manifest. A check stays valid when one is added."""
+    """The SHA-256, in hex, of the result before it got a C2PA manifest, so that signing does not undo a person's check."""
     keeps_credit: bool
 
     @property
     def decisions(self) -> PhotographDecisions:
-        """The decisions that this version follows."""
+        """The review decisions that were applied to this version of the anonymised image."""
         decided = [(area.decision, area.kind is AreaKind.BOX) for area in self.areas if area.decision]
         return PhotographDecisions(
             faces=tuple(item for item, is_box in decided if not is_box),

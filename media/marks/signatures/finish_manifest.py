@@ -1,9 +1,10 @@
 """Finishes a C2PA manifest that the C2PA library has embedded as a draft: corrects its fingerprint, and signs it.
 
-C2PA requires the value of a soft binding (the image's fingerprint) to be a CBOR byte string. The library takes
-a manifest's content as JSON, and so can only write a list of numbers (issue 2689 of c2pa-rs). This module
-converts that list, updates its hash in the claim, and signs the claim. Each part keeps its length, through
-the padding fields that C2PA defines, so nothing in the file moves and the hash of the image stays valid.
+C2PA requires the value of a soft binding (the image's fingerprint) to be a CBOR byte string. The library
+takes a manifest's content as JSON, and so can only write a list of numbers (contentauth/c2pa-rs#2689). This
+module converts that list, updates its hash in the claim, and signs the claim. Each part keeps its length,
+through the padding fields that C2PA defines, so nothing in the file moves and the hash of the image stays
+valid.
 
 Source: C2PA technical specification 2.2, sections "Soft Binding", "Going Back and Filling In" and
 "Time-stamps"; RFC 9052, section 4.4.

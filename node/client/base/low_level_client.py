@@ -421,9 +421,8 @@ class NodeApi(NodeSession):
         items, held, network_id = list(references.items()), 0, (await self.status()).network_id
         for start in range(0, len(items), REFERENCES_MAX):
             some = dict(items[start : start + REFERENCES_MAX])
-            body = await asyncio.to_thread(
-                sign_references, key, network_id, some
-            )  # a signing command may be slow
+            # Sign in a thread, because a signing command may be slow.
+            body = await asyncio.to_thread(sign_references, key, network_id, some)
             try:
                 answer = await self._request("POST", "/v1/references", body=body, content_type=OCTETS)
             except NotFoundError:

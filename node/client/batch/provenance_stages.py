@@ -132,7 +132,8 @@ def _with_detail(
 ) -> StageDraft | None:
     """Return a copy, called `label`, of the provenance stage labelled `model`, with one more (key, value) pair.
 
-    If `model` is None, the stage is that of an unnamed model. Return None if it is missing or has no room.
+    If `model` is None, a new stage for an unnamed model is made. Return None if `stages` has no stage with
+    that label, or if the stage already has the most details allowed.
     """
     unnamed = StageDraft(
         label=label,

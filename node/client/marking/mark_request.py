@@ -1,4 +1,4 @@
-"""Carries out one call of `MarkingClient.mark`: marks the image, and queues its registration. All of it blocks."""
+"""Does the blocking work of one call of `MarkingClient.mark`: marks the image, and queues its registration."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class MarkRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _CheckedImage:
-    """An image that can be marked."""
+    """An input of `mark` whose format and size are known, with functions that treat files and pixels alike."""
 
     size: tuple[int, int]
     content: Callable[[], bytes]

@@ -222,7 +222,10 @@ class ImageQueue:
     def insert(
         self, db: sqlite3.Connection, entry: QueuedImage, limits: BacklogLimits, *, now_ms: int
     ) -> None:
-        """Do as `add` does, inside a transaction. A resent file that is already queued is left out."""
+        """Queue a marked image as `add` does, but in the caller's transaction `db`.
+
+        A file that was sent again unchanged is skipped if it is already queued to be at least as public.
+        """
         record = entry.record
         if entry.is_resent:
             kinds = db.execute("SELECT kind FROM images WHERE file_hash = ?", (record.file_hash,)).fetchall()

@@ -101,9 +101,8 @@ def marking_folder(data_dir: Path, author: bytes | None, out: Path, ask: AskNode
     folder = queue_folder(data_dir, author) if author else queue_folder(data_dir, b"") / UNNAMED
 
     def record() -> None:
-        with suppress(
-            ReportedError, DecodeError, OSError
-        ):  # marking works with a read-only data directory too
+        # Errors are ignored, so that marking also works with a read-only data directory.
+        with suppress(ReportedError, DecodeError, OSError):
             numbering = Numbering.decode(read_path(str(out / NUMBERING_FILE), NUMBERING_BYTES_MAX))
             numbers = range(max(numbering.numbers.values(), default=0) + 1)
             if not has_issued(folder, watermark_code(numbering.seed, numbers[-1])):

@@ -59,7 +59,7 @@ class ErasureReceipt:
     warnings: tuple[str, ...]
     """Warnings about files that will not be erased."""
     waiting: int = 0
-    """How many more files had not left the outbox. They are never uploaded, and their requests follow later."""
+    """The number of further files that were still in the outbox. They are never uploaded; their erasure requests follow."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

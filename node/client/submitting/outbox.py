@@ -120,7 +120,7 @@ class Draft:
 
     @property
     def source(self) -> str:
-        """Where the images came from, for messages: their path, or words for a list."""
+        """Where the images came from, for messages: their path, or "a program's list" if they were passed from Python."""
         return "a program's list" if self.is_list else self.path
 
     def to_json(self) -> dict[str, Any]:

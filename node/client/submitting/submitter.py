@@ -128,7 +128,7 @@ class ResumedBatch:
     receipt: SubmissionReceipt | None = None
     error: ClientError | None = None
     source: str = ""
-    """Where the batch's images came from, for messages: their path, or words for a list that a program passed."""
+    """Where the batch's images came from, for messages: their path, or "a program's list"."""
 
 
 async def submit_batch(

@@ -59,7 +59,10 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent) -> Backup:
 def _write_backup(
     layout: DataDir, out: Path, progress: Progress, *, size: int, needed: int, reading: Access
 ) -> Backup:
-    """Write a backup that takes `needed` bytes, `size` of them for the store. `reading` is for the data directory."""
+    """Write a backup of `needed` bytes, of which the store takes `size`, into the folder `out`.
+
+    `reading` switches to the user with whose rights the data directory is read.
+    """
     if out.exists() and any(out.iterdir()):
         raise MaintenanceRefused(f"{out} is not empty; choose a new or empty folder")
     copy = DataDir(root=out)
