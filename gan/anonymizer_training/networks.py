@@ -233,7 +233,7 @@ class Enlarger(nn.Module):
         nn.init.zeros_(cast("Tensor", self.finish.bias))
 
     def joined(self, context: Tensor, colours: Tensor, opacity: Tensor) -> tuple[Tensor, Tensor]:
-        """Blend a painted face into `context` at low resolution. Return it (N, 3, 48, 40), and feature maps of its edge."""
+        """Blend a painted face into `context`, not yet enlarged. Return it (N, 3, 48, 40), and its edge's features."""
         background = face_box(context)
         change, features = self.rim(context, opacity * self.fade * (colours - background))
         return background + change, features

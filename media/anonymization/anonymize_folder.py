@@ -66,7 +66,7 @@ class AnonymizedFile:
     warnings: tuple[str, ...] = ()
     """Sentences that say why a real face may remain, such as a crop whose framing does not fit."""
     other_options: tuple[str, ...] = ()
-    """The options, among `replace`, `cover` and `keep_credit`, that had another value when an earlier run made the file."""
+    """Those of the options `replace`, `cover` and `keep_credit` that differed when an earlier run made the file."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -170,7 +170,7 @@ class FolderRun:
     def finish_all(
         self, on_progress: Callable[[str, int, int], object], workers: Workers | None = None
     ) -> AnonymizationReport:
-        """Anonymise or correct every photograph that needs it, and save the results. One failure does not stop the rest."""
+        """Anonymise or correct each photograph that needs it, and save it. One failure does not stop the rest."""
         results: dict[int, AnonymizedFile | RefusedFile] = {}
         with draw_all(self.images, self.job, self.anonymizer, workers or Workers()) as outcomes:
             for number in range(1, len(self.images) + 1):
@@ -198,7 +198,7 @@ class FolderRun:
             return RefusedFile(source=image.name, error=_memory_error(error))
 
     def job(self, image: FoundImage) -> PhotographJob:
-        """Read a photograph, its earlier result and its corrections. Raise TargetExistsError if the output name is taken."""
+        """Read a photograph, its earlier result and its corrections. Raise TargetExistsError if its name is taken."""
         name, photograph, earlier = image.output_name, image.read(), None
         if self.folder.has(name):
             if name not in self.folder.entries or self.folder.is_taken_by_another(image):

@@ -32,7 +32,7 @@ def is_private(path: Path, found: os.stat_result) -> bool:
 
 
 def make_private(path: Path, found: os.stat_result) -> bool:
-    """Return whether a secret's permissions are acceptable. On a group-writable volume, first remove the group's access."""
+    """Return whether a secret's permissions are acceptable. On a group-writable volume, also close it to the group."""
     if not is_private(path, found):
         return False
     if access_bits(found) & stat.S_IRWXG and _is_on_group_volume(path, found):

@@ -49,7 +49,7 @@ class FailedFile:
     source: str
     error: Exception
     is_optional: bool = False
-    """Whether `facechain mark` only warns of this failure: the file, such as an archive or a GIF, was found in a folder."""
+    """Whether `facechain mark` only warns, because this is an archive, a GIF or the like that it found in a folder."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

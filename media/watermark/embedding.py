@@ -54,7 +54,7 @@ BASE_GAINS: Final = MappingProxyType(
 )
 """The factor by which each strength multiplies the amplitude of a watermark that is hard to see."""
 PILOT_GAIN: Final = 1.5
-"""The synchronisation waves are this much stronger than the others, since an image has most of its detail at theirs."""
+"""The synchronisation waves are amplified by this factor, because images have most detail at their frequencies."""
 WAVE_GAINS: Final = np.where(np.arange(len(WAVES)) < DATA, 1, PILOT_GAIN).astype(np.float32)
 GAIN_STEP: Final = 1.25
 GAIN_MAX: Final = 6.0
@@ -177,7 +177,7 @@ def _marked(pixels: Pixels, code: bytes, strength: WatermarkStrength, replaces: 
             return marked if small is pixels else _add(pixels, change)
         if ESSENTIAL_TRIAL in trials:
             change_max = max(change_max, float(change.std()) * GAIN_STEP)
-        # A crop fails where the image is busy, so the sky need not pay for it.
+        # Crops fail in textured areas. If only they fail, leave smooth areas, such as skies, as they are.
         share = busy_share(light) if all(trial.is_cropped for trial in trials) else 1
         amplitude *= 1 + (GAIN_STEP - 1) * share
 
@@ -194,7 +194,7 @@ def _check_unmarked(grey: Image.Image) -> None:
 
 
 def _closest_carriers(present: Carriers, code: bytes) -> Carriers:
-    """Return the wave amplitudes that carry `code`. Of its many encodings, the image has most of this one by chance."""
+    """Return wave amplitudes that carry `code`, in the encoding closest to those already `present` in the image."""
     word = nearest_words(signs_of(present / local_amplitudes(present))[None], word_of(code))[0]
     return carriers_of(encode(word))
 

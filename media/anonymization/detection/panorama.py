@@ -120,7 +120,7 @@ class _View:
 
 
 def search_panorama(image: Array, sphere: Sphere, search: FaceSearch, flat: Findings) -> Findings:
-    """Search a 360-degree panorama as a viewer shows it, and add the faces to `flat`, those found in the file as it is.
+    """Search a 360-degree panorama as a viewer shows it, and add the faces to those found in the `flat` image.
 
     The added faces are to be covered, not replaced. One that the left and right edges split is listed once
     for each half.

@@ -76,7 +76,7 @@ class PhotographDecisions:
     """The SHA-256, in hex, of the result that the person checked; None if `is_checked` is valid for any."""
 
     def only_hiding(self) -> PhotographDecisions:
-        """Return only the decisions that hide something, which are harmless even if they were made for another photograph."""
+        """Return only the decisions that hide something. These are harmless even if made for another photograph."""
         faces, boxes = (tuple(item for item in items if item.hides) for items in (self.faces, self.boxes))
         return replace(self, faces=faces, boxes=boxes, is_checked=False)
 

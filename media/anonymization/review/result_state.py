@@ -29,7 +29,7 @@ class ResultState:
     photograph_hash: str
     """The SHA-256, in hex, of the original file."""
     unmarked_hash: str
-    """The SHA-256, in hex, of the result before it got a C2PA manifest, so that signing does not undo a person's check."""
+    """The SHA-256, in hex, of the result without its C2PA manifest, so that signing does not undo a person's check."""
     keeps_credit: bool
 
     @property

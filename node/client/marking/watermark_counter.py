@@ -51,7 +51,7 @@ class WatermarkCounter:
         db.execute("DELETE FROM runs")
 
     def take(self, db: sqlite3.Connection, kind: str, now_ms: int) -> tuple[bytes, int]:
-        """Return an unused (seed, number) for a watermark. Images of one `kind` get neighbouring numbers, to share a batch."""
+        """Return an unused (seed, number) for a watermark. Images of one `kind` get neighbouring numbers."""
         uses, used_ms = db.execute("SELECT uses, time_ms FROM counter_use").fetchone() or (0, now_ms)
         if uses < self._uses or abs(now_ms - used_ms) > PAUSE_MS:
             self.restart(db)

@@ -59,7 +59,7 @@ class ErasureReceipt:
     warnings: tuple[str, ...]
     """Warnings about files that will not be erased."""
     waiting: int = 0
-    """The number of further files that were still in the outbox. They are never uploaded; their erasure requests follow."""
+    """How many more files were still in the outbox. They are never uploaded, and their erasure requests follow."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
