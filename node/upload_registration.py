@@ -400,7 +400,8 @@ def _problem(error: ClientError, folder: str) -> ApiProblem:
     if isinstance(error, UsageError):
         for advice, over_http in _ADVICE_OVER_HTTP:
             message = message.replace(advice, over_http)
-        # Released versions answer `image-refused` for an image that is too small.
+        # An image of an unsuitable size keeps the code `image-refused`, which released versions answer for
+        # it.
         is_unreadable = isinstance(error, NoWatermarkError) and not isinstance(
             error.__cause__, WatermarkSizeError
         )

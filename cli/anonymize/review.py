@@ -1,4 +1,4 @@
-"""The part of `facechain anonymize` that applies decisions, opens the review page, and waits for the person."""
+"""Runs `facechain anonymize` with a person's corrections, and with `--review` serves the page for making them."""
 
 from __future__ import annotations
 
@@ -52,13 +52,16 @@ def run_and_review(
     cluster: EngineOptions,
     opens_page: bool,
 ) -> AnonymizationReport:
-    """Anonymise photographs with their saved and given decisions. With `opens_page`, then let a person review them."""
+    """Anonymise photographs, and apply the corrections from earlier reviews and from the file `decisions`.
+
+    With `opens_page`, then serve the review page until the person has finished.
+    """
     from ...media.anonymization import ALIGNED
     from ...media.anonymization.anonymize_folder import open_run
     from ...media.anonymization.parallel.scheduling import Workers
 
     workers = Workers(count=cluster.workers, engine=cluster.engine, ray_address=cluster.ray_address)
-    # A data set of aligned crops may have millions of files, and has no search to save.
+    # The review folder caches face detections. Aligned crops have none, and may be millions of files.
     is_wanted = anonymizer.detector is not ALIGNED or anonymizer.marker is not None
     private = _review_folder(
         data_dir, out, decisions, is_needed=opens_page or bool(decisions), is_wanted=is_wanted
@@ -72,9 +75,10 @@ def run_and_review(
 def _review_folder(
     data_dir: DataDir, out: Path | str, decisions: Path | None, *, is_needed: bool, is_wanted: bool
 ) -> ReviewFolder | None:
-    """Return the private folder, in the data directory, for the review of the results in `out`.
+    """Create and return the private folder, in the data directory, that stores the review of the results in `out`.
 
-    Unless it `is_needed`, return None if it cannot be used, or if it neither exists nor `is_wanted`.
+    With `is_needed`, a folder that cannot be created is an error; otherwise the result is then None. If
+    neither `is_needed` nor `is_wanted` is set, only an existing folder is returned.
     """
     from ...media.anonymization.review.review_folder import ReviewFolder, review_folder_for
     from ...media.errors import ConfigError

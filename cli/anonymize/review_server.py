@@ -43,7 +43,7 @@ HEADERS: Final = {
 
 
 class ReviewServer:
-    """The HTTP server of one review."""
+    """Serves the page on which a person checks and corrects the anonymised photographs of one `ReviewSession`."""
 
     def __init__(self, session: ReviewSession) -> None:
         self.session = session
@@ -53,12 +53,15 @@ class ReviewServer:
 
     @property
     def url(self) -> str:
-        """The page's address."""
+        """The address of the review page, including its secret token."""
         return f"{self._origin}/{self._token}/"
 
     @contextmanager
     def launch_file(self) -> Iterator[Path]:
-        """Yield a private HTML file that leads to the page. A browser's command line would show the address to all."""
+        """Yield a private HTML file that redirects to the review page, for starting a browser.
+
+        The page's secret address must stay off the browser's command line, which other users can read.
+        """
         with tempfile.TemporaryDirectory(prefix="facechain-review-") as folder:  # only its owner can enter it
             file = Path(folder, "review.html")
             file.write_text(
@@ -70,7 +73,7 @@ class ReviewServer:
 
     @asynccontextmanager
     async def listening(self) -> AsyncIterator[None]:
-        """Serve the page on a free port during a `with` block. Its end waits for a rewrite that has begun."""
+        """Serve the review page on a free port during a `with` block. On exit, wait for any result being rewritten."""
         app, photograph = web.Application(middlewares=[self._guard]), r"/{token}/photographs/{number:\d{1,9}}"
         app.router.add_get("/{token}/photographs", self._overview)
         app.router.add_get(photograph, self._view)

@@ -111,7 +111,8 @@ class FaceSet:
             identities, source = ("",) * len(faces), PeopleSource.TABLE
         elif source is not PeopleSource.TABLE and rule is not PeopleRule.NAMED_FILES:
             identities, source = tuple(folder_of(name).name for name in faces.names), PeopleSource.FOLDERS
-        # Otherwise a person would have the spelling of their first image, which one more image can change.
+        # Normalise the names. Otherwise the spelling of a person's first image would count, and adding one
+        # image could change it.
         identities = tuple(map(normalise_name, identities))
         outdated = people_remarks(self.identities, self.people_source)
         remarks = [line for line in self.census.remarks if line not in outdated]
@@ -119,7 +120,7 @@ class FaceSet:
         return replace(faces, identities=identities, people_source=source, census=census)
 
     def _file_by_file(self, rule: PeopleRule) -> FaceSet:
-        """Return the records of a private run, of which no file changes more than one."""
+        """Return the images for a differentially private run, chosen so that one file changes at most one."""
         files = list(self.files)
         if not files:
             return self

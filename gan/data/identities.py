@@ -54,13 +54,13 @@ class PeopleRule(StrEnum):
     TABLES_OR_GUESS = "tables or guess"
     """Without a table, folders are people if the layout of the whole data set suggests it."""
     TABLES = "tables"
-    """For private runs: each file is judged alone. Without a table, nobody is named."""
+    """For private runs: no file's person depends on the other files. Without a table, nobody is named."""
     TABLES_OR_FOLDERS = "tables or folders"
     """Without a table, each image's folder is its person."""
     FOLDERS_BY_FILE = "tables or folders, file by file"
-    """For private runs: each file is judged alone. Without a table, its folder is its person."""
+    """For private runs: no file's person depends on the other files. Without a table, its folder is its person."""
     NAMED_FILES = "named files"
-    """For private runs per person: each file is judged alone, and left out if no table or guess names its person."""
+    """For runs that protect whole people: a file is left out unless a table or its folder names its person."""
 
 
 class PeopleSource(StrEnum):

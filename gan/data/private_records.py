@@ -43,7 +43,10 @@ def distinct_records(files: Iterable[SourceImage], distinct: Pixels) -> list[Sou
 
 
 def record_warnings(records: list[SourceImage], distinct_count: int) -> tuple[str, ...]:
-    """Warn of copies that stay separate records, and of those among `distinct_count` images that have no record."""
+    """Warn of near copies that a private run counts as separate images, and of images that it leaves out.
+
+    `distinct_count` is the number of images that the data set has without its copies.
+    """
     covered = len({record.original for record in records})
     warnings = []
     if copies := len(records) - covered:

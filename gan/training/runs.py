@@ -91,7 +91,7 @@ ATTEMPT_OUTPUTS = (
     f"{CHECKPOINTS}/[0-9]*",
     LOSSES_FILE,
 )
-"""What a run that is killed before its first complete checkpoint can leave, besides files that are rewritten."""
+"""Patterns of the files left by a run that was killed before its first checkpoint, and not overwritten later."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -243,7 +243,7 @@ class TrainingRun:
         (self.folder / STATS_FILE).write_text("".join(json.dumps(row) + "\n" for row in rows))
 
     def _discard_attempt(self) -> None:
-        """Remove what an earlier attempt wrote into the folder. It had other noise, so this run's ε omits it."""
+        """Delete the statistics and samples of an earlier attempt, whose noise this run's ε does not count."""
         if not (self.folder / STATS_FILE).exists():
             return
         self.has_discarded_attempt = True

@@ -81,7 +81,7 @@ class Signer:
         return signed
 
     def _current(self) -> tuple[Any, Callable[[bytes], bytes]]:
-        """Take up a renewed certificate. Return the C2PA library's signer for drafts, and the function that signs."""
+        """Switch to any renewed certificate. Return the C2PA library's draft signer, and the signing function."""
         with self._lock:
             if (renewed := self._renewed()) is not None:
                 certificates, key = renewed

@@ -76,9 +76,10 @@ def guess_warnings(unit: PrivacyUnit, faces: FaceSet, training: FaceSet) -> tupl
 
 
 def person_guarantee(guarantee: Mapping[str, object], faces: FaceSet, training: FaceSet) -> PersonGuarantee:
-    """Work out what a run with the `dp_` details `guarantee` promises to a person. It may be nothing.
+    """Return the facts and warnings about what a private run's guarantee means for a whole person; maybe none.
 
-    `faces` is the whole data set as it was read, and `training` the part that the run trained on.
+    `guarantee` has the `dp_` details of the training record. `faces` is the whole data set as it was read,
+    and `training` the part that the run trained on.
     """
     unit = PrivacyUnit(str(guarantee.get("dp_unit", PrivacyUnit.NONE)))
     warnings = (*guess_warnings(unit, faces, training), *training.record_warnings)

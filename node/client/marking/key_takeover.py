@@ -88,7 +88,9 @@ async def take_over(queue: ImageQueue, lineage: Lineage) -> None:
 
 def _move(old: ImageQueue, new: ImageQueue) -> int:
     """Move all images, with their files and erasures, from one queue to another. Return how many there were."""
-    for group in Outbox(old.folder).groups():  # the node finds the batches that it has by their records
+    for group in (
+        Outbox(old.folder).groups()
+    ):  # Drop the old key's signed batches. Those that the node already has are found again by their records.
         group.drop()
     erased, moved = PendingErasures(old.folder), 0
     while images := _next_images(old):
@@ -132,9 +134,8 @@ def _copy(images: list[tuple[Any, ...]], queue: ImageQueue) -> dict[int, int]:
             insert = "INSERT INTO images VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, NULL, ?, ?)"
             copies[image] = db.execute(insert, (*row, statement, record)).lastrowid or 0
             db.execute("UPDATE counter SET images = images + 1")
-            if (
-                batch is not None
-            ):  # a batch has the id of its first image, negated for a file that was sent again
+            # A batch has the id of its first image, negated for a file that was sent again.
+            if batch is not None:
                 first = first or copies[image]
                 db.execute(
                     "UPDATE images SET batch = ? WHERE id = ?",

@@ -106,7 +106,7 @@ class Courier:
 
     @property
     def missing_role(self) -> str | None:
-        """If the last delivery failed because the key has no role, words that say so and what to do; else None."""
+        """A message with advice if the last delivery failed because the key may not register images; otherwise None."""
         if isinstance(self.problem, NodeRefused) and self.problem.code == NO_ROLE:
             return f"the key may not register images; {self.problem.advice or 'ask an administrator'}"
         return None
@@ -150,7 +150,7 @@ class Courier:
             )
 
     async def _try_takeover(self) -> float:
-        """Call `take_over` without letting a failure hold up this key's own images. Return the seconds until the next."""
+        """Take over the images of rotated keys, and log any failure. Return the seconds to wait before doing so again."""
         try:
             await self.take_over()
         except UnreachableError:
@@ -180,7 +180,7 @@ class Courier:
                     await take_over(self._queue, self.lineage)
 
     async def sign_in_advance(self) -> None:
-        """If this courier is set up to, sign and save the registrations of all unsent images. Failures are logged."""
+        """Sign and save the registrations of all unsent images, if `sign_in_advance` was set. Log any failure."""
         if not self._signs_in_advance:
             return
         try:

@@ -19,7 +19,10 @@ if TYPE_CHECKING:
 
 
 async def check_resent_files(queue: ImageQueue, api: NodeApi, lineage: Lineage) -> None:
-    """Drop from the queue each resent file that its key or a predecessor has registered, and release the others."""
+    """Ask the node about each queued file that was sent for marking again, unchanged.
+
+    Drop it if its key or a predecessor has already registered it. Otherwise let it join a batch.
+    """
     for image, file_hash, kind in await in_thread(_resent, queue):
         if await _is_registered(api, file_hash, BatchKey.decode(kind), await lineage.learn()):
             await in_thread(queue.remove_images, [image])
