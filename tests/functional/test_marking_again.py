@@ -15,7 +15,7 @@ from facechain.media.marks.manifest_parser import REGISTRATION
 from facechain.media.pixels.pixel_hashing import decode_image
 from facechain.media.watermark import read
 from facechain.node.client import MarkingClient, NodeClient, UsageError
-from facechain.node.client.marking import repeated_requests
+from facechain.node.client.marking import queue_delivery, repeated_requests
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.data_dir import DataDir
 from support.chain import PRODUCER, SUBMITTER
@@ -132,6 +132,51 @@ def test_a_marked_file_that_is_sent_again_is_registered_once(keeper, connect, si
     assert {item.data for item in again} == {first.data}
     assert again[0].watermark == first.watermark
     assert any(keeper.config.objects.rglob(first.handle)), "asking to publish it is a new registration"
+
+
+@pytest.mark.parametrize("first_is", ["sent", "in the old key's queue"])
+@pytest.mark.parametrize("publish", [False, True])
+def test_a_file_that_is_sent_again_under_a_successor_is_registered_once(
+    *, first_is, publish, keeper, connect, silent, capsys, data_dir, monkeypatch
+):
+    Keystore(data_dir / "keys").add("next", NEXT, None)
+    with connect(None if first_is == "sent" else silent) as client:
+        first = client.mark(portrait(), "m", publish=publish)
+    output(capsys, "key", "rotate", "next", "--key", "sam")
+    with monkeypatch.context() as patch:
+        patch.setattr(
+            queue_delivery, "TICK_SECONDS", 600
+        )  # the file arrives before the old queue is taken over
+        with connect(key=NEXT) as successor:
+            assert successor.mark(first.data, "m").data == first.data
+            successor.flush()
+            keeper.seal(6)
+            successor.flush(wait=6)
+            assert (successor.backlog(), claims(keeper, first)) == (0, 1)
+
+
+@pytest.mark.parametrize("key", [SUBMITTER, NEXT])
+def test_a_file_whose_registration_is_in_the_mempool_is_not_registered_again(
+    key, keeper, connect, capsys, data_dir
+):
+    keeper.node.blocks_after_submit = 0
+    with connect() as client:
+        first = client.mark(portrait(), "m")
+    if key is NEXT:
+        Keystore(data_dir / "keys").add("next", NEXT, None)
+        output(capsys, "key", "rotate", "next", "--key", "sam", "--wait", "0")
+    with connect(key=key) as again:
+        if (
+            key is NEXT
+        ):  # it is a successor only once the rotation, and all that came before it, is in a block
+            with pytest.raises(UsageError, match="already has a watermark"):
+                again.mark(first.data, "m")
+            keeper.seal(1)
+        assert again.mark(first.data, "m").data == first.data
+        again.flush()
+        keeper.seal(6)
+        again.flush(wait=6)
+    assert claims(keeper, first) == 1
 
 
 def test_a_marked_file_that_was_never_registered_is_registered_under_its_watermark(

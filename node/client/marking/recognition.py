@@ -6,8 +6,8 @@ A file's own manifest is not consulted, because anyone can write one that names 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Coroutine, Iterable, Iterator
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
@@ -24,12 +24,11 @@ from ..base.errors import ClientError
 from ..submitting.key_succession import predecessors
 from .key_takeover import saved_predecessors
 from .own_watermarks import has_issued, record_codes
-from .queue import queue_folder
+from .queue import DATABASE, ImageQueue, queue_folder
 
 if TYPE_CHECKING:
     from ..base.image_responses import Registration
     from ..base.low_level_client import NodeApi
-    from .queue import ImageQueue
 
 UNNAMED: Final = "unnamed"
 """The folder, beside those of the keys, for the watermarks that `facechain mark` made without `--author`."""
@@ -63,14 +62,28 @@ class KeyImages:
         return self._node_confirms(ask)
 
     def has_file(self, file_hash: bytes) -> bool:
-        """Return whether the file with this SHA-256 is queued, or was registered by the key or a predecessor."""
-        if self._queue is not None and self._queue.find(file_hash) is not None:
+        """Return whether the file with this SHA-256 was queued or registered by the key or a predecessor."""
+        if self._waits_under(saved_predecessors(self._folder), file_hash):
             return True
 
         async def ask(api: NodeApi, keys: tuple[bytes, ...]) -> bool:
+            earlier.extend(keys[1:])
             return any(claim.author in keys for claim in await api.file_registrations(file_hash))
 
-        return self._node_confirms(ask)
+        earlier: list[bytes] = []
+        return self._node_confirms(ask) or self._waits_under(earlier, file_hash)
+
+    def _waits_under(self, keys: Iterable[bytes], file_hash: bytes) -> bool:
+        """Return whether a file waits under one of these rotated keys, or in the key's own queue, to which it moves."""
+        for folder in (self._folder.with_name(key.hex()) for key in keys):
+            if (folder / DATABASE).exists():
+                with (
+                    suppress(OSError, ClientError),
+                    closing(ImageQueue.open(folder, issues_numbers=False)) as old,
+                ):
+                    if old.find(file_hash) is not None:
+                        return True
+        return self._queue is not None and self._queue.find(file_hash) is not None
 
     def _has_issued(self, code: bytes, keys: tuple[bytes, ...]) -> bool:
         names = dict.fromkeys((self._folder.name, UNNAMED, *(key.hex() for key in keys)))

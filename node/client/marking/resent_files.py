@@ -6,10 +6,13 @@ joins a batch only after a node has said that it was not.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from ..base.asyncio_bridge import in_thread
+from ..base.errors import CheckFailedError
 from ..submitting.unpublished_batch_steps import publication_of
+from .key_takeover import take_over
 from .queue import BatchKey
 
 if TYPE_CHECKING:
@@ -19,12 +22,31 @@ if TYPE_CHECKING:
 
 
 async def check_resent_files(queue: ImageQueue, api: NodeApi, lineage: Lineage) -> None:
+<<<<<<< ours
     """Ask the node about each queued file that was sent for marking again, unchanged.
 
     Drop it if its key or a predecessor has already registered it. Otherwise let it join a batch.
     """
     for image, file_hash, kind in await in_thread(_resent, queue):
         if await _is_registered(api, file_hash, BatchKey.decode(kind), await lineage.learn()):
+=======
+    """Drop from the queue each resent file that its key or a predecessor has queued or registered. Release the others.
+
+    Call this with the queue's delivery lock.
+    """
+    if not await in_thread(_resent, queue):
+        return
+    keys = await lineage.learn()
+    with suppress(
+        OSError, CheckFailedError
+    ):  # an unreadable queue of a predecessor must not hold up this one
+        await take_over(queue, lineage)
+    for image, file_hash, text in await in_thread(_resent, queue):
+        kind = BatchKey.decode(text)
+        if await in_thread(_is_queued, queue, file_hash, kind) or await _is_registered(
+            api, file_hash, kind, keys
+        ):
+>>>>>>> theirs
             await in_thread(queue.remove_images, [image])
         else:
             await in_thread(_release, queue, image)
@@ -43,6 +65,15 @@ async def _is_registered(api: NodeApi, file_hash: bytes, kind: BatchKey, keys: t
             ):
                 return True
     return False
+
+
+def _is_queued(queue: ImageQueue, file_hash: bytes, kind: BatchKey) -> bool:
+    """Return whether a file is already due to be registered, with at least as much made public as `kind` asks."""
+    with queue.transaction(writes=False) as db:
+        rows = db.execute(
+            "SELECT kind FROM images WHERE file_hash = ? AND ifnull(batch, 1) > 0", (file_hash,)
+        ).fetchall()
+    return any(BatchKey.decode(text).publication.openness >= kind.publication.openness for (text,) in rows)
 
 
 def _resent(queue: ImageQueue) -> list[tuple[int, bytes, str]]:
