@@ -22,14 +22,6 @@ if TYPE_CHECKING:
 
 
 async def check_resent_files(queue: ImageQueue, api: NodeApi, lineage: Lineage) -> None:
-<<<<<<< ours
-    """Ask the node about each queued file that was sent for marking again, unchanged.
-
-    Drop it if its key or a predecessor has already registered it. Otherwise let it join a batch.
-    """
-    for image, file_hash, kind in await in_thread(_resent, queue):
-        if await _is_registered(api, file_hash, BatchKey.decode(kind), await lineage.learn()):
-=======
     """Drop from the queue each resent file that its key or a predecessor has queued or registered. Release the others.
 
     Call this with the queue's delivery lock.
@@ -46,7 +38,6 @@ async def check_resent_files(queue: ImageQueue, api: NodeApi, lineage: Lineage) 
         if await in_thread(_is_queued, queue, file_hash, kind) or await _is_registered(
             api, file_hash, kind, keys
         ):
->>>>>>> theirs
             await in_thread(queue.remove_images, [image])
         else:
             await in_thread(_release, queue, image)
