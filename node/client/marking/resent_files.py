@@ -22,16 +22,15 @@ if TYPE_CHECKING:
 
 
 async def check_resent_files(queue: ImageQueue, api: NodeApi, lineage: Lineage) -> None:
-    """Drop from the queue each resent file that its key or a predecessor has queued or registered. Release the others.
+    """Check each queued file that was sent for marking again, unchanged. Call this with the queue's delivery lock.
 
-    Call this with the queue's delivery lock.
+    Drop the file if its key or a predecessor has already queued or registered it. Otherwise let it join a batch.
     """
     if not await in_thread(_resent, queue):
         return
     keys = await lineage.learn()
-    with suppress(
-        OSError, CheckFailedError
-    ):  # an unreadable queue of a predecessor must not hold up this one
+    # An unreadable queue of a predecessor must not hold up this one.
+    with suppress(OSError, CheckFailedError):
         await take_over(queue, lineage)
     for image, file_hash, text in await in_thread(_resent, queue):
         kind = BatchKey.decode(text)
