@@ -149,10 +149,10 @@ class _FaceMaker:
 
         `values` are the real face's attributes. If they are None, they are guessed from the surroundings.
         """
+        plain = _surroundings(self.image, self.kept, patch.placement, FILL)
         if values is None:
-            crop = _surroundings(self.image, self.kept, patch.placement, FILL)
-            values = self.painter.describe(crop[None, *CROP], blind=True)[0]
-        crop = _surroundings(self.image, self.kept, patch.placement, values[SKIN])
+            values = self.painter.describe(plain[None, *CROP], blind=True)[0]
+        crop = _in_colours_of(plain, _surroundings(self.image, self.kept, patch.placement, values[SKIN]))
         if (stand_in := self.from_stand_in(patch, crop, values, rng)) is not None:
             return stand_in, True
         new = self.paint(patch, crop, values, rng)

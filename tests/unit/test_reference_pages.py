@@ -1,5 +1,8 @@
 """The committed pages on commands, settings and the Python API say what the code says."""
 
+import json
+import subprocess
+import sys
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
@@ -7,6 +10,7 @@ from types import ModuleType
 import pytest
 
 DOCS = Path(__file__).parents[2] / "docs"
+PAGES = ["commands.md", "settings.md", "python.md"]
 
 
 @pytest.fixture
@@ -15,11 +19,20 @@ def reference(monkeypatch: pytest.MonkeyPatch) -> ModuleType:
     return import_module("reference")
 
 
+@pytest.fixture(scope="module")
+def renewed() -> dict[str, str]:
+    """The pages from a new process, because click remembers the help option of a command that another test has run."""
+    script = (
+        f"import json, reference; print(json.dumps({{page: reference.renewed(page) for page in {PAGES}}}))"
+    )
+    return json.loads(subprocess.check_output([sys.executable, "-c", script], cwd=DOCS / "site"))
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("page", ["commands.md", "settings.md", "python.md"])
-def test_the_page_is_not_stale(reference: ModuleType, page: str) -> None:
+@pytest.mark.parametrize("page", PAGES)
+def test_the_page_is_not_stale(renewed: dict[str, str], page: str) -> None:
     committed = (DOCS / page).read_text("utf-8")
-    assert committed.splitlines() == reference.renewed(page).splitlines(), "run `make reference`"
+    assert committed.splitlines() == renewed[page].splitlines(), "run `make reference`"
 
 
 def test_the_python_page_has_parameters_fields_methods_and_errors() -> None:

@@ -179,6 +179,8 @@ def test_a_run_is_neither_overwritten_nor_continued_with_other_options(finished,
 
 def test_attributes_are_read_as_celeba_writes_them(split, tmp_path):
     faces = split.training.subset(np.arange(len(split.training)) < 3)
+    for name, image in zip(faces.names, faces.images, strict=True):
+        Image.fromarray(image).save(tmp_path / name)
     rows = [f"{name},{labels}" for name, labels in zip(faces.names, ("1,-1,0,1", ",1,1,-1"), strict=False)]
     (tmp_path / "labels.csv").write_text("\n".join(["file,Smiling,Male,Eyeglasses,Young", *rows]))
     expected = [[1, 0, 0, 0], [np.nan, 1, 1, 1], [np.nan] * 4]

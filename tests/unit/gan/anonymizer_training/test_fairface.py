@@ -51,7 +51,7 @@ def test_faces_are_aligned_and_labelled(data):
     assert faces.training.values[:4, MALE].tolist() == [1, 0, 1, 0]
     assert faces.training.values[[7, 8, -2, -1], SMILE].round().tolist() == [0, 1, 1, 0]
     assert faces.training.crops[8][CROP][50, 31].min() > 240
-    assert faces.training.detailed(8)[97, 60].min() > 240
+    assert faces.training.detailed(8)[36 + 97, 24 + 60].min() > 240
 
 
 def test_training_does_not_depend_on_the_folder_for_reports(data):
