@@ -32,7 +32,7 @@ async def test_a_connection_in_the_way_of_its_peers_other_one_is_probed(
 
     async with live_node(tmp_path / "node", genesis) as node:
         own = node.node.status().node_key
-        name = next(name for name in map(str, range(99)) if NodeKey.from_seed(seed(name)).public > own)
+        name = next(name for name in map(str, range(10**6)) if NodeKey.from_seed(seed(name)).public > own)
         local = LocalNode(
             key=NodeKey.from_seed(seed(name)), network_id=genesis.network_id, user_agent="cut off"
         )
