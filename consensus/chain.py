@@ -133,7 +133,7 @@ class BlockTree:
         return item is not None and item.hash == node.hash
 
     def context(self, parent: HeaderNode) -> HeaderContext:
-        """Return the facts about ``parent`` and its ancestors that a child header is checked against."""
+        """Return the facts needed to validate a child of ``parent``, such as its required height and difficulty."""
         return header_context(parent, self._params)
 
     def add_header(self, sealed: SealedHeader) -> HeaderNode:
@@ -183,9 +183,9 @@ class BlockTree:
         )
 
     def restore_encoded(self, block_hash: bytes, data: bytes) -> HeaderNode:
-        """Add a stored header, which must not be in the tree yet, directly from its 160 bytes.
+        """Add a stored header to the tree without checking it, directly from its 160 bytes. It must not be there yet.
 
-        This is :meth:`restore` without the intermediate objects, so that 100,000 blocks load in a second.
+        Unlike :meth:`restore`, this creates no intermediate objects, so 100,000 blocks load in a second.
 
         Raises:
             DecodeError: ``data`` is not 160 bytes long, or its compact target is malformed.
@@ -478,7 +478,7 @@ class BlockTree:
         )
 
     def locate(self, locator: tuple[bytes, ...]) -> HeaderNode:
-        """Return the first block in a peer's list of hashes (``locator``) on the active chain, or else block 0."""
+        """Return the first of a peer's block hashes (``locator``) that is on our active chain; block 0 if none is."""
         for block_hash in locator:
             node = self.get(block_hash)
             if node is not None and self.is_active(node):

@@ -65,9 +65,9 @@ class HeaderNode:
         self.has_body = False
         self.invalid = False
         self.arrival = 0
-        """A counter that shows when this block's branch was fully downloaded, or 0 if it is not yet.
+        """Breaks ties between branches with equal work: the branch with the lower number was fully downloaded first.
 
-        Of two branches with equal work, the one with the lower number wins. Blocks that extend the same
+        It is 0 until this block and all its ancestors have been downloaded. Blocks that extend the same
         branch one after another share a number, since their work already differs.
         """
 
@@ -119,7 +119,7 @@ def context_headers(params: Params) -> int:
 
 
 def header_context(parent: HeaderNode, params: Params) -> HeaderContext:
-    """Return the facts about ``parent`` and its ancestors that a child header is checked against."""
+    """Return the facts needed to validate a child of ``parent``, such as its required height and difficulty."""
     line = list(islice(parent.ancestors(), context_headers(params)))
     times = [node.time_ms for node in reversed(line)]
     share = max(params.producer_window - 1, 0)

@@ -180,7 +180,7 @@ class NoRuns:
         return ()
 
     def root(self, run: Run) -> bytes:
-        """Always raise MissingNode, because this source has no records to compute a root from."""
+        """Always raise MissingNode, because this empty source has no pixel hashes to compute a Merkle root from."""
         raise MissingNode(f"record index: expected the records of the {run}, got nothing that keeps them")
 
 

@@ -35,7 +35,7 @@ class Publication(StrEnum):
     Unlike in a private batch, the perceptual hashes are public, so edited copies can be recognised.
     """
     PRIVATE = "private"
-    """Only the hashes are public. Image files are shared only if they are encrypted."""
+    """Only the images' exact hashes are public. Image files are shared only if they are encrypted."""
 
     @property
     def openness(self) -> int:

@@ -28,7 +28,7 @@ _LAYOUT = struct.Struct(">32s32sIH")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Record:
-    """One registered image."""
+    """What the chain stores about one registered image: its two hashes, its generator index and its cluster."""
 
     pixel_hash: bytes
     """SHA-256 of the image's size and pixels; see :func:`facechain.media.pixels.pixel_hashing.pixel_hash`."""

@@ -26,9 +26,9 @@ if TYPE_CHECKING:
     from .statement import Statement
 
 REVOCATION_DAYS: Final = 7
-"""Days for which a key cannot be replaced by a new one after an administrator proposed to revoke its role.
+"""Days for which a key cannot hand its roles to a new key after an administrator proposed to revoke one of them.
 
-Otherwise its owner could escape the revocation by moving the role to the new key.
+Without this wait, the key's owner could escape the revocation by switching keys.
 """
 
 
@@ -195,12 +195,12 @@ class RoleChanges:
             )
 
     def _check_share_of_rotation(self, held_blocks: int) -> None:
-        """Stop a producer from switching to a new key too soon after it got its current one.
+        """Stop a block producer from switching to a new key too soon after it got its current one.
 
         A network can limit how many of the last `producer_window` blocks one key may mine, and a producer
-        could evade that limit with fresh keys. The current key must therefore have had the role for at least
-        that many blocks. `held_blocks` is how many it has had it for. Networks without the limit allow a
-        switch at any time.
+        could evade that limit with fresh keys. The current key must therefore have been a producer for at
+        least `producer_window` blocks. `held_blocks` is the number of blocks since it became one. Networks
+        without the limit allow a switch at any time.
         """
         wanted = self.params.producer_window if self.params.producer_share else 0
         if held_blocks < wanted:

@@ -324,12 +324,12 @@ class FixedView(StateView):
 
 
 def upgrade_prefix(decisions: int) -> bytes:
-    """Return the prefix of the state keys for one round of protocol upgrade votes. `decisions` numbers the round."""
+    """Return the key prefix under which the chain state stores protocol upgrade votes of voting round `decisions`."""
     return _UPGRADE + decisions.to_bytes(4, "big")
 
 
 def upgrade_key(decisions: int, version: int, height: int) -> bytes:
-    """Return the state key for votes to switch to protocol `version` at `height`. `decisions` numbers the round."""
+    """Return the chain state's key for votes to switch to protocol `version` at `height`, in voting round `decisions`."""
     return upgrade_prefix(decisions) + version.to_bytes(4, "big") + height.to_bytes(8, "big")
 
 

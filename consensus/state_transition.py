@@ -357,7 +357,7 @@ class Transition(RoleChanges):
             self.state.put_schedule(schedule.decided(self.height, version, activation))
 
     def cancel(self, _statement: Statement, _payload: AnyPayload) -> None:
-        """Do nothing: a ``cancel`` statement only uses up its sequence number."""
+        """Apply a ``cancel`` statement, which has no effect except to use up one of its author's sequence numbers."""
 
 
 _Effect = Callable[[Transition, Statement, Any], None]

@@ -154,7 +154,7 @@ class BatchHeader:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StatementHeader:
-    """The signed part of a statement."""
+    """The signed part of a statement (this chain's transaction): its kind, author and the hash of its payload."""
 
     kind: Kind
     author: bytes

@@ -79,8 +79,8 @@ class Schedule:
     def version_at(self, height: int) -> int:
         """Return the protocol version that block ``height`` must have.
 
-        A schedule does not remember past upgrades, so ``height`` must be above the block that set this
-        schedule.
+        The result is valid only for blocks after the latest upgrade decision, because earlier upgrades are
+        not stored.
         """
         return self.following if height >= self.activation_height else self.version
 

@@ -233,7 +233,7 @@ def _train_once(
 
 
 def generate(generator: Path, count: int, device: Device) -> Pixels:
-    """Render the first `count` faces (N, H, W, 3) of a generator, from the same latents for every variant."""
+    """Render a generator's first `count` faces (N, H, W, 3). The seed is fixed, so that generators can be compared."""
     renderer = Renderer(load_generator(generator), seed=RENDER_SEED, device=device)
     return np.stack([pixels for _, pixels in renderer.render(range(count))])
 

@@ -55,7 +55,7 @@ class Gap:
 
     @classmethod
     def of(cls, value: Value) -> Self:
-        """Read the proof that a hash is missing from one sorted list, given as a decoded MessagePack array.
+        """Build a `Gap`, the proof that a hash is missing from one sorted list, from its decoded MessagePack array.
 
         Raises DecodeError if the array is malformed.
         """

@@ -24,7 +24,7 @@ VERSION: Final = 1
 """Version of the file format, u16 big-endian after the magic bytes."""
 
 MAX_FILE_BYTES: Final = 24 * 2**20
-"""Size limit of a file that proves an image is not registered. It allows every field to have its maximum size."""
+"""Size limit of a file that proves an image is not registered. The largest valid proof fits within it."""
 
 _PREFIX: Final = MAGIC + VERSION.to_bytes(2, "big")
 

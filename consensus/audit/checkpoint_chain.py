@@ -263,9 +263,10 @@ class SeenLink:
         return AdministratorSet(keys=self.administrators, quorum=self.quorum)
 
     def accept(self, genesis: Genesis, links: Sequence[CheckpointLink]) -> Self:
-        """Return the checkpoint to remember after reading a proof: its newest trustworthy one, or else `self`.
+        """Return the checkpoint that the auditor should save after reading a proof.
 
-        `self` is the checkpoint that the auditor saved earlier. `links` are the proof's checkpoints, which
+        `self` is the checkpoint that it saved earlier. The result is the proof's newest trustworthy
+        checkpoint, or `self` if the proof has no newer one. `links` are the proof's checkpoints, which
         :func:`check_links` must already have accepted.
 
         Raises:

@@ -56,7 +56,7 @@ _EXIT_CODES: Final = {
 
 
 class AuthoredRegistration(Protocol):
-    """What is needed about one registration of an image to decide the audit result: its author and its problems."""
+    """The interface of an image's registration, as far as an audit's result depends on it: its author and problems."""
 
     @property
     def reasons(self) -> tuple[Reason, ...]:

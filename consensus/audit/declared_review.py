@@ -1,7 +1,8 @@
-"""Writes and reads what an author declares about the review of its anonymised photographs.
+"""Writes and reads an author's declaration of how its anonymised photographs were reviewed.
 
-For each image the author says whether a person checked it, and how many real faces were kept on purpose. A
-batch has one stage for all its images, so the stage's details list them by the start of their pixel hashes:
+For each image, the author states whether a person checked it, and how many real faces were kept on purpose.
+All images of a batch share one provenance record. That record has a (key, value) pair for the most common
+case, and further pairs that list the exceptions by the first digits of their pixel hashes:
 
     review      checked, 0 kept                  every image that is not listed
     review_1    not checked, 2 kept: 07c1 9e4a   the images whose pixel hashes start like this
@@ -24,9 +25,13 @@ REVIEW: Final = "review"
 FACES_KEPT: Final = "faces_kept"
 IMAGES_CHECKED: Final = "images_checked"
 LISTS_MAX: Final = 32
-"""Most details of a stage that may list single images; it can have 64 in all. Beyond this, only totals are stated."""
+"""Maximum number of lists of images, grouped by how they were reviewed, in one provenance record.
+
+Each list takes one of the record's 64 (key, value) pairs. If more lists would be needed, only totals are
+recorded.
+"""
 LIST_BYTES_MAX: Final = 1_000
-"""Maximum size of one list of hash prefixes. The protocol allows 1,024 bytes for each detail of a stage."""
+"""Maximum size of one list of shortened image hashes. It must fit a provenance record's value of 1,024 bytes."""
 PREFIX_DIGITS_MIN: Final = 4
 _REVIEW: Final = re.compile(r"(not )?checked, ([0-9]{1,9}) kept")
 
@@ -43,9 +48,9 @@ class DeclaredReview:
 
 
 def review_details(reviews: Mapping[bytes, DeclaredReview]) -> dict[str, str]:
-    """Return the (key, value) details for a provenance stage that say which anonymised images a person checked.
+    """Encode which anonymised images a person checked, as (key, value) pairs for the batch's provenance record.
 
-    `reviews` is keyed by pixel hash. If the images differ too much to be listed, only the totals are
+    `reviews` is keyed by pixel hash. If listing the images would take too many pairs, only the totals are
     returned.
     """
     totals = {
@@ -73,12 +78,15 @@ def review_details(reviews: Mapping[bytes, DeclaredReview]) -> dict[str, str]:
 
 
 def is_review_list(key: str) -> bool:
-    """Return whether `key` names one of a provenance stage's details that say which images a person checked."""
+    """Return whether `key` names a field of a provenance record that says which anonymised images a person checked."""
     return key.partition("_")[0] == REVIEW
 
 
 def declared_review(details: Iterable[tuple[str, str]], pixel_hash: bytes) -> DeclaredReview | None:
-    """Return what a provenance stage's `details` declare about a person's review of one image; None if nothing."""
+    """Return whether a person checked the anonymised image with this pixel hash, and how many real faces it keeps.
+
+    `details` are the (key, value) pairs of the batch's provenance record. Return None if they do not say.
+    """
     lists = {key: text for key, text in details if is_review_list(key)}
     declared = lists.pop(REVIEW, "")
     for text in lists.values():

@@ -80,7 +80,7 @@ class TrustAnchors:
 
 
 class Anchored(Protocol):
-    """Any proof that is made against the state root of one block, its *anchor*."""
+    """The interface of a proof that is checked against the state root of one block, called the proof's *anchor*."""
 
     @property
     def genesis(self) -> bytes:

@@ -30,7 +30,10 @@ An example is the public data on which the starting generator was trained.
 """
 
 UNNAMED: Final = "unnamed_images"
-"""Name of the field in a privacy or filter statement that says what was not checked because images name no person."""
+"""Name of the provenance field that warns that some images in a data set are not labelled with a person.
+
+Its text says how this weakens the reported privacy measurements.
+"""
 
 PUBLIC_DATA: Final = "the public data behind the starting generator and the feature network"
 PRIVATE_CHOICES: Final = "choices made by looking at private results"

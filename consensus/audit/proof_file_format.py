@@ -74,7 +74,7 @@ A withdrawal is a signed statement that takes back a registration. The longest a
 """
 
 MAX_EVIDENCE_BYTES: Final = 8 * 2**20
-"""Size limit of a proof file. It allows every field to have its maximum size."""
+"""Size limit of a proof file. The largest valid proof fits within it."""
 
 _PREFIX_BYTES: Final = len(MAGIC) + 2
 _FIELDS: Final = {VERSION_WITHOUT_LINKS: 14, VERSION_WITHOUT_COUNTS: 16, VERSION: 17}

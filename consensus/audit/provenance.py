@@ -71,10 +71,10 @@ class Provenance:
     """
     stages: tuple[StageFact, ...]
     retracted_height: int
-    """Height at which the image's whole batch was withdrawn, or 0 if it was not.
+    """Height of the block in which the image's whole batch was withdrawn, or 0 if it was not.
 
-    The value `tip_height` + 1 means that it was withdrawn at an unknown height after the evidence's newest
-    block.
+    If the withdrawal is newer than the proof's last block, its height is unknown, and this is `tip_height` +
+    1.
     """
     record_retractions: tuple[tuple[bytes, str], ...]
     """Who withdrew this one image (not its whole batch), and why: one (public key, reason) pair per withdrawal."""
@@ -99,9 +99,9 @@ class Provenance:
     block_time_ms: int = 0
     """Timestamp of the registration's block, which messages show as the date of registration."""
     erasure_requests: tuple[bytes, ...] = ()
-    """Keys that asked nodes to erase this image's file.
+    """Public keys that asked nodes to erase this image's file.
 
-    Not every request is valid. The function `erased_by` picks the one that counts.
+    Some of them may have had no right to ask. The function `erased_by` picks out the valid request.
     """
 
     def stage(self, reference: bytes) -> StageFact | None:

@@ -171,8 +171,8 @@ def _read_sealed(value: Value) -> SealedHeader:
 class RoleProof:
     """A proof of the block heights at which a key had a role, such as producer.
 
-    It is made from the state after the block `anchor`. Role changes take effect one block later, so it covers
-    all heights up to and including the next block.
+    The proof refers to the chain state after one block, `anchor`. Role changes take effect one block later,
+    so the proof covers all heights up to and including the block after `anchor`.
     """
 
     anchor: SealedHeader

@@ -102,7 +102,7 @@ class Delta:
         return len(self.changes)
 
     def inverse(self) -> Delta:
-        """Return the delta that reverts this one, which is the block's undo data."""
+        """Return the changes that undo these ones. They are used to disconnect the block in a reorganisation."""
         return Delta(
             changes=tuple(Change(bucket=c.bucket, key=c.key, old=c.new, new=c.old) for c in self.changes)
         )

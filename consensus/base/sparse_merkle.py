@@ -219,9 +219,9 @@ class _TreeUpdate:
         return self._build(depth, path, leaves, numbers)
 
     def _build(self, depth: int, path: int, leaves: list[bytes], numbers: list[int]) -> _Subtree:
-        """Build and store the subtree at (depth, path) from `leaves`, sorted by key.
+        """Build and store a subtree of the sparse Merkle tree from its `leaves`, which are sorted by key.
 
-        `numbers` are the keys as integers.
+        `depth` and `path` locate the subtree. `numbers` are the leaves' keys as integers.
         """
         if not leaves:
             return _EMPTY_SUBTREE

@@ -43,9 +43,10 @@ def calibrate_filter(
 ) -> ReferenceFilter:
     """Build and calibrate a release filter, which rejects generated images that resemble a training face.
 
-    `kind` says what the filter compares: "pixels", or "face" for face recognition features. `people` is the rule
-    in the generator's configuration, which tells its training faces from the held-out ones. One thread is used,
-    because parallel sums would differ in the last bits.
+    `kind` says what the filter compares: "pixels", or "face" for face recognition features. `people` is the
+    rule by which the generator's training run decided who is in each image. It is needed to split `faces`
+    into training and held-out faces as that run did. One thread is used, because parallel sums would differ
+    in the last bits.
     """
     training, held_out = calibration_split(faces, holdout_share=holdout_share, people=people)
     with threadpool_limits(limits=1):
@@ -56,11 +57,12 @@ def calibrate_filter(
 
 
 def calibration_split(faces: FaceSet, *, holdout_share: float, people: PeopleRule) -> tuple[FaceSet, FaceSet]:
-    """Split a generator's data set into two groups of people. Pairs across them set a release filter's threshold.
+    """Split a data set into two groups of people, to calibrate the filter that rejects lookalikes of training faces.
 
-    The groups are normally the training faces and the held-out faces. A private run may have held out single
-    images although the folder names suggest who is who. The split then follows the folders, so that no person
-    is in both groups.
+    The filter's threshold is set from the similarity of faces from different groups, so no person may be in
+    both. The groups are normally the generator's training faces and its held-out faces. A differentially
+    private run, however, holds out single images even if the folder names suggest who is who. In that case
+    the folders are used to split the people again.
     """
     named = faces if _has_ignored_guess(faces, people) else faces.named_by(people)
     return split_by_identity(named, holdout_share=holdout_share)

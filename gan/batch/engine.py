@@ -51,7 +51,10 @@ class Engine(Protocol):
         """
 
     def encode(self, indices: Sequence[int], images: Pixels, on_done: OnDone) -> EncodedImages:
-        """Encode, hash and store images (N, H, W, 3). `on_done` is called with the number of newly finished images."""
+        """Encode images (N, H, W, 3) as PNG, hash the files, and save them in the image store if there is one.
+
+        `on_done` is called with the number of images finished since its last call.
+        """
 
 
 class LocalEngine:

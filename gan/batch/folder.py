@@ -75,7 +75,7 @@ class EncodedImages:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchFacts:
-    """The facts about a batch, such as its seed, that its file `batch.json` records and the images do not show."""
+    """The settings and provenance of a batch of generated images, such as its seed, to be saved in `batch.json`."""
 
     public: bool
     seed: bytes
@@ -122,7 +122,7 @@ def encode_images(
 
 
 def join_encoded(parts: Sequence[EncodedImages]) -> EncodedImages:
-    """Concatenate groups of images that were encoded separately."""
+    """Merge several `EncodedImages` (PNG files with their hashes) into one, in the given order."""
     return EncodedImages(
         indices=tuple(itertools.chain.from_iterable(part.indices for part in parts)),
         width=parts[0].width,

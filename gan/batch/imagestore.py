@@ -65,7 +65,7 @@ class ImageStore:
         A missing bucket is not created, because its name may be mistyped.
 
         Raises:
-            StoreError: the bucket does not exist or cannot be reached.
+            ImageStoreError: the bucket does not exist or cannot be reached.
         """
         if not self._has_buckets:
             return
@@ -132,7 +132,8 @@ class ImageStore:
         """Return the image file with the SHA-256 `name`, after checking that its bytes match that hash.
 
         Raises:
-            StoreError: the file is missing (the message says "not available"), or its bytes were altered.
+            ImageStoreError: the file is missing (the message says "not available"), or its bytes were
+                altered.
         """
         path = self.path(name)
         try:

@@ -28,7 +28,7 @@ HISTOGRAM_BINS = 32
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProduceOptions:
-    """The settings that determine a batch, apart from the generator and the filter that rejects unpublishable images."""
+    """The settings for generating a batch of images, such as their number, the seed and how to cluster them."""
 
     count: int
     seed: bytes
@@ -37,9 +37,9 @@ class ProduceOptions:
     duplicate_rms: float = DEFAULT_RMS_LEVELS
     public: bool = True
     model_statement: str | None = None
-    """Hex id of the generator's `training` statement, if that is already on the chain.
+    """Hex id of the signed statement that records the generator's training, if it is already on the chain.
 
-    The batch then links to it instead of submitting the generator's provenance records again.
+    The new batch of images then refers to it, and the generator's provenance is not submitted again.
     """
 
 

@@ -24,11 +24,17 @@ from ..errors import FilterError
 
 FEATURES = "within-class-whitened-pca"
 PLAIN_FEATURES = "whitened-pca"
-"""The name of the release filter's features when no person has two images to show how one person varies."""
+"""The name under which reports list the image features that are used if every person has only one image.
+
+They are plain whitened principal components, because the variation within one person cannot be measured.
+"""
 NOT_MEASURED = "not measured"
 COMPONENTS = 128
 FACES_PER_COMPONENT = 16
-"""If no person has two images, keep about one principal component for this many faces. More would fit noise."""
+"""Limits the number of principal components to one for this many faces, because more would fit noise.
+
+The limit applies only to data sets in which every person has a single image.
+"""
 SHRINKAGE = 0.1
 RIDGE = 1e-6
 DEFAULT_FALSE_MATCH_RATE = 1e-5
@@ -51,7 +57,10 @@ class FilterDecision:
 
 
 class ReleaseFilter(Protocol):
-    """The check that every generated image must pass before it is clustered, stored or signed."""
+    """The interface of a filter that rejects generated images which resemble a real face of the training set.
+
+    Images pass through it before they are clustered, stored or signed.
+    """
 
     @property
     def name(self) -> str:

@@ -57,9 +57,9 @@ def select_images(
     duplicate_rms: float = DEFAULT_RMS_LEVELS,
     on_progress: Progress = lambda *_: None,
 ) -> Selection:
-    """Generate the seed's images number 0, 1, 2 and so on, until `count` of them are fit for a batch.
+    """Generate images number 0, 1, 2 and so on with `engine`, until `count` acceptable ones have been collected.
 
-    Images that resemble a training face or repeat an earlier image are dropped.
+    An image is dropped if it resembles a training face or repeats an earlier image.
 
     Raises:
         FilterError: so few images pass that the generator may have memorised its training set.

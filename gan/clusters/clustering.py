@@ -37,8 +37,6 @@ class SmallClusters(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusteringOptions:
-    """The settings of a clustering."""
-
     clusters: int = DEFAULT_CLUSTERS
     """Number of clusters. With 0, `choose_clusters` picks it."""
     k_min_cluster_size: int = 1

@@ -28,9 +28,9 @@ CHOICES = (8, 16, 32, 64, 125, 250, 500)
 LEAST_POINTS_PER_CLUSTER = 8
 CHOICE_SAMPLE = 4_000
 KEPT_GAIN = 0.9
-"""The threshold for choosing the number of clusters automatically.
+"""Used to choose the number of k-means clusters automatically, from a list of candidate numbers.
 
-The chosen number must explain at least this share of the variance that the largest candidate number explains.
+The smallest candidate is chosen that explains at least this share of the variance that the largest explains.
 """
 
 

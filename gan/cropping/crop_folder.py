@@ -39,7 +39,11 @@ RECORD_FILE: Final = "crops.jsonl"
 SINGLE: Final = "single"
 GROUP: Final = "group"
 COLUMNS: Final = ("file", "identity", "carried_over")
-"""The columns of `labels.csv`. `carried_over` is the name from the photograph; another `identity` was set by hand."""
+"""The columns of `labels.csv`, the table that says who is in each cropped face.
+
+`carried_over` is the name that was copied from the original photograph's label. `identity` is the name that
+training uses. If the two differ, the user has corrected `identity` by hand.
+"""
 
 _INSTRUCTIONS: Final = (
     "<p><b>These are real faces: keep this folder private.</b> Delete the files that show no face, or a person who "
@@ -59,16 +63,16 @@ class StoredCrop:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PhotographEntry:
-    """What became of the faces of one photograph: a line of `crops.jsonl`."""
+    """The result of cropping one photograph: the faces saved and those dropped. It is one line of `crops.jsonl`."""
 
     photograph: str
     sha256: str
     is_group: bool
     crops: tuple[StoredCrop, ...]
     dropped: tuple[str, ...]
-    """A `DropReason` for each face that has no crop."""
+    """For each detected face that was not saved, the reason why, such as "blurred" (see `DropReason`)."""
     originals: tuple[str, ...]
-    """The names of the crops that faces of this photograph duplicate."""
+    """For each face that was dropped as a duplicate, the file name of the earlier crop that it duplicates."""
 
     @classmethod
     def from_json(cls, fields: dict[str, Any]) -> PhotographEntry:
@@ -81,13 +85,13 @@ class PhotographEntry:
 
 
 class CropFolder(ResultFolder):
-    """An output folder of aligned faces, with its record, labels and contact sheet."""
+    """The output folder of `facechain crop`: the cropped faces, their labels, a contact sheet and a progress log."""
 
     def __init__(self, path: Path, options: CropOptions) -> None:
         super().__init__(path)
         self._header = {"format": FORMAT, **asdict(options)}
         self.entries: dict[str, PhotographEntry] = {}
-        """The finished photographs, by their path in the folder or archive that they came from."""
+        """The photographs whose faces have been cropped, keyed by their path in the source folder or archive."""
 
     @contextmanager
     def opened(self) -> Iterator[None]:
@@ -107,21 +111,22 @@ class CropFolder(ResultFolder):
             yield
 
     def add(self, entry: PhotographEntry) -> None:
-        """Record a photograph as finished. Its crops must have been written."""
+        """Log that a photograph is finished, so that a later run skips it. Its cropped faces must be saved already."""
         with (self.path / RECORD_FILE).open("a", encoding="ascii") as record:
             record.write(json.dumps(asdict(entry)) + "\n")
         self.entries[entry.photograph] = entry
 
     def crops(self) -> list[StoredCrop]:
-        """Return the crops that have not been deleted, sorted by name."""
+        """Return the saved face crops whose files the user has not deleted, sorted by name."""
         crops = (crop for entry in self.entries.values() for crop in entry.crops if self.has(crop.name))
         return sorted(crops, key=lambda crop: crop.name)
 
     def save_listings(self, people: Mapping[str, str]) -> dict[str, str]:
-        """Write `labels.csv` and the contact sheet. Return the person in each crop, or "" if that is unknown.
+        """Write the table of who is in each cropped face (`labels.csv`), and an HTML page that shows all crops.
 
-        `people` maps crops to the names that their photographs give them. A crop that is not in `people`
-        keeps its row. Names that were set by hand, and additional columns, are kept too.
+        `people` maps a crop's file name to the person named in its photograph's label. The table's existing
+        row is kept for a crop that is not in `people`. Names that the user corrected by hand, and additional
+        columns, are kept too. Return the person in each crop, or "" if that is unknown.
         """
         earlier, rows = self._label_rows(), []
         for crop in self.crops():

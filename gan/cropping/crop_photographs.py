@@ -51,9 +51,9 @@ class CropReport:
     """Number of photographs that an earlier run had finished."""
     without_face: tuple[str, ...]
     people: Mapping[str, str]
-    """The person in each crop, or "" if it is unknown, by the crop's path in the output folder."""
+    """Maps each cropped face's path in the output folder to the name of its person, or to "" if that is unknown."""
     dropped: Mapping[str, int]
-    """Number of faces without a crop, by `DropReason`."""
+    """Number of detected faces that were not saved, for each reason, such as "blurred" (see `DropReason`)."""
     failed: tuple[RefusedFile, ...]
     warnings: tuple[str, ...]
     census: IngestStatistics
@@ -122,7 +122,7 @@ class _Cropper:
         self._known = self._recorded_faces()
 
     def take(self, file: File) -> bool:
-        """Crop the faces of one photograph and record it as finished. Return False if an earlier run has done so."""
+        """Crop the faces of one photograph and log it as finished. Return False if an earlier run already cropped it."""
         data = file.read()
         digest = hashlib.sha256(data).hexdigest()
         if (earlier := self._folder.entries.get(file.path)) is not None:
@@ -177,7 +177,10 @@ class _Cropper:
         )
 
     def _write(self, path: str, name: str, pixels: Pixels) -> str:
-        """Write a crop of the photograph `path`, unless a killed run has left the same file. Return its name."""
+        """Save a face from the photograph `path` as a PNG file, and return the file's name in the output folder.
+
+        An identical file, left by an interrupted run, is accepted instead of being written again.
+        """
         file = io.BytesIO()
         Image.fromarray(pixels).save(file, "PNG")
         data = file.getvalue()
@@ -198,7 +201,7 @@ def _is_image(file: File) -> bool:
 
 
 def _list_photographs(photos: Path, out: Path, *, folders_are_people: bool) -> FaceSet:
-    """Return the names and people of the photographs, as a data set without pixels."""
+    """List the photographs' paths and the person in each, without decoding them. The result's images are empty."""
     census, paths = IngestStatistics(), []
     resolver = IdentityResolver(census)
     for file in _files(photos, out, census):
@@ -229,10 +232,11 @@ def _list_photographs(photos: Path, out: Path, *, folders_are_people: bool) -> F
 
 
 def _carried_over(entries: Mapping[str, PhotographEntry], labelled: Mapping[str, str]) -> dict[str, str]:
-    """Return the person in each crop, or "" unless that is certain. `labelled` has the person in each photograph.
+    """Decide who is in each cropped face, given the person with which each photograph is `labelled`.
 
-    A face that was dropped as a duplicate passes its name on to the crop that it duplicates. If two copies
-    name different people, the crop gets no name.
+    Returns a mapping from a crop's file name to a person, or to "" if that is uncertain. If the same face
+    occurs in several copies of a photograph, only one crop was saved, and a label on any copy applies to it.
+    If the copies' labels disagree, the crop gets "".
     """
     names: dict[str, dict[str, str]] = defaultdict(dict)
     present = [entry for entry in entries.values() if entry.photograph in labelled]

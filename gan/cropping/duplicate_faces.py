@@ -21,7 +21,10 @@ from .face_crops import INNER_FACE, standard_crop
 DISTANCE_MAX: Final = 32
 """Two faces count as duplicates if their 256-bit perceptual hashes differ in at most this many bits."""
 NEAREST_MAX: Final = 8
-"""Most earlier crops with which a face is compared by position. A fixed camera takes many similar photographs."""
+"""Maximum number of earlier crops, from the same position in similar photographs, that a face is compared with.
+
+The limit is needed because a fixed camera takes many similar photographs.
+"""
 _HALF_PIXEL: Final = 0.5 + 0.5j
 
 Item = TypeVar("Item")
@@ -29,18 +32,22 @@ Item = TypeVar("Item")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fingerprint:
-    """What is kept of a crop to recognise its duplicates."""
+    """The perceptual hashes and position of a cropped face, by which later copies of that face are recognised."""
 
     face: str
-    """The perceptual hash of the inner face, in hex."""
+    """The perceptual hash of the face from the brows to below the mouth, in hex."""
     photograph: str
     """The perceptual hash of the whole photograph, in hex."""
     place: tuple[float, ...]
-    """The crop's `Placement` as (origin x, origin y, step x, step y), each divided by the photograph's width."""
+    """The crop's position, scale and rotation in its photograph, divided by the photograph's width.
+
+    The four numbers are the x and y of the crop's origin, then the x and y of a step of one crop pixel to the
+    right.
+    """
 
     @classmethod
     def of(cls, photograph: Array, photograph_hash: str, placement: Placement) -> Fingerprint:
-        """Describe the crop at `placement`. `photograph_hash` is `hash_of(photograph)`."""
+        """Compute the fingerprint of the face at `placement` in `photograph`, whose perceptual hash is passed in too."""
         width = photograph.shape[1]
         origin, step = (placement.origin + _HALF_PIXEL) / width, placement.step / width
         place = (origin.real, origin.imag, step.real, step.imag)
@@ -58,7 +65,7 @@ def hash_of(image: Array) -> str:
 
 
 class KnownFaces:
-    """The fingerprints of the crops that were made so far."""
+    """An index of the faces that have been cropped so far, for finding duplicates of a new face."""
 
     def __init__(self) -> None:
         self._faces: _HashList[str] = _HashList()
@@ -99,7 +106,7 @@ class _HashList(Generic[Item]):
         self._items.append(item)
 
     def near(self, perceptual_hash: str) -> Iterator[Item]:
-        """Return the items whose hash is within `DISTANCE_MAX`, the nearest first."""
+        """Yield the items whose hash differs from `perceptual_hash` in at most `DISTANCE_MAX` bits, nearest first."""
         words = np.frombuffer(self._hashes, np.uint64).reshape(-1, HASH_BYTES // 8)
         own = np.frombuffer(bytes.fromhex(perceptual_hash), np.uint64)
         distances = sum(

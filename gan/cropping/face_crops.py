@@ -1,6 +1,7 @@
-"""Cuts the faces of one photograph out in the framing of the built-in generator, and drops the unusable ones.
+"""Cuts the faces out of one photograph, and drops the unusable ones, such as blurred faces.
 
-The framing is that of CelebA's aligned images. Whether a face is usable depends on its photograph alone.
+Each face is aligned and scaled as in the CelebA data set, which is the framing of the built-in generator.
+Whether a face is usable depends only on its own photograph.
 """
 
 from __future__ import annotations
@@ -21,11 +22,18 @@ from ...media.anonymization.quality import CONFIDENCE_MIN, FACE_WIDTH
 from ..data.datasets import Pixels
 
 ZOOM: Final = 1.04
-"""The anonymizer's crop is wider than CelebA's framing by this factor (the median over 150 faces of CelebA)."""
+"""Factor by which to zoom in on an aligned face, so that it is framed as in the CelebA data set.
+
+The alignment comes from the face anonymiser, whose crops are this much wider (the median over 150 faces of
+CelebA).
+"""
 INNER_FACE: Final = (slice(26, 56), slice(17, 47))
 """The rows and columns from the brows to below the mouth, in a crop of 64 x 64 pixels."""
 RIVAL_SIZE: Final = 0.5
-"""A doubtful detection may be another person if it is at least this large, relative to the only certain face."""
+"""Decides whether a photograph with one confidently detected face may also show a second person.
+
+It may if there is a low-confidence detection whose size is at least this fraction of that face's size.
+"""
 PADDED_SHARE: Final = 0.25
 """A crop counts as padded if more than this share of it lies outside the photograph."""
 
@@ -58,11 +66,11 @@ class CropOptions:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FaceCrop:
-    """One aligned face."""
+    """A face that was cut out of a photograph and aligned."""
 
     pixels: Pixels
     placement: Placement
-    """Where the crop lies in its photograph, if it is cut at 64 x 64 pixels."""
+    """The position, scale and rotation of this face in its photograph, for a crop of 64 x 64 pixels."""
     is_padded: bool
 
 
@@ -73,7 +81,7 @@ class PhotographFaces:
     crops: tuple[FaceCrop, ...]
     dropped: tuple[DropReason, ...]
     is_group: bool
-    """Whether the photograph may show several faces, so that its label does not say whose face a crop is."""
+    """Whether the photograph may show several faces. If so, its label cannot tell which face is the named person."""
 
 
 def crop_faces(photograph: Array, detector: FaceSearch, options: CropOptions) -> PhotographFaces:

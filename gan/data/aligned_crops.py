@@ -1,4 +1,8 @@
-"""Read a data set of aligned face crops in the framing of the anonymizer, and check whether a data set has it."""
+"""Load data sets of aligned faces, and check whether a data set is aligned.
+
+In an aligned image, the eyes and the mouth are at the fixed positions that the face anonymiser and the
+built-in generator expect.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +21,7 @@ from .identities import PeopleRule
 from .person_folders import check_folders_are_people
 
 SAMPLE_IMAGES: Final = 100
-"""Number of images by which the framing of a data set is judged."""
+"""Number of images that are sampled to decide whether a data set consists of aligned faces."""
 RESOLUTION_MIN: Final = 32
 """The smallest image side, in pixels, at which the eyes and the mouth can be located to check the alignment."""
 
@@ -34,11 +38,13 @@ def open_aligned_crops(path: Path) -> FaceSet:
 
 
 def open_people(path: Path, *, folders_are_people: bool = False) -> FaceSet:
-    """Decode aligned faces with the person in each, for a use that counts people, such as a k-anonymous set.
+    """Load a data set of aligned faces, and check that it identifies each person reliably enough to count people.
+
+    A k-anonymous release, for example, relies on that count.
 
     Raises:
-        DatasetError: the images cannot be read, or their people are folders that do not seem to be one per
-            person.
+        DatasetError: the images cannot be read, or people are named after folders that do not seem to be one
+            per person.
     """
     faces = open_aligned_crops(path)
     if folders_are_people:
@@ -48,10 +54,10 @@ def open_people(path: Path, *, folders_are_people: bool = False) -> FaceSet:
 
 
 def is_aligned(faces: FaceSet) -> bool | None:
-    """Return whether most images have a face in the framing of the built-in generator. No face detector is needed.
+    """Return whether most images have the eyes and mouth where the built-in generator draws them.
 
-    The result is None if the images are too small to tell. The central square of CelebA's images of 178 x 218
-    pixels is close enough to count as aligned.
+    No face detector is needed. The result is None if the images are too small to tell. The central square of
+    CelebA's images of 178 x 218 pixels is close enough to count as aligned.
     """
     if faces.resolution < RESOLUTION_MIN:
         return None

@@ -102,7 +102,7 @@ class FaceSet:
         return int(self.images.shape[1])
 
     def named_by(self, rule: PeopleRule) -> FaceSet:
-        """Return this data set with its people identified by `rule`, as a training run with that rule sees it."""
+        """Return this data set with the person in each image decided by `rule`, for example from folder names."""
         if rule is PeopleRule.TABLES_OR_GUESS:
             return self
         faces = self if rule is PeopleRule.TABLES_OR_FOLDERS else self._file_by_file(rule)
@@ -120,7 +120,10 @@ class FaceSet:
         return replace(faces, identities=identities, people_source=source, census=census)
 
     def _file_by_file(self, rule: PeopleRule) -> FaceSet:
-        """Return the images for a differentially private run, chosen so that one file changes at most one."""
+        """Return the data set for differentially private training, in which one file affects at most one image.
+
+        Near duplicates are therefore kept. Only files with the same pixels and the same person are merged.
+        """
         files = list(self.files)
         if not files:
             return self

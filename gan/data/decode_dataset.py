@@ -28,9 +28,9 @@ FORMER_SUFFIXES: Final = frozenset({".png", ".webp", ".jpg", ".jpeg", ".bmp"})
 
 Progress = Callable[[int], object]
 TrainingSplit = bool | None
-"""True for a training image, False for a test image, None if unknown.
+"""Which part of a data set an image belongs to: True for training, False for testing, None if unknown.
 
-An image that occurs in both splits is kept in both, so that evaluation can report the overlap.
+An image that occurs in both parts is kept in both, so that evaluation can report the overlap.
 """
 
 
@@ -77,9 +77,9 @@ class ImageLoader:
         self.paths: list[str] = []
         self.file_hashes: list[bytes] = []
         self.copy_names: list[str] = []
-        """The name in the data set of each file in `copies`."""
+        """The names of the files that were skipped as duplicates, in the same order as `copies`."""
         self.copy_pixels: list[Pixels | None] = []
-        """The image of each file in `copies`, or None if it has exactly the pixels of the image that it duplicates."""
+        """The decoded image of each file that was skipped as a duplicate, or None if it equals its original exactly."""
         self._near_copies: dict[bytes, Pixels] = {}
         self.copies: list[tuple[str, int]] = []
         """The path of each image that was skipped as a duplicate, and the index of the image that it duplicates.

@@ -49,18 +49,29 @@ MAX_IMAGES_PER_PERSON: Final = 500
 
 
 class PeopleRule(StrEnum):
-    """How a training run decides who is in each image. If the data set has a table of people, it always decides."""
+    """How a training run decides who is in each image. A table that names the people always takes precedence."""
 
     TABLES_OR_GUESS = "tables or guess"
-    """Without a table, folders are people if the layout of the whole data set suggests it."""
+    """Use a table of people if there is one. Otherwise guess from the data set's layout whether folders are people."""
     TABLES = "tables"
-    """For private runs: no file's person depends on the other files. Without a table, nobody is named."""
+    """Take people's names only from a table, and leave all images unnamed if there is none.
+
+    This suits differentially private runs, because the person in one file never depends on which other files
+    exist.
+    """
     TABLES_OR_FOLDERS = "tables or folders"
-    """Without a table, each image's folder is its person."""
+    """Use a table of people if there is one. Otherwise take the name of an image's folder as its person."""
     FOLDERS_BY_FILE = "tables or folders, file by file"
-    """For private runs: no file's person depends on the other files. Without a table, its folder is its person."""
+    """Use a table of people if there is one, and otherwise folder names, looking at each file on its own.
+
+    This suits differentially private runs, because the person in one file never depends on which other files
+    exist.
+    """
     NAMED_FILES = "named files"
-    """For runs that protect whole people: a file is left out unless a table or its folder names its person."""
+    """Use only the files whose person is named by a table or by their folder, and leave out the others.
+
+    This is for runs with a differential privacy guarantee per person.
+    """
 
 
 class PeopleSource(StrEnum):
@@ -81,7 +92,7 @@ class IdentityResolver:
 
     @property
     def source(self) -> PeopleSource:
-        """Whether the people are named by the tables read so far, or have to be guessed."""
+        """Where the people's names come from: a label table if one has been read, or else a guess from folder names."""
         return PeopleSource.TABLE if self._tables or self._celeba else PeopleSource.GUESS
 
     def take(self, file: File) -> bool:
@@ -144,7 +155,10 @@ class IdentityResolver:
         return tuple(named)
 
     def name_each_alone(self, paths: Sequence[str]) -> list[str]:
-        """Return the person that the tables give each of `paths`, or "", regardless of which other files exist."""
+        """Look up the person in each image of `paths` in the label tables, or return "" for an image that has none.
+
+        The result for one path does not depend on the other paths, as differential privacy requires.
+        """
         tables = (
             [TableValues(folder="", values=self._celeba), *self._tables]
             if self.source is PeopleSource.TABLE

@@ -50,9 +50,10 @@ def match_tables(tables: Sequence[TableValues[Value]], paths: Sequence[str]) -> 
 
 
 def match_each_alone(tables: Sequence[TableValues[Value]], paths: Sequence[str]) -> list[Value | None]:
-    """Return the label that the tables give each path, or None, regardless of which other files exist.
+    """Return the label that the tables give each path, or None. One path's result never depends on the other paths.
 
-    A row with the exact path comes first, then a similar row of a table above the image, then one of any table.
+    A row with the exact path is preferred. Next comes a row with a similar path from a table in one of the
+    image's parent folders, and last such a row from any table.
     """
     found = _exact_matches(tables, paths)
     for table, folder in [*((table, table.folder) for table in tables), *((table, "") for table in tables)]:
@@ -85,7 +86,11 @@ def _fill_from_rows(
     *,
     ignored: set[str],
 ) -> None:
-    """Fill in the missing labels of the images under `folder`, without the rows whose paths are `ignored`."""
+    """Replace each None in `found` with the label of a `table` row that approximately matches that image's path.
+
+    `found` has one entry for each of `paths`. Only images under `folder` are considered, and rows whose paths
+    are in `ignored` are not used.
+    """
     folder = comparable_path(folder) + "/" if folder else ""
     rows: dict[str, list[tuple[str, Value]]] = defaultdict(list)
     for path, value in table.paths():

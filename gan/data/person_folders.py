@@ -1,8 +1,8 @@
-"""Check whether the folders of a data set can be people, before a privacy guarantee relies on that.
+"""Check that a data set has one folder per person, before a privacy guarantee relies on that.
 
 If one person's photographs are in several folders, the person counts as several people. A group of k people
 may then be one person, and a differential privacy guarantee per person covers only a part of their images.
-Folder names can show that this is so, but never that it is not.
+The check looks only at folder names, so it can find this problem but cannot rule it out.
 """
 
 from __future__ import annotations
@@ -56,9 +56,10 @@ _VARIANT: Final = re.compile(
 
 
 def check_folders_are_people(faces: FaceSet) -> None:
-    """Raise `DatasetError` if people are named after folders whose names show that they are not one per person.
+    """Raise `DatasetError` if each folder is treated as one person, but the folders' names contradict that.
 
-    Names that only suggest it, such as years, are accepted if the user has declared that folders are people.
+    Examples are folders named after dates, or `Ann` next to `Ann (2)`. Ambiguous names, such as years, are
+    accepted if the user has declared that folders are people.
     """
     if faces.people_source is PeopleSource.TABLE:
         return

@@ -1,8 +1,9 @@
-"""Choose the records of a differentially private run so that one file affects at most one of them.
+"""Choose the training examples ("records") of a differentially private run, so that one file affects at most one.
 
-Other runs drop an image that resembles an earlier one, and pass its person on to that one. One more file could
-then replace a record or move it to another person, which the privacy accountant does not count. Here a record is
-a distinct pair of a person and exact pixels, and both follow from the file alone.
+Ordinary runs drop an image that resembles an earlier one, and may copy its person's name to the earlier
+image. Adding one file could then replace a record or assign it to another person, which the computed privacy
+loss does not allow for. Here, two files are merged only if they have the same person and exactly the same
+pixels. Both are determined from each file alone.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ class SourceImage:
     original: int
     """The index of this image, or of the one that it duplicates, among the data set's distinct images."""
     pixels: Pixels | None = None
-    """The decoded image, if it differs from the one at the index `original`."""
+    """This file's decoded image, or None if it is identical to the data set's image number `original`."""
 
     def image(self, distinct: Pixels) -> Pixels:
         """Return this file's pixels, given the array of the data set's distinct images."""
@@ -43,9 +44,10 @@ def distinct_records(files: Iterable[SourceImage], distinct: Pixels) -> list[Sou
 
 
 def record_warnings(records: list[SourceImage], distinct_count: int) -> tuple[str, ...]:
-    """Warn of near copies that a private run counts as separate images, and of images that it leaves out.
+    """Return warnings about how a differentially private run treats the data set differently from other runs.
 
-    `distinct_count` is the number of images that the data set has without its copies.
+    Such a run counts near duplicates as separate images, and may leave out images whose person is unknown.
+    `records` are the images that it uses. `distinct_count` is the size of the data set without duplicates.
     """
     covered = len({record.original for record in records})
     warnings = []

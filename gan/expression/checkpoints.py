@@ -37,7 +37,7 @@ class LoadedClassifier:
     training_digest: str
     """The hex digest of the data set on which the classifier was trained."""
     digest: bytes
-    """SHA-256 of the file, 32 bytes: names the exact weights."""
+    """The SHA-256 of the classifier's file (32 bytes), which identifies its exact weights."""
     path: Path
 
     def require_data(self, digest: str, *, of: str) -> None:

@@ -115,7 +115,7 @@ class ExpressionConfig:
     warmup_images: int
     """Number of images over which the learning rate rises to its full value."""
     decay_share: float
-    """The final share of the run, during which the learning rate falls linearly to 0."""
+    """The fraction of the training run, at its end, during which the learning rate falls linearly to 0."""
     learning_rate: float
     momentum: float
     """The momentum of SGD, or β₁ of AdamW."""

@@ -57,7 +57,8 @@ def open_images(
 def is_produced(path: Path) -> bool:
     """Return whether a folder or zip archive holds faces that facechain generated.
 
-    It does if one of facechain's own files, such as `batch.json`, is at its top level.
+    Such a folder or archive is recognised by one of facechain's own files, such as `batch.json`, at its top
+    level.
     """
     return bool(_top_names(path))
 

@@ -136,10 +136,10 @@ class Renderer:
                 pool.shutdown(wait=True, cancel_futures=True)
 
     def render_micro_batch(self, block: int) -> Pixels:
-        """Generate group number `block` of the seed's images, in one call of the generator.
+        """Generate one micro-batch: the group of images that the generator computes in a single call.
 
-        Each group has m = `self.micro_batch` images, so this one starts at index `block` * m. The result has
-        the shape (m, H, W, 3).
+        Group number `block` has the m = `self.micro_batch` images that start at index `block` * m. The result
+        has the shape (m, H, W, 3).
         """
         start = block * self.micro_batch
         latents = latent_batch(self.seed, range(start, start + self.micro_batch), self._dimension)
@@ -163,7 +163,7 @@ def encode_png(pixels: Pixels) -> bytes:
 
 
 def image_name(index: int) -> str:
-    """Return the file name of a seed's image number `index`: the zero-padded number, then `.png`."""
+    """Return the file name of the generated image number `index`: the zero-padded number, then `.png`."""
     return f"{index:0{NAME_DIGITS}d}.png"
 
 

@@ -169,7 +169,7 @@ class DlibFace:
         self.weights_sha256 = face_embedding.SHA256
 
     def features(self, images: Pixels, on_images: OnImages = lambda _: None) -> Features:
-        """Return the embeddings (N, 128) of the images as they are, without a crop."""
+        """Return dlib's face embedding (N, 128) of each whole image, without cropping it to the face first."""
         return _enlarged_features(lambda part: self._module(part * 2 - 1), images, DLIB_SIDE, on_images)
 
 
@@ -228,7 +228,7 @@ class Dinov2Small:
 def _enlarged_features(
     network: Callable[[torch.Tensor], torch.Tensor], images: Pixels, side: int, on_images: OnImages
 ) -> Features:
-    """Resize images to `side` with Pillow, scale them to [0, 1], and return their features in `network`."""
+    """Resize images to `side` pixels, scale their values to [0, 1], and return the features that `network` computes."""
     batches = []
     for start in range(0, len(images), DLIB_BATCH):
         large = [

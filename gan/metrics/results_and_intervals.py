@@ -14,7 +14,7 @@ CONFIDENCE = 0.95
 NORMAL_QUANTILE = 1.959963984540054
 """The standard normal quantile for a two-sided interval at `CONFIDENCE`."""
 TEXTS = ("method", "left", "right", "space", "resizer", "seed", "stamp")
-"""The names of the string fields of `MetricResult`."""
+"""The names of the optional descriptive fields of `MetricResult`, which are saved as JSON strings."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -115,7 +115,7 @@ class LoadedGenerator:
     config: TrainingConfig
     images_seen: int
     digest: bytes
-    """SHA-256 of the checkpoint file, 32 bytes: names the exact weights."""
+    """The SHA-256 of the generator's file (32 bytes), which identifies its exact weights."""
     path: Path
 
     @property

@@ -54,14 +54,14 @@ class Norm(StrEnum):
 
 
 class Init(StrEnum):
-    """Weight initialisation."""
+    """How a network's weights are initialised: from DCGAN's normal distribution, or with He initialisation."""
 
     DCGAN = "dcgan"
     HE = "he"
 
 
 class LossKind(StrEnum):
-    """Training objective."""
+    """The GAN's loss: binary cross-entropy, or the relativistic pairing loss (RpGAN)."""
 
     BCE = "bce"
     RPGAN = "rpgan"
@@ -152,7 +152,10 @@ class LossConfig:
     They are multiplied by this number to make up for it (lazy regularisation).
     """
     single_pass: bool = False
-    """Update both networks from one discriminator pass, which saves a fifth of the work. Needs the relativistic loss."""
+    """Whether to update generator and discriminator from one discriminator pass, which saves a fifth of the work.
+
+    This works only with the relativistic loss.
+    """
 
     def __post_init__(self) -> None:
         if self.single_pass and self.kind is not LossKind.RPGAN:

@@ -90,7 +90,7 @@ class FaceEmbedding(nn.Module):
         self.requires_grad_(requires_grad=False).to(memory_format=torch.channels_last)
 
     def forward(self, images: Tensor) -> Tensor:
-        """Crop each image to the face region `self.framing`, scaled to `SIDE` pixels, and return the embeddings."""
+        """Return each image's face embedding. Images are first cropped to `self.framing` and scaled to `SIDE` pixels."""
         size = round(SIDE / self.framing.side)
         top, left = (min(round(share * size), size - SIDE) for share in (self.framing.top, self.framing.left))
         large = functional.interpolate(images, size=size, mode="bicubic", antialias=True).clamp(-1, 1)

@@ -61,7 +61,7 @@ class ResidualGenerator(nn.Module):
         _start_as_identity(self, leak=GENERATOR_LEAK, config=config)
 
     def forward(self, latents: Tensor) -> Tensor:
-        """Return the images in float32, also under autocast."""
+        """Generate one image for each latent vector. The result is float32, even under mixed precision."""
         start = self.project(latents).view(-1, self.config.widths[0], BASE_RESOLUTION, BASE_RESOLUTION)
         start = start.contiguous(memory_format=torch.channels_last)
         return cast("Tensor", self.body(start)).float()
@@ -90,7 +90,7 @@ class ResidualDiscriminator(nn.Module):
         return cast("Tensor", self.body(images)).flatten(1)
 
     def forward(self, images: Tensor) -> Tensor:
-        """Return the scores in float32, also under autocast."""
+        """Return one score per image; positive means real. The result is float32, even under mixed precision."""
         return cast("Tensor", self.score(self.features(images))).float().flatten()
 
 

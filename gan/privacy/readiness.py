@@ -1,7 +1,7 @@
-"""Checks before training whether a data set suits the run, the later privacy report and the release filter.
+"""Checks a data set before training, to warn the operator early about problems in this step or a later one.
 
-The findings are for the operator. They are computed from real faces without noise, so no record contains
-them.
+The later steps are the privacy report and the filter that rejects lookalikes of training faces. The warnings
+are computed from real faces without privacy noise, so they are never saved or published.
 """
 
 from __future__ import annotations
@@ -43,7 +43,11 @@ def data_warnings(faces: FaceSet, unit: PrivacyUnit) -> Iterator[str]:
 
 
 def later_steps(run: TrainingRun, faces: FaceSet) -> Iterator[str]:
-    """Say what `privacy-report` and `produce --reference` will need, and whether the run's data set `faces` has it."""
+    """Yield notes for the user on whether the run's data set, `faces`, will suffice for two later commands.
+
+    They are `facechain privacy-report` and `facechain produce --reference`, which both read the data set
+    again.
+    """
     share = (
         ""
         if run.holdout_share == DEFAULT_HOLDOUT_SHARE

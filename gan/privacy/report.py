@@ -107,7 +107,7 @@ class PrivacyReport:
     sheet: Path
     stage: Path
     person: PersonGuarantee = field(default_factory=PersonGuarantee)
-    """What the guarantee means for a whole person."""
+    """The privacy loss ε of a whole person, who may be in several images, with any warnings about it."""
 
     @property
     def statement(self) -> str:

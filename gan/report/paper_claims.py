@@ -16,7 +16,7 @@ class PaperClaim:
     remark: str
     """A comment on why the PPSA-GAN paper's result is implausible, or on how to interpret it. May be empty."""
     figures: tuple[str, ...] = ()
-    """Names of this run's metrics to show next to the claim. A trailing * matches any suffix."""
+    """Names of the measured metrics that the report shows next to the paper's claim. A trailing * matches any suffix."""
 
 
 CLAIMS: Final = (

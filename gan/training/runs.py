@@ -91,7 +91,10 @@ ATTEMPT_OUTPUTS = (
     f"{CHECKPOINTS}/[0-9]*",
     LOSSES_FILE,
 )
-"""Patterns of the files left by a run that was killed before its first checkpoint, and not overwritten later."""
+"""Glob patterns for the files that remain if a training run is killed before its first checkpoint.
+
+A new run in the same folder would not necessarily overwrite them.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -147,7 +150,10 @@ class TrainingRun:
         if not resume and (is_declared or config.privacy.unit is PrivacyUnit.IDENTITY):
             check_folders_are_people(self._faces)
         self.has_discarded_attempt = False
-        """Whether this run removed the output of an earlier attempt, which its privacy budget does not count."""
+        """Whether this differentially private run deleted the files of an earlier attempt in the same folder.
+
+        The privacy that the earlier attempt spent is not included in this run's ε.
+        """
         self.holdout_share = holdout_share
         self.training, self.held_out = split_by_identity(self._faces, holdout_share=holdout_share)
         self.training_images = len(self.training)
@@ -162,7 +168,10 @@ class TrainingRun:
         self._events = EventLog(folder, images_seen=self.trainer.images_seen) if group.leads else None
 
     def _people_rule(self, config: TrainingConfig, faces: FaceSet, *, resume: bool) -> PeopleRule:
-        """Return how this run identifies people. A resumed run keeps its rule, and with it its held-out people."""
+        """Return the rule by which this run decides who is in each image.
+
+        A resumed run keeps the rule that it started with, so that the same people stay held out of training.
+        """
         if config.people not in {PeopleRule.TABLES_OR_GUESS, PeopleRule.TABLES_OR_FOLDERS}:
             return config.people
         if resume:
@@ -178,7 +187,7 @@ class TrainingRun:
         return with_people_source(self.trainer.privacy_facts(), self._faces.people_source)
 
     def people_warnings(self) -> tuple[str, ...]:
-        """Return the warnings about copies and about people guessed from folder names, if the run is private."""
+        """Return a differentially private run's warnings about duplicate images and about people guessed from folders."""
         guessed = guess_warnings(self.config.privacy.unit, self._as_read, self.training)
         return (*guessed, *self.training.record_warnings)
 
@@ -243,7 +252,10 @@ class TrainingRun:
         (self.folder / STATS_FILE).write_text("".join(json.dumps(row) + "\n" for row in rows))
 
     def _discard_attempt(self) -> None:
-        """Delete the statistics and samples of an earlier attempt, whose noise this run's ε does not count."""
+        """Delete the statistics and samples that an aborted earlier run left in this folder.
+
+        They would reveal information about the training data that this run's privacy loss ε does not include.
+        """
         if not (self.folder / STATS_FILE).exists():
             return
         self.has_discarded_attempt = True

@@ -1,4 +1,4 @@
-"""Write a run's statistics and sample grids as TensorBoard event files."""
+"""Write a training run's statistics and sample images as TensorBoard event files."""
 
 from __future__ import annotations
 

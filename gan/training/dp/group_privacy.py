@@ -26,19 +26,23 @@ from scipy import fft, optimize, special, stats
 Floats = NDArray[np.float64]
 
 CELLS: Final = 2**13
-"""Number of intervals into which the possible values of one step's noisy sum are divided."""
+"""Number of intervals into which the range of one training step's noisy output is divided, to compute ε numerically."""
 GRID_POINTS: Final = 2**17
-"""Approximate number of values that the privacy loss of a whole run is rounded to."""
+"""Approximate size of the grid on which the privacy loss distribution of a whole training run is computed."""
 TAIL_SHARE: Final = 1e-4
-"""The share of δ that is given up for each tail of a distribution that is cut off."""
+"""The fraction of the privacy parameter δ that pays for cutting off one tail of a probability distribution.
+
+Tails must be cut off to compute ε numerically. Subtracting their probability from δ keeps the bound valid.
+"""
 ORDERS: Final = np.geomspace(1e-5, 1e3, 49)
 """The exponents that are tried in the Chernoff bound on the privacy loss of a whole run."""
 
 
 def group_epsilon(guarantee: Mapping[str, object], *, images: int) -> float:
-    """Return the ε, at the run's δ, of a person who has this many of the training images. It is rounded up.
+    """Return the privacy loss ε of a person who appears in `images` training images, rounded up to one decimal.
 
-    `guarantee` has the `dp_` details of the training record of a run whose unit is the image.
+    `guarantee` has the privacy parameters, such as `dp_delta`, of a run whose guarantee is per image. The
+    result holds at the same δ.
     """
     noise, delta = (float(str(guarantee[name])) for name in ("dp_noise_multiplier", "dp_delta"))
     if "dp_sample_rate" not in guarantee:
@@ -52,7 +56,7 @@ def group_epsilon(guarantee: Mapping[str, object], *, images: int) -> float:
 
 
 def _gaussian_epsilon(shift: float, delta: float) -> float:
-    """Return the exact ε of Gaussian noise that hides a change of `shift` standard deviations.
+    """Return the exact ε of the Gaussian mechanism whose sensitivity is `shift` standard deviations of its noise.
 
     Opacus has this formula too, but searches only up to ε = 500. Logarithms avoid the overflow beyond that.
     """
@@ -95,10 +99,11 @@ def _normal_masses(edges: Floats) -> Floats:
 def _composed_epsilon(
     masses: Floats, other_masses: Floats, lows: Floats, highs: Floats, *, steps: int, delta: float
 ) -> float:
-    """Return an upper bound on the ε of `steps` steps, from the privacy loss distribution of one.
+    """Return an upper bound on the total ε of `steps` training steps, given the privacy loss distribution of one step.
 
-    A step's outcome is in cell i with probability `masses[i]`, or `other_masses[i]` on the neighbouring data
-    set. Its privacy loss is then between `lows[i]` and `highs[i]`.
+    The step's possible outputs are divided into intervals. Interval i has the probability `masses[i]` on one
+    data set, and `other_masses[i]` on the neighbouring data set. Its privacy loss lies between `lows[i]` and
+    `highs[i]`.
     """
     tail = TAIL_SHARE * delta
     least, most = _loss_range(masses, (lows + highs) / 2, steps, tail)

@@ -14,7 +14,10 @@ from ...data.person_folders import GUESS_WARNING
 from ...model.config import PrivacyUnit
 
 PEOPLE: Final = "dp_people"
-"""The detail of a training record that says how people were identified, if the guarantee is per person."""
+"""Name of the field in a training run's provenance record that says how people were identified.
+
+It is present only if the run has a differential privacy guarantee per person.
+"""
 
 SEVERAL_FOLDERS: Final = "a person with several folders, because people were guessed from folder names"
 GUESS_UNUSED: Final = (
@@ -27,24 +30,28 @@ GUESS_UNUSED: Final = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PersonGuarantee:
-    """What the operator of a private run should know about the protection of whole people.
+    """What a differentially private training run guarantees for a whole person, who may be in several images.
 
-    The figures describe one real person without noise, so they are shown but never recorded.
+    The figures describe one real person and have no noise added, so they are shown to the operator but never
+    saved.
     """
 
     facts: Mapping[str, object] = field(default_factory=dict)
-    """`dp_person_images`, the most training images of one person, and `dp_person_epsilon`, that person's ε."""
+    """The largest number of training images of any one person, and that person's privacy loss ε.
+
+    The keys are `dp_person_images` and `dp_person_epsilon`. The mapping is empty if these were not computed.
+    """
     warnings: tuple[str, ...] = ()
 
 
 def private_people_rule(
     faces: FaceSet, unit: PrivacyUnit, asked: PeopleRule = PeopleRule.TABLES_OR_GUESS
 ) -> PeopleRule:
-    """Return how a new private run identifies people, given the rule that its configuration has `asked` for.
+    """Choose how a new differentially private run decides who is in each image. `asked` is the configured rule.
 
-    Whether an image is held out must not depend on other images, but the guess from folder names does. It is
-    kept only for a guarantee per person. Such a run needs a person for every image, so if the guess changes,
-    the run is refused instead of getting another split.
+    Guessing people from folder names is normally ruled out: one added file could change the guess, and so
+    change which other images are held out of training. The guess is allowed only for a guarantee per person.
+    Such a run needs a person for every image, so a changed guess makes it fail instead of changing the split.
     """
     if asked is PeopleRule.TABLES_OR_FOLDERS and faces.people_source is not PeopleSource.TABLE:
         return PeopleRule.FOLDERS_BY_FILE
@@ -55,7 +62,10 @@ def private_people_rule(
 
 
 def with_people_source(guarantee: Mapping[str, object], source: PeopleSource) -> dict[str, object]:
-    """Return a run's `dp_` details. If its guarantee is per person, add how the people were identified."""
+    """Return a copy of a run's privacy parameters, `guarantee`, with a note on how people were identified.
+
+    The note is added only if the differential privacy guarantee is per person.
+    """
     details = dict(guarantee)
     if details.get("dp_unit") == PrivacyUnit.IDENTITY:
         details[PEOPLE] = str(source)
@@ -65,9 +75,11 @@ def with_people_source(guarantee: Mapping[str, object], source: PeopleSource) ->
 
 
 def guess_warnings(unit: PrivacyUnit, faces: FaceSet, training: FaceSet) -> tuple[str, ...]:
-    """Warn if a guarantee per person rests on a guess from folder names, or if one per image has ignored it.
+    """Return warnings for a differentially private run on a data set whose people were guessed from folder names.
 
-    `faces` is the whole data set as it was read, and `training` the part that the run trains on.
+    A guarantee per person is unreliable if it depends on that guess. A run with a guarantee per image ignores
+    the guess, which may surprise the user. `faces` is the whole data set as it was read, and `training` the
+    part that the run trains on.
     """
     if unit is PrivacyUnit.IDENTITY:
         return (GUESS_WARNING,) if training.people_source is PeopleSource.GUESS else ()
@@ -76,10 +88,11 @@ def guess_warnings(unit: PrivacyUnit, faces: FaceSet, training: FaceSet) -> tupl
 
 
 def person_guarantee(guarantee: Mapping[str, object], faces: FaceSet, training: FaceSet) -> PersonGuarantee:
-    """Return the facts and warnings about what a private run's guarantee means for a whole person; maybe none.
+    """Work out what a run's differential privacy guarantee means for a whole person, who may be in several images.
 
-    `guarantee` has the `dp_` details of the training record. `faces` is the whole data set as it was read,
-    and `training` the part that the run trained on.
+    `guarantee` has the run's privacy parameters, such as `dp_epsilon`. `faces` is the whole data set as it
+    was read, and `training` the part that the run trained on. The result is empty if there is nothing to
+    report.
     """
     unit = PrivacyUnit(str(guarantee.get("dp_unit", PrivacyUnit.NONE)))
     warnings = (*guess_warnings(unit, faces, training), *training.record_warnings)

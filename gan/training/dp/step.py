@@ -38,7 +38,7 @@ from .secret_noise import UNIT_BITS, Secret, SecretFolder, require_secret
 CHUNK: Final = 64
 """Number of images whose gradients are clipped at a time. This bounds the memory for the layers' inputs."""
 PUBLIC_MOMENTS: Final = ("g_loss", "d_fake")
-"""The statistics that may be logged, because they are computed from generated images only."""
+"""The training statistics that a private run may log. They are safe because they use only generated images."""
 
 Indices = NDArray[np.int64]
 
