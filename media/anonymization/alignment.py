@@ -70,20 +70,20 @@ class Placement:
         return np.asarray((points - self.origin) / self.step)
 
     def within(self, outer: Placement) -> Placement:
-        """If this placement locates a crop in image A, and `outer` locates A in B, return where the crop is in B."""
+        """Return where a crop lies in image B, if `self` locates it in image A, and `outer` locates A in B."""
         return Placement(origin=outer.origin + outer.step * self.origin, step=outer.step * self.step)
 
     def tilted(self, radians: float) -> Placement:
-        """Return the placement of the same crop after rotating it by `radians` about the middle of the face."""
+        """Return the position of a face crop after rotating the crop by `radians` about the middle of the face."""
         step = self.step * cmath.rect(1, radians)
         return Placement(origin=self.origin + (self.step - step) * _MIDDLE, step=step)
 
     def padded(self, margin: int) -> Placement:
-        """Return the placement of a crop that has `margin` more pixels on each side."""
+        """Return the position of a face crop after adding `margin` more pixels on each of its sides."""
         return Placement(origin=self.origin - self.step * margin * (1 + 1j), step=self.step)
 
     def enlarged(self, factor: float) -> Placement:
-        """Return the placement of a crop that shows the same area with `factor` times as many pixels along each side."""
+        """Return the position of a face crop that shows the same area at `factor` times the resolution."""
         step = self.step / factor
         return Placement(origin=self.origin + (step - self.step) / 2 * (1 + 1j), step=step)
 

@@ -58,15 +58,18 @@ class AnonymizedFile:
     is_rewritten: bool = False
     """True if this run corrected or marked the file that an earlier run had written."""
     boxes: tuple[Box, ...] = ()
-    """The rectangles that were covered because the decisions asked for it."""
+    """The rectangles that were covered at a reviewer's request, such as over a name tag."""
     kept: tuple[Box, ...] = ()
-    """The boxes of the real faces that were kept because the decisions asked for it."""
+    """The boxes of the real faces that were left visible at a reviewer's request."""
     is_checked: bool = False
-    """Whether a person has checked the file."""
+    """Whether a person has inspected the anonymised image and confirmed it."""
     warnings: tuple[str, ...] = ()
-    """Sentences that say why a real face may remain, such as a crop whose framing does not fit."""
+    """Warnings that a real face may still be visible in the anonymised image, one sentence each."""
     other_options: tuple[str, ...] = ()
-    """Those of the options `replace`, `cover` and `keep_credit` that differed when an earlier run made the file."""
+    """The names of the options that had other values in the earlier run which wrote this file.
+
+    Only `replace`, `cover` and `keep_credit` are compared.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -160,7 +163,10 @@ def _review(folder: Path | str | None, decisions: Path | str | None) -> ReviewFo
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FolderRun:
-    """The photographs of one run, and the locked folder of their results. Get one from `open_run`."""
+    """The state of one anonymisation run: its input photographs, and its locked output folder.
+
+    Create it with `open_run`.
+    """
 
     images: list[FoundImage]
     folder: RecordedFolder
@@ -187,7 +193,7 @@ class FolderRun:
         )
 
     def _finish(self, image: FoundImage, outcome: Callable[[], Drawn]) -> AnonymizedFile | RefusedFile:
-        """Sign and save the result that `outcome` returns, or describe the error that it raises."""
+        """Sign and save one anonymised photograph. If calling `outcome` to get it fails, return the error instead."""
         try:
             job, done = outcome()
             return self.store(image, job, mark_photograph(job, done, self.anonymizer.marker))
@@ -198,7 +204,10 @@ class FolderRun:
             return RefusedFile(source=image.name, error=_memory_error(error))
 
     def job(self, image: FoundImage) -> PhotographJob:
-        """Read a photograph, its earlier result and its corrections. Raise TargetExistsError if its name is taken."""
+        """Gather the inputs for anonymising one photograph: its bytes, any earlier output, and any manual corrections.
+
+        Raise TargetExistsError if an unrelated file already has the output's name.
+        """
         name, photograph, earlier = image.output_name, image.read(), None
         if self.folder.has(name):
             if name not in self.folder.entries or self.folder.is_taken_by_another(image):
@@ -219,10 +228,13 @@ class FolderRun:
         )
 
     def store(self, image: FoundImage, job: PhotographJob, done: FinishedPhotograph | None) -> AnonymizedFile:
-        """Save the result `done` of a job, and describe it. Raise TargetExistsError if `done` is None.
+        """Write the anonymised photograph `done` to the output folder, and return a report on that file.
 
-        The review folder first records how both the new and the present file were made. Whichever of them a
-        crash leaves, the next run can then correct its entry in `anonymization.json`.
+        `done` is None if the existing output file was made from another photograph. TargetExistsError is then
+        raised.
+
+        The private review folder first records how both the new and the present file were made. Whichever of
+        them a crash leaves, the next run can then correct its entry in `anonymization.json`.
         """
         name = image.output_name
         if done is None:
@@ -253,7 +265,7 @@ class FolderRun:
         )
 
     def _unknown_names(self) -> Iterator[RefusedFile]:
-        """Report each entry of the given decisions file that names none of the photographs, and so has no effect."""
+        """Yield an error for each name in the user's file of corrections that matches no input photograph."""
         if self.review is not None:
             for name in sorted(self.review.given.keys() - {image.output_name for image in self.images}):
                 error = ConfigError(
@@ -279,7 +291,7 @@ def open_run(
     review: ReviewFolder | None = None,
     on_left_out: Callable[[LeftOut], object] | None = None,
 ) -> Iterator[FolderRun]:
-    """Find the photographs in `paths`, and lock the folder of results `out`, for the time of a `with` block."""
+    """Find the photographs in `paths`, and keep the output folder `out` locked during a `with` block."""
     target, method = location_of(out), anonymizer.method
     folder = S3Results(target, method) if isinstance(target, S3Path) else RecordedFolder(target, method)
     sources = list(map(location_of, [paths] if isinstance(paths, Path | str) else paths))

@@ -79,7 +79,7 @@ def contact_sheet(images: Mapping[str, ResultEntry], unrecorded: Sequence[str] =
 
 
 def sheet_page(introduction: str, sections: Mapping[str, Sequence[bytes]]) -> bytes:
-    """Return a contact sheet that begins with the HTML `introduction`. `sections` has the figures under each title."""
+    """Return an HTML page of images. It begins with the HTML `introduction`, and `sections` maps titles to figures."""
     parts = [f"{_HEAD}{introduction}".encode()]
     for title, figures in sections.items():
         if figures:

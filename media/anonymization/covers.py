@@ -16,18 +16,18 @@ import numpy as np
 from .alignment import Array, Box, clipped, within
 
 FILL: Final = 96
-"""The grey level (0 to 255) of a fill that has no surroundings to take its colours from."""
+"""The grey level (0 to 255) that hides a face when there are no surrounding pixels to take a colour from."""
 CELLS: Final = 5
-"""A blur or mosaic is drawn from a grid of mean colours with at most this many cells along its longer side."""
+"""The blur or mosaic that hides a face uses a grid of mean colours with at most this many cells a side."""
 CELL_PIXELS_MIN: Final = 4
 COLOUR_STEP: Final = 8
 """The mean colours of a blur or mosaic are rounded to multiples of this many levels (of 255)."""
 OVAL_SIZE: Final = 1.15
 """Width and height of the oval that hides a face, as a multiple of those of the face's box."""
 OVAL_EXPONENT: Final = 2.4
-"""The oval is a superellipse with this exponent. It is fuller than an ellipse (2), to take in jaw and temples."""
+"""The exponent of the superellipse that hides a face. It is squarer than an ellipse (2), to include jaw and temples."""
 SOFT_RIM: Final = 0.2
-"""Width of the band outside an oval in which it fades into the photograph, as a fraction of its radius."""
+"""Width of the soft edge around the oval that hides a face, as a fraction of the oval's radius."""
 
 _GRID: Final = 12
 _POINTS: Final = (np.arange(_GRID) + 1j * np.arange(_GRID)[:, None]).ravel()
@@ -47,9 +47,9 @@ class Cover(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CoverArea:
-    """A cover that is ready to be drawn: where it lies, and the few colours that it keeps of what it hides.
+    """A blur, mosaic or fill that will hide one area of an image, with the few mean colours that it needs.
 
-    Make all covers of an image first, then `erase` them all, and then `draw` them. No cover can then take
+    Create all of an image's covers first, then `erase` them all, and then `draw` them. No cover can then take
     its colours from a neighbouring face.
     """
 
@@ -58,15 +58,18 @@ class CoverArea:
     box: Box
     """The rectangle around the pixels that are erased."""
     outer: Box
-    """The rectangle around the pixels that are changed or read."""
+    """The rectangle around all pixels that hiding this area changes or reads, including the soft edge."""
     weight: Array
-    """The cover's opacity at each pixel of `outer`. The real pixel is erased where it is 1."""
+    """The opacity of the blur, mosaic or fill at each pixel of the rectangle `outer`.
+
+    Where it is 1, the real pixel is erased.
+    """
     colours: Array | None
-    """The mean colours of a blur or mosaic, as a tiny image of `outer`; None for a fill."""
+    """A tiny image of the hidden area's mean colours, from which a blur or mosaic is drawn; None for a fill."""
 
     @classmethod
     def of(cls, image: Array, box: Box, cover: Cover, *, is_oval: bool) -> CoverArea:
-        """Prepare a cover for `box` in an RGB image: an oval around the face in it, or exactly the rectangle."""
+        """Prepare to hide the rectangle `box` of an RGB image, or with `is_oval` an oval around the face in that box."""
         box = clipped(box, image)
         outer, weight = _oval(box, image) if is_oval else _rectangle(box, image, cover)
         left, top, width, height = cv2.boundingRect((weight == 1).astype(np.uint8))
@@ -81,12 +84,12 @@ class CoverArea:
         )
 
     def erase(self, image: Array, kept: Array) -> None:
-        """Set the pixels that the cover hides to 0, in `image` and in the mask `kept`."""
+        """Set the pixels that are to be hidden to 0, both in `image` and in `kept`, the mask of untouched pixels."""
         hidden = self.weight == 1
         within(image, self.outer)[hidden] = within(kept, self.outer)[hidden] = 0
 
     def draw(self, image: Array, kept: Array) -> None:
-        """Draw the cover into `image`. The mask `kept` is 0 where pixels were erased, and 255 elsewhere."""
+        """Draw the blur, mosaic or fill into `image`. The mask `kept` is 0 at erased pixels, and 255 elsewhere."""
         part = within(image, self.outer)
         colours = _continued(part, within(kept, self.outer)) if self.colours is None else self.colours
         interpolation = cv2.INTER_NEAREST_EXACT if self.cover is Cover.MOSAIC else cv2.INTER_CUBIC
@@ -114,7 +117,10 @@ def _oval(box: Box, image: Array) -> tuple[Box, Array]:
 
 
 def _rectangle(box: Box, image: Array, cover: Cover) -> tuple[Box, Array]:
-    """Return `box` with the margin from which a fill takes its colours, and an opacity that is 1 in `box` only."""
+    """Return (enlarged rectangle, opacity mask) for hiding exactly the rectangle `box`.
+
+    A fill needs the added margin to take its colours from. The mask is 1 inside `box`, and 0 in the margin.
+    """
     left, top, right, bottom = box
     margin = min(right - left, bottom - top) // 10 + 2 if cover is Cover.FILL else 0
     outer = clipped((left - margin, top - margin, right + margin, bottom + margin), image)
@@ -132,7 +138,7 @@ def _mean_colours(part: Array) -> Array:
 
 
 def _continued(part: Array, kept: Array) -> Array:
-    """Return a tiny copy of the image `part`, in which the nearest colours replace the pixels where `kept` is 0."""
+    """Return a tiny copy of the image `part` in which erased pixels (`kept` is 0) take the colours around them."""
     colour, share = (
         cv2.resize(plane.astype(np.float32), (_GRID, _GRID), interpolation=cv2.INTER_AREA).reshape(
             _GRID**2, -1

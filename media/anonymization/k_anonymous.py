@@ -35,7 +35,10 @@ WARNING_FILE: Final = "warning.txt"
 BLOCK_POINTS: Final = 4096
 """Most people that are grouped at once, unless k is large. Larger blocks give tighter groups but take longer."""
 BLOCK_GROUPS: Final = 16
-"""People are grouped in blocks. However large k is, a block is not split if it has at most this many groups."""
+"""A large set of people is split into blocks before grouping, until each has at most this many groups of k.
+
+A block of up to `BLOCK_POINTS` people is never split.
+"""
 CHUNK: Final = 64
 """Number of face images whose attributes, such as age, are estimated in one call."""
 

@@ -45,7 +45,7 @@ _DESCRIPTION: Final = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Credit:
-    """Who made an image and owns it, and its resolution for printing. What the file does not state is empty."""
+    """An image's authors, copyright notice and print resolution. A field that the file does not state is empty."""
 
     authors: tuple[str, ...] = ()
     credit_line: str = ""
@@ -53,7 +53,7 @@ class Credit:
     dpi: tuple[float, float] | None = None
 
     def save_options(self) -> dict[str, Any]:
-        """Return the arguments with which Pillow writes the credit as EXIF, and the resolution in the format's own way."""
+        """Return the options for Pillow's `save` that write the author, the copyright notice and the print resolution."""
         exif = Image.Exif()
         for tag, text in ((_TAGS.Artist, "; ".join(self.authors)), (_TAGS.Copyright, self.copyright)):
             if text:
@@ -70,13 +70,14 @@ class Projection:
 
     kind: str
     sizes: Mapping[str, int] = field(default_factory=dict)
-    """Those of the `PANORAMA_SIZES` that the file states."""
+    """The panorama's size and crop in pixels, keyed by XMP property name, as far as the file states them."""
 
 
 def read_kept_metadata(data: bytes, header: Image.Image) -> tuple[Credit, Projection | None]:
-    """Return the credit of an image file, and its projection if it is a panorama. Damaged fields are left out.
+    """Return an image file's author and copyright, and its projection if it is a panorama.
 
-    `header` is the file as Pillow opened it. XMP wins over IPTC, which wins over EXIF and PNG text.
+    Damaged fields are left out. `header` is the file as Pillow opened it. XMP wins over IPTC, which wins over
+    EXIF and PNG text.
     """
     xmp = {item.name: item.values for packet in find_packets(data)[::-1] for item in properties(packet)}
     exif: Mapping[int, Any] = {}
@@ -107,7 +108,7 @@ def read_kept_metadata(data: bytes, header: Image.Image) -> tuple[Credit, Projec
 
 
 def xmp_packet(credit: Credit, projection: Projection | None) -> bytes:
-    """Return new XMP metadata with the credit and the projection, or nothing if there is nothing to state."""
+    """Return new XMP metadata with an image's author, copyright and panorama projection; empty if it has none."""
     values = {
         "dc:creator": _list("Seq", "", credit.authors),
         "dc:rights": _list("Alt", ' xml:lang="x-default"', filter(None, [credit.copyright])),
@@ -131,7 +132,10 @@ def _raw(value: object) -> object:
 
 
 def _first_texts(*sources: object) -> tuple[str, ...]:
-    """Return the texts of the first source that has any. A source is None, a text, its bytes, or a list of those."""
+    """Return the texts of the first metadata field in `sources` that is not empty.
+
+    Each field is None, a string, bytes, or a list of those.
+    """
     for source in sources:
         if texts := tuple(filter(None, map(_text, source if isinstance(source, list | tuple) else [source]))):
             return texts

@@ -89,7 +89,7 @@ class ResultEntry:
     is_checked: bool = False
     """Whether a person has checked this version of the image."""
     warnings: tuple[str, ...] = ()
-    """Sentences that say why a real face may remain, such as a crop whose framing does not fit."""
+    """Warnings that a real face may still be visible in the anonymised image, one sentence each."""
 
     @property
     def has_faces(self) -> bool:
@@ -102,7 +102,7 @@ class ResultEntry:
 
     @property
     def review(self) -> DeclaredReview:
-        """Whether a person checked the image, and how many real faces were kept, as its registration states it."""
+        """What the ledger states about this image's review: whether a person checked it, and how many faces stay real."""
         return DeclaredReview(is_checked=self.is_checked, faces_kept=len(self.kept))
 
     @property
@@ -122,7 +122,7 @@ class ResultEntry:
 
     @classmethod
     def from_json(cls, item: Any) -> ResultEntry:
-        """Read what `to_json` returned."""
+        """Parse one image's entry of `anonymization.json`."""
         return _entry(item, _method(item["method"]))
 
     def to_json(self) -> dict[str, Any]:

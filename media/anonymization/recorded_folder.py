@@ -104,7 +104,10 @@ class RecordedFolder(ResultFolder):
             )
 
     def update(self, image: FoundImage, data: bytes | None, entry: ResultEntry) -> None:
-        """Replace an anonymised image with `data`, unless that is None. Its entry is saved by `save_listings`."""
+        """Overwrite an anonymised image's file with `data` (unless None), and replace its entry in memory.
+
+        `save_listings` writes that entry to anonymization.json.
+        """
         if data is not None:
             write_file(self.path / image.output_name, data)
         self.entries[image.output_name] = entry

@@ -39,14 +39,14 @@ SHOWN_QUALITY: Final = 92
 
 
 class OutdatedViewError(ExplainedError):
-    """The page shows an older version of a photograph's result or decisions than the present one."""
+    """The review page sent a request about a photograph that has changed since the page loaded it."""
 
 
 class ReviewSession:
-    """A person's review of the results in one folder. Photographs are numbered in the order of their review."""
+    """A person's review of a folder of anonymised photographs, which the methods address by index in `names`."""
 
     def __init__(self, run: FolderRun) -> None:
-        """Begin the review of a run that has a review folder, and whose results are finished."""
+        """Begin to review the photographs of a finished anonymisation run, which must have a review folder."""
         if run.review is None:
             raise ValueError("a review needs a review folder")
         self._run, self.folder, self._lock = run, run.review, threading.Lock()
@@ -56,11 +56,15 @@ class ReviewSession:
                 self._images.setdefault(image.output_name, image)
         self._doubts = {name: self._doubts_about(name, entry) for name, entry in run.folder.entries.items()}
         self.names = sorted(self._doubts, key=self._urgency)
-        """The names of the results: unchecked ones first, and among them those with no face, then the most doubtful."""
+        """The output files' names, in the order in which a person should review them.
+
+        Unchecked images come first. Among those, images in which no face was found lead, followed by those
+        with the most doubtful detections.
+        """
         self._files: dict[Path | S3Path, AnonymizedFile] = {}
 
     def updated(self, report: AnonymizationReport) -> AnonymizationReport:
-        """Return the report of the run with the changes of this review."""
+        """Return the report of an anonymisation run, updated with the files that the reviewer has corrected since."""
         files = (_merged(file, self._files.get(file.result)) for file in report.files)
         return replace(report, files=tuple(files))
 
@@ -78,18 +82,22 @@ class ReviewSession:
         return self._finish(self.names[number])
 
     def decide(self, number: int, version: str, decisions: PhotographDecisions) -> dict[str, Any]:
-        """Replace all decisions about a photograph, rewrite its result, and return its new `view`.
+        """Apply a reviewer's corrections to a photograph, in place of earlier ones, and rewrite its anonymised file.
 
-        Raise OutdatedViewError unless `version` is that of the present view, and otherwise what `view` raises.
+        Return the same JSON as `view`, and raise the same errors. `version` is the value that `view` last
+        returned; if it is out of date, raise OutdatedViewError.
         """
         return self._finish(self.names[number], version, decisions)
 
     def original(self, number: int) -> tuple[bytes, str]:
-        """Return a photograph as a file that browsers show upright and in the result's colours, and its media type."""
+        """Return (bytes, media type) of an original photograph, converted to upright sRGB for a browser."""
         return _for_browser(self._image(self.names[number]).read())
 
     def result(self, number: int, file_hash: str) -> tuple[bytes, str]:
-        """Return a result as a file that browsers show, and its media type. `file_hash` is the one in its `view`."""
+        """Return (bytes, media type) of an anonymised image, in a format that browsers show.
+
+        Raise OutdatedViewError if the file's SHA-256 is no longer `file_hash`.
+        """
         name = self.names[number]
         data = self._run.folder.read_result(self._image(name))
         if sha256(data).hex() != file_hash:
@@ -187,7 +195,7 @@ def _merged(earlier: AnonymizedFile, later: AnonymizedFile | None) -> Anonymized
 
 
 def _doubts(state: ResultState) -> int:
-    """Count the warnings, and the suggestions and unconfirmed faces about which nothing was decided."""
+    """Count the points that still need a reviewer's attention in an image: warnings, and undecided doubtful faces."""
     return len(state.entry.warnings) + sum(map(_is_doubtful, state.areas))
 
 
@@ -219,7 +227,7 @@ def _area_json(area: Area) -> dict[str, Any]:
 
 
 def _version(file_hash: str, decisions: PhotographDecisions | None, photograph: bytes) -> str:
-    """Return a value that changes whenever the result, the decisions or the original do."""
+    """Return a hash that changes whenever a photograph, its anonymised file or the reviewer's corrections change."""
     content = [file_hash, decisions and decisions.to_json(), sha256(photograph).hex()]
     return sha256(json.dumps(content).encode()).hex()
 

@@ -13,7 +13,10 @@ import numpy as np
 from .face_crop import Crops, Floats
 
 _REGIONS: Final = ((24, 29, 26, 38), (29, 38, 30, 34), (37, 46, 22, 42))
-"""Top, bottom, left and right of the forehead, the bridge of the nose and the cheeks in a frontal crop."""
+"""The boxes (top, bottom, left, right) of a frontal face crop in which skin colour is sampled.
+
+They are the forehead, the bridge of the nose and the cheeks.
+"""
 _ROWS, _COLUMNS = np.hstack(
     [np.mgrid[top:bottom, left:right].reshape(2, -1) for top, bottom, left, right in _REGIONS]
 )

@@ -50,10 +50,13 @@ class BareImage:
     notes: tuple[str, ...]
     credit: Credit = field(default_factory=Credit)
     projection: Projection | None = None
-    """How the image maps a sphere, if the file says that it is a panorama."""
+    """The map projection, such as equirectangular, if the file says that the image is a panorama."""
 
     def encode(self, *, keep_credit: bool = False) -> bytes:
-        """Encode the pixels in the format of the original file, with a panorama's projection and optionally the credit."""
+        """Encode the pixels in the original file's format. A panorama keeps its projection metadata.
+
+        With `keep_credit`, the author, copyright notice and print resolution are kept too.
+        """
         image = Image.fromarray(self.rgb)
         if self.is_grey:
             image = image.convert("L")

@@ -33,7 +33,7 @@ step names the file itself.
 """
 
 OPEN_ARCHIVES_MAX: Final = 32
-"""Most zip files that a process keeps open. Others are opened for each read, because the system limits open files."""
+"""The most zip files that a process keeps open, given the system's limit. Further ones are reopened for each read."""
 _open_archives: Final = threading.Semaphore(OPEN_ARCHIVES_MAX)
 
 
@@ -203,7 +203,11 @@ class _ArchiveOpener:
             raise self._refusal(str(what), cause) from cause
 
     def _open_outer(self, what: Path, opening: AbstractContextManager[IO[bytes]]) -> ZipSource:
-        """Open the archive that is the file `what` on disk. Beyond `OPEN_ARCHIVES_MAX`, it keeps no descriptor."""
+        """Open a zip archive that is a file on disk. `what` is its path, and `opening` opens that file.
+
+        If `OPEN_ARCHIVES_MAX` archives are open already, the file is closed again, and reopened for each
+        read.
+        """
         with ExitStack() as stack:
             file = stack.enter_context(opening)
             size = file.seek(0, os.SEEK_END)

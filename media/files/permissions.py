@@ -19,9 +19,10 @@ from .temporary import temporary_file
 
 
 def is_private(path: Path, found: os.stat_result) -> bool:
-    """Return whether the permissions of the secret at `path` are acceptable, given its `stat` result `found`.
+    """Return whether the secret file at `path`, whose `stat` result is `found`, is closed to other users.
 
-    They are if only the owner has access, or in the cases for containers that this module describes.
+    Group access is accepted in the forms that containers impose: a read-only mounted secret, a file that root
+    owns, or a file on a group-writable volume.
     """
     mode = access_bits(found)
     if mode & stat.S_IRWXO or not mode & stat.S_IRWXG:
@@ -32,7 +33,10 @@ def is_private(path: Path, found: os.stat_result) -> bool:
 
 
 def make_private(path: Path, found: os.stat_result) -> bool:
-    """Return whether a secret's permissions are acceptable. On a group-writable volume, also close it to the group."""
+    """Return whether a secret file is closed to other users, as `is_private` does, and tighten it if possible.
+
+    On a group-writable volume, such as Kubernetes creates, the group's permissions are removed.
+    """
     if not is_private(path, found):
         return False
     if access_bits(found) & stat.S_IRWXG and _is_on_group_volume(path, found):
@@ -44,12 +48,12 @@ def make_private(path: Path, found: os.stat_result) -> bool:
 
 
 def describe_open(path: Path, mode: int, others: Sequence[Path] = ()) -> str:
-    """Say that other users can access `path`, whose permission bits are `mode`, and how to close it and `others`."""
+    """Return a message that other users can access `path`, with the `chmod` command that protects it and `others`."""
     return f"{path} is accessible to other users (mode {mode:04o}); {how_to_close([path, *others])}"
 
 
 def how_to_close(paths: Sequence[Path]) -> str:
-    """Return advice on how to close one or more files and folders to other users."""
+    """Return advice, usually a `chmod` command, on how to stop other users from accessing these files and folders."""
     if _ignores_modes(paths[0].parent):
         return (
             "this file system ignores permissions, like many network shares, so keep keys and the data "
@@ -81,7 +85,7 @@ def _close_to_group(path: Path) -> None:
 
 
 def _ignores_modes(folder: Path) -> bool:
-    """Return whether a private file that is created in `folder` turns out to be open to others."""
+    """Return whether the file system of `folder` ignores permissions, by creating a private test file in it."""
     with suppress(OSError), temporary_file(str(folder)) as (path, _):
         return bool(Path(path).stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO))
     return False

@@ -33,7 +33,7 @@ class ResultFolder:
     def __init__(self, path: Path | str) -> None:
         self.path = Path(path)
         self.location: Path | S3Path = self.path
-        """Where the user finds the output files. It differs from `path` if they are uploaded from there."""
+        """The output folder as named in messages. For output to S3, this is the URL, and `path` is a local stand-in."""
         self._sources: dict[str, str] = {}
         """Maps each output file name that this command wrote or found to the name of its input image."""
 
@@ -102,7 +102,7 @@ class ResultFolder:
         self._sources.setdefault(image.output_name, image.name)
 
     def taken_error(self, image: FoundImage) -> TargetExistsError:
-        """Return the error for an image whose output name belongs to something that is not its result."""
+        """Return the error for an input image whose output file name is already used by an unrelated file."""
         name, target = image.output_name, self.location / image.output_name
         if self.is_taken_by_another(image):
             return TargetExistsError(

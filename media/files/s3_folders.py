@@ -142,7 +142,10 @@ class S3Source:
         return self._start_of(name, HEAD_BYTES)
 
     def _start_of(self, name: str, size_bytes: int) -> bytes:
-        """Read the start of a file. A failing server raises ConnectionError, because no other file can be read either."""
+        """Read the first `size_bytes` of a file in S3. Raise FileRejected if it is missing or forbidden.
+
+        A server failure raises ConnectionError instead, because no other file could be read either.
+        """
         try:
             return self.client.read(self._root / name, size_bytes if self.sizes[name] else 0)
         except (FileNotFoundError, PermissionError) as error:

@@ -17,7 +17,7 @@ _logged_at: Final[dict[tuple[Hashable, str], float]] = {}
 
 
 def log_daily(level: int, message: str, *, about: Hashable) -> None:
-    """Log `message`, unless this process has logged it about the same object within the last day."""
+    """Log `message`, unless this process has logged the same message for the key `about` within the last day."""
     with _lock:
         now, last = time.monotonic(), _logged_at.get((about, message))
         if last is not None and now < last + REMINDER_SECONDS:

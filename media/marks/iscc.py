@@ -32,7 +32,7 @@ The limit applies to each colour channel, on a scale of 0 to 255.
 """
 BORDERS_MAX: Final = 16
 _PADDING_BYTES: Final = 8
-"""Spare bytes in a soft binding, so that it can always be re-encoded at the same length."""
+"""Spare bytes in a C2PA manifest's fingerprint entry, so that it can later be re-encoded at the same length."""
 
 
 def describe_binding(

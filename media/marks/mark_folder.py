@@ -49,7 +49,10 @@ class FailedFile:
     source: str
     error: Exception
     is_optional: bool = False
-    """Whether `facechain mark` only warns, because this is an archive, a GIF or the like that it found in a folder."""
+    """True if `facechain mark` reports this failure only as a warning.
+
+    That applies to files found inside a folder that release 0.2.0 skipped, such as zip archives and GIFs.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -94,9 +94,9 @@ class MarkedImageData:
     is_unchanged: bool = False
     """Whether the input already had the requested mark, and is returned as it was."""
     watermark: bytes | None = None
-    """For an unchanged file, the code in its watermark, if it has one."""
+    """If the input was already marked (`is_unchanged`): the code in its watermark, if it has one."""
     seed: bytes | None = None
-    """For an unchanged file, the seed from which its watermark's code was made, if its manifest has it."""
+    """If the input was already marked (`is_unchanged`): the random seed of its watermark code, from its manifest."""
     lacks_watermark: bool = False
     """Whether a watermark was requested, but left out because the image cannot carry one."""
 
@@ -245,9 +245,10 @@ class Marker:
         return other
 
     def recognizing(self, own: OwnImages) -> Marker:
-        """Return a copy of this marker that knows the provider's earlier images, so that it can mark their edits.
+        """Return a copy of this marker that can re-mark edited versions of the caller's own images.
 
-        The copy replaces a watermark that is the provider's own, where this marker would refuse the image.
+        `own` recognises the watermarks that the caller issued. The copy replaces such a watermark with a new
+        one, where a plain marker would refuse the already watermarked image.
         """
         other = copy.copy(self)
         other._own = own  # noqa: SLF001 - its own class
@@ -295,7 +296,11 @@ class Marker:
             return None
 
     def accepts_without_watermark(self, marked: bytes) -> bool:
-        """Return whether a marked file says that it could not get a watermark, and this marker's options allow that."""
+        """Return whether a file that lacks a requested watermark is acceptable anyway.
+
+        It is if the option `watermark_optional` is set, and the file's C2PA manifest says why the watermark
+        was omitted.
+        """
         try:
             store = read_store(marked, self._context) if self._options.watermark_optional else None
         except MarkError:
@@ -311,7 +316,11 @@ class Marker:
     def _without_watermark(
         self, error: WatermarkImpossibleError, mark: Callable[[Marker], MarkedImageData]
     ) -> MarkedImageData:
-        """Call `mark` with a marker that records why the watermark failed. Raise `error` if the options forbid that."""
+        """Mark an image without a watermark, after embedding one failed with `error`.
+
+        `mark` does the marking, with a marker that writes the reason into the C2PA manifest. `error` is
+        raised again unless the option `watermark_optional` is set.
+        """
         if not self._options.watermark_optional:
             raise error
         other = copy.copy(self)
@@ -321,7 +330,7 @@ class Marker:
         return replace(marked, notes=(*marked.notes, note), lacks_watermark=True)
 
     def _own_watermark(self, search: Callable[[], Found | None]) -> bytes | None:
-        """Return the code of the watermark that `search` finds in an image, if it is the provider's own."""
+        """Call `search` to find an image's watermark. Return its code if the caller issued that watermark, else None."""
         if self._own is None or self._watermarks.field != WATERMARK:
             return None
         found = search()
@@ -330,11 +339,12 @@ class Marker:
     def _if_marked(
         self, data: bytes, pixels: Pixels, store: C2paStore, code: bytes | None, *, wanted: bytes | None
     ) -> MarkedImageData | None:
-        """Return a file as it is if it has this marker's manifest and a suitable watermark; else return None.
+        """Return an image file unchanged if it is already marked as requested; return None if it needs marking.
 
-        `code` is the watermark that the file has, and `wanted` the one that was asked for. Any of the
-        provider's own watermarks will do. A file that the provider has registered also counts if it was
-        signed with an earlier certificate, or names an earlier key.
+        The file needs a C2PA manifest signed by this marker. `code` is the watermark that it has, and
+        `wanted` the one that was asked for; any watermark that the caller issued will do. A file that the
+        caller has registered also counts if it was signed with an earlier certificate, or names an earlier
+        key.
         """
         own, stated = self._own, next(store.says(REGISTRATION), {})
         registration = self._describe(data, pixels, code)
@@ -443,7 +453,7 @@ def _pixels_of(image: Image, encoding: Encoding) -> Pixels:
 
 
 def _seed_of(code: bytes | None, registration: dict[str, Any]) -> bytes | None:
-    """Return the seed in facechain's entry of a manifest, if the watermark `code` was made from it."""
+    """Return the random seed that a C2PA manifest states, if it really produces the watermark `code`; else None."""
     try:
         seed = bytes.fromhex(registration[SEED])
         return seed if code is not None and watermark_code(seed, split_code(code)[1]) == code else None

@@ -1,4 +1,7 @@
-"""Defines how a marker recognises images that the same provider marked before, such as the source of an edit."""
+"""Defines the interface through which marking code asks whether the same organisation marked an image before.
+
+An edited image may then get a new watermark in place of that organisation's earlier one.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +9,7 @@ from typing import Protocol
 
 
 class OwnImages(Protocol):
-    """The images that one provider has marked. When in doubt, the methods return False."""
+    """Recognises the images that one provider of AI images has marked. When in doubt, the methods return False."""
 
     def has_watermark(self, code: bytes) -> bool:
         """Return whether the provider issued this 8-byte watermark code, so that a new watermark may replace it."""

@@ -61,7 +61,7 @@ class PromptRemoval:
         self._removed: set[bytes] = set()
         self._captions: set[bytes] = set()
         self._unknown: dict[str, None] = {}
-        """The names of the removed fields that were not recognised as prompts, in order."""
+        """The names of the metadata fields that were removed as a precaution, without being recognised as prompts."""
 
     def remove(self) -> EditedFile:
         """Return the file without its prompts, or unchanged if it has none.

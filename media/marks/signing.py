@@ -49,7 +49,11 @@ class Signer:
         key: bytes | None = None,
         renewed: Callable[[], tuple[Certificates, bytes | None] | None] = lambda: None,
     ) -> None:
-        """Take the C2PA library's signer for drafts (`native`), and either a `command` or a private `key` in PEM."""
+        """Create a signer that uses either an external `command` or a private `key` in PEM.
+
+        `native` is the C2PA library's own signer object. It only embeds a draft manifest, which is then
+        signed again.
+        """
         self.certificates = certificates
         self.time_stamp_url = time_stamp_url
         self._native = native
@@ -81,7 +85,11 @@ class Signer:
         return signed
 
     def _current(self) -> tuple[Any, Callable[[bytes], bytes]]:
-        """Switch to any renewed certificate. Return the C2PA library's draft signer, and the signing function."""
+        """Load the certificate again if it was renewed, and raise an error if it has expired.
+
+        Return the C2PA library's signer object, which embeds a draft manifest, and the function that makes
+        the final signature.
+        """
         with self._lock:
             if (renewed := self._renewed()) is not None:
                 certificates, key = renewed
@@ -132,9 +140,10 @@ def open_signer(
 
 
 def _draft_signer(certificates: Certificates, key: bytes | None, time_stamp_url: str | None) -> Any:
-    """Return the signer with which the C2PA library embeds a draft manifest. The draft's signature is replaced.
+    """Return the C2PA library's signer object, with which it embeds a draft manifest that is signed again later.
 
-    For a callback, the library reserves 10 kB in the manifest. A time stamp needs that room.
+    If the signer is made from a callback, the library reserves 10 kB in the manifest. A time stamp needs that
+    room.
     """
     import c2pa
 

@@ -26,7 +26,7 @@ WORKING_SIDE_PIXELS: Final = 1_280
 """Images whose longer side has more pixels than this are scaled down to it before they are compared."""
 
 ANTIALIASED_PIXELS_MAX: Final = 2**24
-"""A larger image is first reduced by averaging, which limits the time and memory that an anti-aliasing filter takes."""
+"""An image with more pixels than this is shrunk by averaging before the slower Lanczos filter is applied to it."""
 
 GRID_SIDE_MIN: Final = 8
 

@@ -31,7 +31,7 @@ SHOWN_SHARE_MIN: Final = 0.15
 """Minimum fraction of the registered image's area that a copy must show."""
 
 LARGE_SIDE_PIXELS: Final = 256
-"""Perspective and collages are allowed for only if both images have this many pixels a side.
+"""Images with a side shorter than this are not matched as slanted copies or as parts of a collage.
 
 Small images have too little detail: with so much freedom, unrelated faces could be made to match.
 """
@@ -99,7 +99,7 @@ class Comparison:
     rotation_degrees: float = 0.0
     """Degrees by which the image is turned clockwise from the original, after any mirroring; -180 to 180."""
     lacks_detail: bool = False
-    """True if the outcome is `DIFFERENT`, but one of the images has so little detail that even a copy might get it."""
+    """True if no match was found, but one of the images is so plain that even a true copy might not have matched."""
 
     def as_json(self) -> dict[str, Any]:
         """Return the comparison as a JSON object."""

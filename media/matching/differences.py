@@ -47,10 +47,10 @@ SHARPNESS_SIGMAS: Final = (0.5, 1.5, 2.5)
 """The widths (sigma, in pixels) of the Gaussian blurs that are mixed to imitate a blurred or sharpened copy."""
 
 RIM_DIVISOR: Final = 100
-"""A difference counts as an edit only if it reaches further from a copy's edge than the side divided by this."""
+"""Differences that lie only in a thin rim of the compared area are ignored. The rim is 1/100 of the longer side."""
 
 STRIP_MISMATCH_MAX: Final = 0.3
-"""A row or column of two aligned images agrees if at most this fraction of its detail's energy differs."""
+"""A row or column of two aligned images counts as matching if their fine detail differs by at most this fraction."""
 
 FITTED_PIXELS: Final = 2_048
 TO_LUMA_CHROMA: Final = np.array(

@@ -30,7 +30,7 @@ _JPEG_APPLICATIONS: Final = {
     chunks.APP11: (b"JP",),
     chunks.APP14: (b"Adobe",),
 }
-"""The application segments that are kept, by marker and by the start of their content."""
+"""The JPEG application segments that stay when unknown metadata is removed: by marker, their accepted prefixes."""
 
 _IPTC_START: Final = b"Photoshop 3.0\x008BIM\x04\x04\0\0"
 _IPTC_RESOURCE: Final = re.compile(rb"8BIM\x04\x04\0\0.{4}", re.DOTALL)

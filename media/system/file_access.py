@@ -64,9 +64,10 @@ def sync_everything() -> None:
 
 
 def allow_rename(descriptor: int) -> None:
-    """Let an open file be renamed or removed. Afterwards, the descriptor may only be closed.
+    """Prepare an open file for being renamed or removed. Afterwards, the caller may only close the descriptor.
 
-    Windows refuses both while the file is open, so there the descriptor is turned to the null device.
+    Windows refuses both while a file is open, so there the descriptor is redirected to the null device. On
+    other systems, this does nothing.
     """
     if not IS_POSIX:
         with Path(os.devnull).open("rb") as nothing:

@@ -18,7 +18,7 @@ from .file_access import NO_LINK_OR_WAIT
 from .platforms import IS_POSIX, UnsupportedSystemError
 
 RETRY_SECONDS: Final = 0.05
-"""The pause between attempts to create a marker file that another process holds."""
+"""On Windows, the pause between attempts to take a lock that another process holds."""
 
 RENAME_SECONDS_MAX: Final = 60
 """On Windows, a closed temporary file counts as abandoned only after this long, since it may be about to be renamed."""
@@ -93,7 +93,7 @@ def _marker_file(path: Path, *, wait: bool) -> Iterator[None]:
 
 
 def mark_in_use(descriptor: int) -> None:
-    """Protect an open temporary file from `taking_abandoned`. On Windows, being open is enough."""
+    """Lock an open temporary file, so that other processes do not clean it up. On Windows, being open is enough."""
     if IS_POSIX:
         with suppress(OSError):  # on file systems without locks, nothing counts as abandoned either
             lock(descriptor, wait=True)
@@ -101,7 +101,7 @@ def mark_in_use(descriptor: int) -> None:
 
 @contextmanager
 def taking_abandoned(path: str) -> Iterator[None]:
-    """Remove a temporary file whose process has ended, and run the `with` block to remove what belongs to it.
+    """Delete a temporary file that a dead process left behind. The `with` block deletes any companion files.
 
     Raises OSError instead if the file is in use or belongs to another user.
     """

@@ -1,7 +1,7 @@
-"""Makes the commands that add an extra to this installation of facechain, or repair its OpenCV.
+"""Builds the pip commands that error messages suggest, to install an optional feature or to repair OpenCV.
 
-facechain is on no package index. A command that names it could therefore fetch a stranger's package, so
-these commands name only the packages that facechain needs, and the Python that is running.
+facechain is on no package index. A command that names it could therefore fetch a stranger's package, so these
+commands name only the packages that facechain needs, and the Python that is running.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ def installed_opencv() -> dict[str, str]:
 
 
 def opencv_repair_hint(installed: dict[str, str]) -> str:
-    """Return the commands that keep only the first of the `installed_opencv` packages, and restore its files."""
+    """Return advice on repairing conflicting OpenCV packages: uninstall all of `installed`, then reinstall the first."""
     (name, version), *_ = installed.items()
     lowest = next(iter(_requirements(r"opencv-python-headless>=([\d.]+)")), version)
     version = max(version, lowest, key=lambda text: [int(number) for number in re.findall(r"\d+", text)])
@@ -56,7 +56,7 @@ def opencv_repair_hint(installed: dict[str, str]) -> str:
 
 
 def _requirements(pattern: str) -> list[str]:
-    """Return the first group of `pattern` for each of facechain's declared requirements that it matches."""
+    """Match the regex `pattern` against each of facechain's declared dependencies, and return group 1 of each match."""
     from importlib import metadata
 
     with suppress(metadata.PackageNotFoundError):
@@ -66,7 +66,7 @@ def _requirements(pattern: str) -> list[str]:
 
 
 def _pip(action: str, *packages: str) -> str:
-    """Return a pip command for the running Python. An environment without pip was made by uv."""
+    """Return a `pip install` or `pip uninstall` command for the running Python. If it has no pip, `uv pip` is used."""
     from importlib.util import find_spec
 
     python = quote_word(sys.executable)

@@ -70,7 +70,7 @@ class ProcessId:
         return False
 
     def send_signal(self, number: signal.Signals) -> None:
-        """Signal the process, unless it has ended. SIGKILL goes to the whole group that it leads, if any."""
+        """Signal the process, unless it has ended. If it leads a process group, SIGKILL goes to the whole group."""
         if not IS_POSIX:
             raise UnsupportedSystemError("signalling a process")
         with suppress(ProcessLookupError):
@@ -127,7 +127,10 @@ def _start_from_psutil(pid: int) -> int | None:
 
 
 def _open_files(pid: int) -> Iterator[Path]:
-    """Yield a path for each open file of a process. Those in /proc also lead into another container's files."""
+    """Yield a path for each file that a process has open.
+
+    On Linux these are the links in /proc, which work even if the process runs in another container.
+    """
     if _has_proc():
         with suppress(OSError):
             yield from Path(f"/proc/{pid}/fd").iterdir()

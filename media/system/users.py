@@ -1,7 +1,7 @@
 """Reads and changes the user ids of this process, and the owners and modes of files.
 
 Windows has neither user ids nor modes. It reports owner 0 for every file, and protects files with access
-control lists, which facechain leaves as the folder hands them down.
+control lists. facechain does not change those, so a file inherits them from its folder.
 """
 
 import os
@@ -43,7 +43,7 @@ def effective_groups() -> tuple[int, tuple[int, ...]]:
 
 
 def become(uid: int, gid: int, groups: tuple[int, ...]) -> None:
-    """Give all threads of a process that root started these effective ids."""
+    """Switch the effective user and groups of this whole process. Root must have started the process."""
     if not IS_POSIX:
         raise UnsupportedSystemError("acting as another user")
     os.seteuid(0)
@@ -72,7 +72,7 @@ def set_owner(descriptor: int, uid: int, gid: int) -> None:
 
 
 def walk_open_folders(root: Path) -> Iterator[tuple[str, list[str], list[str], int]]:
-    """Walk a tree as `os.fwalk` does: each folder comes with a descriptor, which a swapped link cannot redirect."""
+    """Walk a folder tree with `os.fwalk`, which gives a descriptor for each folder and so resists symlink races."""
     if not IS_POSIX:
         raise UnsupportedSystemError("opening a folder")
     return os.fwalk(root)

@@ -74,11 +74,12 @@ class Candidate:
     has_manifest: bool = False
     """Whether the checked image contains the same C2PA manifest as the file of this registered image."""
     lacks_detail: bool = False
-    """Whether `comparison` is None because one of the two images is too plain for a comparison to decide."""
+    """True if the pixel comparison was discarded, because one of the two images is too plain to give a result."""
     may_be_source: bool = False
-    """Whether the checked image may be the one from which this registered image was made, and not a copy of it.
+    """Whether the checked image may be the real photograph from which this registered image was made.
 
-    That is so if this one is only partly AI-generated, and the checked image lacks its watermark and manifest.
+    That is assumed if the registered image is only partly AI-generated, and the checked image has neither its
+    watermark nor its C2PA manifest.
     """
 
     @property
@@ -113,7 +114,7 @@ class VisualSearch:
 
     @property
     def is_crowded(self) -> bool:
-        """Whether so many registered images have a similar perceptual hash that `nominated` may lack some."""
+        """Whether the search hit its limit on results, so that more registered images may have a similar hash."""
         return len(self.nominated) >= NOMINATED_MAX
 
 
@@ -147,9 +148,10 @@ class Lookup:
 
     @property
     def older(self) -> tuple[Candidate, ...]:
-        """The images registered before the matching one that may be the checked image's original too.
+        """Other registered images that match the checked one and are older than the best match.
 
-        They have a similar perceptual hash, and no comparison has shown a difference.
+        One of them may be the true original. They have a similar perceptual hash, and no pixel comparison has
+        shown a difference.
         """
         if self.match is None or (provenance := self.provenance) is None:
             return ()
@@ -314,10 +316,10 @@ async def list_originals(registry: Registry, lookup: Lookup) -> list[Candidate]:
 
 
 async def _with_source_type(registry: Registry, candidate: Candidate, original: Judgement) -> Candidate:
-    """Set `may_be_source` on a match that is only partly AI-generated, if the checked image lacks its marks.
+    """Check whether the checked image could be the real photograph from which the match `candidate` was made.
 
-    The checked image could then be the photograph from which the match was made. `original` is the audit
-    result for the match.
+    Return `candidate` with `may_be_source` set if it is only partly AI-generated, and the checked image has
+    neither its watermark nor its C2PA manifest. `original` is the audit result for `candidate`.
     """
     provenance = None if original.primary is None else original.primary.story
     if provenance is None or not provenance.is_composite or candidate.has_watermark:

@@ -219,9 +219,9 @@ def _about_match(
 
 
 def _without_comparison(lookup: Lookup, match: Candidate, provenance: Provenance) -> str:
-    """Return the sentences on an image that has a registered image's watermark, if no pixel comparison settles it.
+    """Return a sentence for the user about an image that matches a registered one by watermark, but was not compared.
 
-    They say whether the perceptual hashes agree, and that the pixels were not compared.
+    It says whether the perceptual hashes agree, and that the pixels were not compared.
     """
     pixels = (
         "there is too little detail to compare the pixels"

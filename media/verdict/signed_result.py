@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 FORMAT: Final = "facechain-detection-1"
 ANSWER_KEY: Final = "signed_result"
-"""The member of an answer of `POST /v1/detect` that holds the signed result."""
+"""The JSON key under which the response of `POST /v1/detect` holds the signed result."""
 SIGNED_KEYS: Final = (
     "result",
     "sure",
@@ -44,7 +44,7 @@ SIGNED_KEYS: Final = (
     "layers",
     "registration",
 )
-"""The members of a detection's JSON that are signed. None of them holds a fraction, whose text could vary."""
+"""The keys of a detection's JSON that the signature covers. None holds a float, whose formatting could vary."""
 FILE_BYTES_MAX: Final = 2**23
 CERTIFICATES_MAX: Final = 16
 MEANING: Final = (
@@ -95,7 +95,7 @@ class SignedResult:
     detector: Detector
     detection: Mapping[str, Any]
     certificates: tuple[x509.Certificate, ...]
-    """The signer's certificate chain; empty if the detector's node key signed."""
+    """The certificate chain of the key that signed this result; empty if the node signed with its own node key."""
 
     def distrust(self, *, node_keys: Collection[bytes] = (), roots: bytes = b"") -> str | None:
         """Return why the signer is not trusted, given the trusted node keys and PEM `roots`; None if it is trusted."""

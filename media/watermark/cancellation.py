@@ -22,7 +22,10 @@ if TYPE_CHECKING:
     from .placement import View
 
 PLACES_MAX: Final = 12
-"""How many places with a watermark are decoded in search of the one to cancel. A collage has several."""
+"""When an old watermark is removed, at most this many candidate positions are decoded to find it.
+
+A collage can contain several watermarks.
+"""
 ROUNDS: Final = 5
 GAIN_SIGMA: Final = 14
 """The radius, in pixels of a straightened image, over which a watermark's local amplitude is fitted."""
@@ -47,7 +50,11 @@ def cancelling_change(grey: Image, code: bytes) -> LumaPlane | None:
 
 
 def _fitted_pattern(view: View, carriers: Carriers) -> LumaPlane:
-    """Fit a watermark with these wave amplitudes to a straightened image, by alternating least squares."""
+    """Estimate the brightness pattern that a watermark added to an image, so that it can be subtracted.
+
+    `view` is the image, straightened so that the pattern is upright. `carriers` are the watermark's nominal
+    wave amplitudes. The fit is by alternating least squares.
+    """
     view = view.corrected()
     shape, signs = view.light.shape, carriers.view(np.float32)
     envelope = np.sqrt(normalized_detail(view.light)[1].clip(0, STRONGEST)) / 2

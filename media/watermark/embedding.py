@@ -32,15 +32,15 @@ from .wave_pattern import DATA, SMALL_SIDE, SMALL_TILE, TILE, WAVES, Carriers, c
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Trial:
-    """A test copy of a watermarked image. The watermark is made stronger until it can be read from the copy."""
+    """A robustness test: a degraded JPEG copy from which a new watermark must be readable, or else it is strengthened."""
 
     quality: int
-    """The copy's JPEG quality."""
+    """The JPEG quality of the copy on which the watermark is tested."""
     reduction: int = 1
     is_cropped: bool = False
-    """Whether the watermark must be readable from a quarter of the copy."""
+    """If True, the watermark must still be readable after the test copy is cropped to a quarter of its area."""
     gain_max: float = math.inf
-    """The watermark is amplified for this copy only up to this factor. Beyond it, hiding the watermark matters more."""
+    """The most that the watermark is amplified to pass this test. Beyond that, invisibility matters more."""
 
 
 LEAST_SIDE: Final = 256
@@ -52,9 +52,12 @@ ASPECT_RATIO_MAX: Final = 8
 BASE_GAINS: Final = MappingProxyType(
     {WatermarkStrength.FAINT: 0.65, WatermarkStrength.NORMAL: 1.0, WatermarkStrength.STRONG: 1.7}
 )
-"""The factor by which each strength multiplies the amplitude of a watermark that is hard to see."""
+"""The factor on the watermark's amplitude for each strength that a user can choose. 1.0 is barely visible."""
 PILOT_GAIN: Final = 1.5
-"""The synchronisation waves are amplified by this factor, because images have most detail at their frequencies."""
+"""The factor by which the watermark's synchronisation waves are stronger than its data waves.
+
+They have the lowest frequencies, where the image's own content is strongest.
+"""
 WAVE_GAINS: Final = np.where(np.arange(len(WAVES)) < DATA, 1, PILOT_GAIN).astype(np.float32)
 GAIN_STEP: Final = 1.25
 GAIN_MAX: Final = 6.0
@@ -64,7 +67,7 @@ CHANGE_MAX: Final = 1.95
 """The largest standard deviation of a normal watermark, in grey levels: a PSNR of 42 dB after rounding."""
 
 ESSENTIAL_TRIAL: Final = _Trial(quality=75)
-"""The one test copy for which a watermark may exceed `CHANGE_MAX`."""
+"""The JPEG test that a watermark must pass even if it then changes the image by more than `CHANGE_MAX`."""
 TRIALS: Final = (
     ESSENTIAL_TRIAL,
     _Trial(quality=75, is_cropped=True, gain_max=2.0),
@@ -72,22 +75,28 @@ TRIALS: Final = (
     _Trial(quality=30, gain_max=1.6),
 )
 TRIAL_SIDE: Final = 1024
-"""The limits on the watermark's gain suit a square of this side. A smaller image may get more, as JPEG harms it more."""
+"""The image size (side of a square, in pixels) for which the limits on amplifying a watermark were chosen.
+
+A smaller image gets higher limits, because JPEG harms its watermark more.
+"""
 TRIAL_PIXELS_MAX: Final = 2**21
 LEAST_CLARITY: Final = 0.85
 """The signal-to-noise ratio that a watermark's bits must have in a test copy. About 0.65 can still be decoded."""
 AGREEMENT_PER_CLARITY: Final = 8.0
-"""Scales the correlation of the synchronisation waves so that it can be compared with `LEAST_CLARITY`."""
+"""Converts the score of a watermark's synchronisation pattern to the scale of its bits' signal-to-noise ratio.
+
+The score is divided by this value, so that one threshold, `LEAST_CLARITY`, applies to both.
+"""
 
 CANCELLATIONS_MAX: Final = 4
-"""How often a replaced watermark is searched for and cancelled, since an image can show it in several places."""
+"""The most rounds of finding and subtracting an old watermark. An image can contain it in several places."""
 
 STRIP_ROWS: Final = 64
 """The watermark is added to this many rows at a time, which bounds the memory for a large image."""
 DITHER: Final = (
     np.array([(0, 8, 2, 10), (12, 4, 14, 6), (3, 11, 1, 9), (15, 7, 13, 5)], np.float32) + 0.5
 ) / 16
-"""Bayer's thresholds for rounding. Without them, a change of less than a grey level would show as patches."""
+"""A Bayer matrix for dithering the watermark. Plain rounding would turn changes below one grey level into patches."""
 
 
 def embed(
@@ -153,7 +162,7 @@ def check_size(width: int, height: int) -> None:
 
 
 def _marked(pixels: Pixels, code: bytes, strength: WatermarkStrength, replaces: bytes | None) -> Pixels:
-    """Add the weakest watermark of this strength that survives the test copies."""
+    """Return the image with `code` embedded, amplifying the watermark only until it survives the JPEG tests."""
     check_size(pixels.width, pixels.height)
     if replaces is not None:
         pixels = without_watermark(pixels, replaces)
@@ -194,7 +203,11 @@ def _check_unmarked(grey: Image.Image) -> None:
 
 
 def _closest_carriers(present: Carriers, code: bytes) -> Carriers:
-    """Return wave amplitudes that carry `code`, in the encoding closest to those already `present` in the image."""
+    """Return the amplitudes of the watermark waves that encode `code`.
+
+    A code has many valid encodings. The chosen one is closest to `present`, the amplitudes that the image has
+    by chance, and so needs the least change.
+    """
     word = nearest_words(signs_of(present / local_amplitudes(present))[None], word_of(code))[0]
     return carriers_of(encode(word))
 
@@ -202,9 +215,10 @@ def _closest_carriers(present: Carriers, code: bytes) -> Carriers:
 def _failed_trials(
     trials: list[_Trial], grey: Image.Image, carriers: Carriers, tile: int, shape: tuple[int, ...]
 ) -> list[_Trial]:
-    """Make test copies of a watermarked grey image, and return the trials in which too little of the watermark is left.
+    """Return those robustness tests in `trials` that the watermark in the grey image fails.
 
-    For a cropped copy, five quarters are measured, and the second worst counts.
+    Each test measures the watermark in a JPEG copy. A test of cropping measures five quarters of the copy,
+    and uses the second worst.
     """
 
     @cache
@@ -224,7 +238,10 @@ def _failed_trials(
 
 
 def _quarters(detail: LumaPlane) -> Iterator[LumaPlane]:
-    """Yield the four corners and the centre of an image, each padded so that it keeps its position."""
+    """Yield five quarter-size crops of an image: its corners and its centre.
+
+    Each is padded with zeros at the top and left, so that its pixels keep their coordinates.
+    """
     down, across = (length // 4 for length in detail.shape)
     for row, column in ((0, 0), (0, 2), (2, 0), (2, 2), (1, 1)):
         top, left = row * down, column * across

@@ -45,7 +45,10 @@ A scale factor multiplies the frequencies of the watermark's waves.
 """
 TURN_DEGREES: Final = (0.0, 0.01, 0.7)
 STRETCHES: Final = (0.0, 0.0, 0.015)
-"""The stretches that are tried: none, because each further guess makes a faint watermark harder to tell from chance."""
+"""The range of aspect ratio changes that this watermark search tries, as (start, stop, step). It is empty.
+
+Each further guess would make a faint watermark harder to tell from chance.
+"""
 
 MOVES: Final = 24
 """How many positions of the repeating watermark pattern are tried along each axis, since cropping shifts it.

@@ -29,9 +29,12 @@ if TYPE_CHECKING:
     from PIL.Image import Image
 
 CROP_SIDE_MAX: Final = 256
-"""An image that was resized to at most this side is searched as a small crop, with `geometric_search` too."""
+"""When an image is searched for a watermark at this size or less, the search for small crops is run too.
+
+The size is the side, in pixels, of a square of the same area. `geometric_search` does that search.
+"""
 WINDOW: Final = 330
-"""The largest width and height, in pixels, of the parts of a resized image that are searched one by one."""
+"""The watermark search cuts a resized image into overlapping windows of at most this many pixels a side."""
 WINDOWS_MAX: Final = 6
 """The most windows that are searched along one side of an image, so that a very long image takes no longer."""
 PERIODS: Final = (52, 124)
@@ -44,21 +47,27 @@ LAG_MAX: Final = 250
 BAND: Final = (0.05, 0.33)
 """The frequencies, in cycles per pixel, in which the watermark's grid is searched for."""
 POWER_MAX: Final = 6.0
-"""No frequency counts more than this many times its neighbours, so that a regular texture cannot dominate."""
+"""In the watermark search, a frequency's power is capped at this multiple of the average around it.
+
+A regular texture, such as a fence, then cannot dominate.
+"""
 
 GRIDS_PER_WINDOW: Final = 3
 GRIDS_MAX: Final = 6
-"""How many of the likeliest grids in an image are tested for the watermark's synchronisation waves."""
+"""The watermark repeats on a grid. This many of the best guesses at that grid are examined in each image."""
 WIDE_SEARCH_MARGIN: Final = 0.6
-"""How much more clearly the synchronisation waves must show at a high resolution, where a false lead costs more time."""
+"""Added to the detection threshold, in standard deviations, when a watermark is searched for at high resolution.
+
+A false candidate costs more time there.
+"""
 GRID_POINTS: Final = np.array(
     [(1, 0), (0, 1), (1, 1), (1, -1), (2, 0), (0, 2), (2, 1), (1, 2), (2, -1), (1, -2)], np.float32
 )
-"""The shifts, in steps of the watermark's grid, at which an image is compared with itself. The nearest come first."""
+"""The offsets, in tiles, at which an image with the repeating watermark should resemble itself. Nearest first."""
 COARSE_POINTS: Final = 6
 PEAKS: Final = 48
 REFINEMENTS: Final = (0.6, 0.4, 0.2, 0.1)
-"""The distances, in pixels, by which the steps of a likely grid are adjusted in successive rounds."""
+"""The step sizes, in pixels, with which a guess at the watermark's repeating grid is refined, round by round."""
 
 SHIFTS: Final = 64
 """How many starting points of the repeating watermark pattern are tried along each axis."""
@@ -142,7 +151,10 @@ def _band(shape: tuple[int, ...]) -> NDArray[np.bool_]:
 
 @cache
 def _square_grids() -> tuple[Grids, LumaPlane]:
-    """Return square grids of all sizes and angles, and the shifts at which each is scored."""
+    """Return guesses at the watermark's repeating grid: square grids of all sizes and angles.
+
+    The second result has the positions in an autocorrelation at which each guess should cause peaks.
+    """
     x, y = (axis.ravel() for axis in np.mgrid[0 : PERIODS[1] : 0.7, -PERIODS[1] : PERIODS[1] : 0.7])
     is_in_range = (np.hypot(x, y) >= PERIODS[0]) & (np.hypot(x, y) < PERIODS[1]) & (np.abs(y) <= x)
     grids = np.stack([x, -y, y, x], axis=1)[is_in_range].reshape(-1, 2, 2).astype(np.float32)
@@ -150,7 +162,10 @@ def _square_grids() -> tuple[Grids, LumaPlane]:
 
 
 def _distorted_grids(correlation: LumaPlane) -> Grids:
-    """Return the stretched or sheared grids whose two steps are both among the highest peaks of an autocorrelation."""
+    """Return guesses at the watermark's repeating grid for an image that was stretched or sheared.
+
+    Each guess takes its two step vectors from the highest peaks of the image's autocorrelation.
+    """
     near = correlation[
         LAG_MAX - PERIODS[1] : LAG_MAX + PERIODS[1], LAG_MAX - PERIODS[1] : LAG_MAX + PERIODS[1]
     ]
@@ -167,7 +182,10 @@ def _distorted_grids(correlation: LumaPlane) -> Grids:
 
 
 def _shifts_of(grids: Grids, points: LumaPlane) -> LumaPlane:
-    """Return where `points` of each grid lie in an autocorrelation, with the shape (2, points, grids)."""
+    """Return the pixel positions in an autocorrelation at which each guessed watermark grid should cause peaks.
+
+    `points` are the peaks' offsets in grid steps. The result has the shape (2, points, grids).
+    """
     return np.ascontiguousarray(points @ grids.transpose(1, 2, 0) + np.float32(LAG_MAX))
 
 
@@ -177,7 +195,7 @@ def _scores(correlation: LumaPlane, shifts: LumaPlane, interpolation: int) -> Lu
 
 
 def _likely_grids(correlation: LumaPlane) -> Iterator[tuple[float, Grids]]:
-    """Yield the distinct grids that fit a window's autocorrelation best, each with its score."""
+    """Yield (score, grid) for the best guesses at the watermark's repeating grid, given an image's autocorrelation."""
     (grids, shifts), distorted = _square_grids(), _distorted_grids(correlation)
     grids = np.concatenate([grids, distorted])
     shifts = np.concatenate([shifts, _shifts_of(distorted, GRID_POINTS[:COARSE_POINTS])], axis=2)
@@ -191,7 +209,7 @@ def _likely_grids(correlation: LumaPlane) -> Iterator[tuple[float, Grids]]:
 
 
 def _refined(correlation: LumaPlane, grid: Grids) -> tuple[float, Grids]:
-    """Adjust both steps of a grid freely to fit an autocorrelation, and return (score, grid)."""
+    """Adjust a guess at the watermark's repeating grid to fit the autocorrelation's peaks. Return (score, grid)."""
     nudges = np.indices((3,) * 4, np.float32).reshape(4, -1).T.reshape(-1, 2, 2) - 1
     for step in REFINEMENTS:
         near = grid + np.float32(step) * nudges
@@ -201,9 +219,10 @@ def _refined(correlation: LumaPlane, grid: Grids) -> tuple[float, Grids]:
 
 
 def _synchronise(window: LumaPlane, grid: Grids) -> tuple[float, Matrix]:
-    """Find the orientation and starting point at which the watermark's synchronisation waves fit a grid best.
+    """Given the grid on which a watermark repeats in the image part `window`, find its orientation and offset.
 
-    Return their correlation in standard deviations, and the map from the pattern's pixels to the window's.
+    The watermark's fixed synchronisation waves are tried in each position. Return their best correlation, in
+    standard deviations, and the matrix from the pattern's pixels to the window's.
     """
     matrix = np.eye(3)
     matrix[:2, :2] = grid / TILE

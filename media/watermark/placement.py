@@ -25,14 +25,17 @@ Matrix = NDArray[np.float64]
 """A 3x3 matrix that maps a point (x, y, 1) of one image to another."""
 
 PRESENCE_SIGMA: Final = 24
-"""The radius, in pixels of a straightened image, over which the local presence of the watermark is averaged."""
+"""The blur radius, in pixels, for estimating how strongly the watermark is present in each part of an image."""
 VIEW_SIDE_MAX: Final = 24 * TILE
-"""The largest width and height of a straightened image, which bounds the time that measuring a watermark takes."""
+"""The largest width and height of an image after it was straightened to read a watermark. This bounds the time."""
 REACH: Final = 12
-"""How far, in pixels, the watermark may lie from its expected position in a block of a straightened image."""
+"""When the watermark's position is refined, each block of the image is searched this many pixels around."""
 SUBPIXELS: Final = 4
 BLOCK_AGREEMENT_MIN: Final = 3.0
-"""A block helps to correct the watermark's position if it shows the pattern by this many standard deviations."""
+"""A block of the image is used to refine the watermark's position only if it matches the pattern this clearly.
+
+The unit is standard deviations.
+"""
 BLOCKS_MIN: Final = 7
 SLANT_MAX: Final = 5e-4
 """The strongest perspective that is corrected, as the relative change of scale per pixel of a straightened image."""
@@ -43,7 +46,7 @@ class Placement:
     """A guess at where the watermark pattern lies in an image."""
 
     matrix: Matrix
-    """The map from the pattern's pixels to the image's."""
+    """The 3x3 matrix from coordinates in the watermark pattern to pixels of the image."""
     window: NDArray[np.float64]
     """The part of the image in which the pattern was noticed, as ((left, right), (top, bottom))."""
 
@@ -55,10 +58,10 @@ class View:
     source: LumaPlane
     """The image before straightening, resized so that the watermark has about its standard size."""
     matrix: Matrix
-    """The map from the view's pixels to those of `source`."""
+    """The 3x3 matrix from pixels of the straightened image to those of the unstraightened one, `source`."""
     light: LumaPlane
     inside: LumaPlane
-    """1 where the view shows the image, and 0 beyond the image's edges."""
+    """A mask that is 1 where the straightened image has real pixels, and 0 beyond the original's edges."""
     detail: LumaPlane
 
     @classmethod
@@ -77,7 +80,10 @@ class View:
         )
 
     def within(self, window: NDArray[np.float64], size: tuple[int, int]) -> Self:
-        """Return a view whose detail is limited to `window`, ((left, right), (top, bottom)) in an image of `size`."""
+        """Return a copy of this straightened image in which the watermark is measured only inside `window`.
+
+        `window` is ((left, right), (top, bottom)) in the original image, whose width and height are `size`.
+        """
         scale = np.divide(self.source.shape[::-1], size)[:, None]
         (left, right), (top, bottom) = np.rint(window * scale).astype(int).clip(0)
         mask = np.zeros_like(self.source)
@@ -85,14 +91,15 @@ class View:
         return replace(self, detail=self.detail * warped(mask, self.matrix)[0])
 
     def carriers(self) -> Carriers:
-        """Measure the amplitude of each wave of the watermark. Regions count as much as the watermark shows in them."""
+        """Measure the amplitude of each wave of the watermark, giving more weight to regions where it is clearer."""
         presence = blurred(self.detail * _pilots(self.detail.shape), PRESENCE_SIGMA).clip(0)
         return fold(self.detail * presence, TILE)
 
     def corrected(self) -> Self:
-        """Return a view in which the watermark's synchronisation waves fit better, allowing for perspective.
+        """Straighten the image again more precisely, also correcting perspective, so that the watermark is clearer.
 
-        The waves' shift is measured in overlapping blocks, and a homography is fitted to the blocks that agree.
+        The shift of the watermark's synchronisation pattern is measured in overlapping blocks, and a
+        homography is fitted to the blocks that agree.
         """
         pilots = np.pad(_pilots((TILE, TILE)), (REACH, 2 * TILE), mode="wrap")
         pairs = []
@@ -119,7 +126,7 @@ class View:
         return self._through(self.source, self.matrix @ correction)
 
     def to_source(self, plane: LumaPlane) -> LumaPlane:
-        """Undo the straightening for an array of the view's shape, and return it in the shape of `source`."""
+        """Warp an array from the straightened image's coordinates back to those of the unstraightened one, `source`."""
         size = self.source.shape[::-1]
         back = cv2.warpPerspective(
             plane, self.matrix, size, flags=cv2.INTER_LANCZOS4, borderMode=cv2.BORDER_REPLICATE

@@ -43,7 +43,7 @@ SEARCH_PIXELS: Final = 2**20
 """A large image is reduced to no fewer than this many pixels before it is searched for a watermark."""
 
 TRIES: Final = 3
-"""How many of the places at which an image seems to have a watermark are decoded. Each is decoded at most twice."""
+"""The most candidate positions at which a watermark is decoded in one image. Each is decoded at most twice."""
 
 COPY_SIDES: Final = (330, 190, 620)
 """The resolutions of the watermark search, as the side of a square with the same area, in pixels.
@@ -52,7 +52,7 @@ They suit a nearly whole image, a small crop, and an image that fills only part 
 """
 
 CORRECTIONS: Final = 2
-"""How often the position of a watermark that could not be decoded is corrected, before it is decoded again."""
+"""If a watermark fails to decode, its position is refined this many times before one more attempt."""
 
 NEIGHBOURS: Final = 41
 TINY: Final = 1e-9
@@ -73,7 +73,10 @@ class Found:
     errors: float
     """The fraction of the watermark's coded bits that error correction had to fix, from 0 to about 0.35."""
     word: bytes = field(default=b"", repr=False, compare=False)
-    """All decoded bits, one per byte. They determine the watermark's pattern, which the code alone does not."""
+    """All bits of the decoded watermark, one per byte, including the checksum and filler bits.
+
+    They are needed to reconstruct the exact pattern, in order to remove it.
+    """
 
 
 def read(pixels: Pixels) -> Found | None:
@@ -85,10 +88,10 @@ def read(pixels: Pixels) -> Found | None:
 
 
 def read_in_edit(pixels: Pixels) -> Found | None:
-    """Return the watermark of an image that is still a large part of what was watermarked, or None.
+    """Return the watermark that an edited image inherited from its original, or None if none is found.
 
-    This finds the watermark of an edit's source after inpainting, enlarging and outpainting. It leaves out the
-    slow searches of `read` for small crops and collages, because it runs on every image that is marked.
+    This copes with inpainting, enlarging and outpainting. It leaves out the slow searches of `read` for small
+    crops and collages, because it runs on every image that is marked.
     """
     if min(pixels.width, pixels.height) < READABLE_SIDE:
         return None

@@ -1,4 +1,4 @@
-"""Names the strengths from which a provider chooses for facechain's own watermark. Importing this needs no NumPy."""
+"""Defines the strengths that a user can choose for facechain's own watermark. Importing this needs no NumPy."""
 
 from __future__ import annotations
 

@@ -16,9 +16,9 @@ from .high_pass import CURVATURES, LumaPlane, blurred
 FLAT_AMPLITUDE: Final = 0.5
 """The standard deviation of the watermark in a bright, perfectly flat area, in grey levels from 0 to 255."""
 DARK_SHARES: Final = ((48, 128), (0.7, 1.0))
-"""How the watermark is weakened in dark areas: two grey levels, and the share of its amplitude at each."""
+"""How the watermark is weakened in dark areas, as (grey levels, amplitude factors) for linear interpolation."""
 TEXTURE_SHARE: Final = 0.22
-"""The part of a texture's own contrast that is added to the watermark's amplitude there."""
+"""In a textured area, the watermark's amplitude grows by this fraction of the texture's contrast."""
 AMPLITUDE_MAX: Final = 3.0
 SMOOTH_UP_TO: Final = 0.7
 """An area counts as smooth if its texture has at most this contrast, in grey levels."""

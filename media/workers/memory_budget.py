@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 
 class MemoryBudget:
-    """Makes threads wait, in turn, until the memory that their tasks need is free.
+    """Makes each thread wait, first come first served, until the memory that its task needs is available.
 
     A task that needs the whole budget or more runs alone.
     """
@@ -21,7 +21,7 @@ class MemoryBudget:
 
     @contextmanager
     def reserved(self, size_bytes: int) -> Iterator[None]:
-        """Wait until `size_bytes` are free, and count them as used during a `with` block."""
+        """Wait until `size_bytes` of the memory budget are free, and reserve them during a `with` block."""
         size_bytes = min(size_bytes, self.total_bytes)
         with self._turn, self._freed:
             self._freed.wait_for(lambda: self._used_bytes + size_bytes <= self.total_bytes)

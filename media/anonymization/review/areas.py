@@ -1,4 +1,4 @@
-"""Describes the areas of a photograph that a review deals with, and applies decisions to them.
+"""Applies a reviewer's decisions, such as "keep this face" or "cover this box", to the areas of a photograph.
 
 An *area* is a face that the detector found, a doubtful detection (a suggestion), or a box that someone drew.
 No function here reads or changes pixels.
@@ -27,7 +27,7 @@ OVERLAP_MIN: Final = 0.4
 
 
 class AreaKind(StrEnum):
-    """Where an area comes from."""
+    """How an area of a photograph was found: as a face, as a doubtful detection, or drawn by a reviewer."""
 
     FACE = "face"
     SUGGESTION = "suggestion"
@@ -40,15 +40,19 @@ class Area:
 
     kind: AreaKind
     face: Face
-    """The area's position. A drawn box has a placement only after a face was aligned in it."""
+    """Where this area lies in the photograph.
+
+    For a box that a reviewer drew, `face.placement` is None until a face was found and aligned inside the
+    box.
+    """
     default: Action | None = None
     """What to do with the area if a review decides nothing; None to leave its pixels as they are."""
     seed: int = field(default_factory=lambda: secrets.randbelow(SEEDS))
     is_repeatable: bool = True
-    """False if the face or cover in the result could not be drawn again identically, as when its seed is lost."""
+    """False if the synthetic face or blur in this area cannot be drawn again identically, as when its seed is lost."""
     decision: Decision | None = None
     outcome: CoveredFace | None = None
-    """What the result shows here; None if it shows the original pixels."""
+    """The synthetic face or cover that now hides this area; None if the original pixels are visible."""
 
     @property
     def action(self) -> Action | None:
@@ -59,7 +63,7 @@ class Area:
 
     @property
     def treatment(self) -> Treatment | None:
-        """The instruction for drawing the area; None if it is to be ignored."""
+        """The instruction to replace, cover or keep this area of the photograph; None if the area is to be ignored."""
         if self.action is None:
             return None
         is_replaced = self.action is Action.REPLACE
@@ -70,12 +74,12 @@ class Area:
 
     @property
     def frame(self) -> Box:
-        """The rectangle around what is hidden, or else around the area itself."""
+        """The bounding box of the synthetic face or cover in this area, or of the area itself if nothing hides it."""
         return self.outcome.box if self.outcome else self.face.box
 
 
 def areas_of(image: AnonymizedImage) -> tuple[Area, ...]:
-    """Return the faces and suggestions of a photograph that was just anonymised."""
+    """Return the faces and the doubtful detections of a photograph that was just anonymised, for a review."""
     faces = (
         Area(kind=AreaKind.FACE, face=item.target, default=item.action, seed=item.seed or 0, outcome=outcome)
         for item, outcome in zip(image.treatments, image.outcomes, strict=True)
@@ -95,10 +99,10 @@ def recorded_faces(entry: ResultEntry) -> tuple[CoveredFace, ...]:
 
 
 def recovered_areas(entry: ResultEntry, found: Findings, default: Action) -> tuple[Area, ...]:
-    """Work out the areas of an earlier result, from its entry in `anonymization.json` and a new search.
+    """Rebuild the list of faces and boxes of an anonymised image, from its record `entry` and a new face search.
 
-    A detection that the entry does not list was not treated, so it becomes a suggestion. `default` is what a
-    detected face gets if nothing else is decided.
+    A face in `found` that the entry does not list was left unchanged, so it is offered to the reviewer as a
+    suggestion. `default` is the action for a face about which the reviewer decides nothing.
     """
     detections, outcomes = (*found.faces, *found.suggestions), recorded_faces(entry)
     boxes = [*(face.box for face in outcomes), *entry.kept]
@@ -157,7 +161,7 @@ def decided_areas(areas: Sequence[Area], decisions: PhotographDecisions, size: t
 
 
 def entry_with(entry: ResultEntry, areas: Sequence[Area]) -> ResultEntry:
-    """Return an entry of `anonymization.json` with its boxes taken from the outcomes of `areas`."""
+    """Return a copy of an image's entry in `anonymization.json` that lists the faces and boxes in `areas`."""
     hidden = sorted(((area.outcome, area.kind) for area in areas if area.outcome), key=lambda x: x[0].box)
     covers = [(face, kind is AreaKind.BOX) for face, kind in hidden if not face.is_replaced]
     return replace(
@@ -194,7 +198,10 @@ def _overlaps(rows: Sequence[Box], columns: Sequence[Box]) -> Array:
 
 
 def _pairs(overlaps: Array) -> dict[int, int]:
-    """Match rows to columns one to one, best overlap first. Leave out the pairs below `OVERLAP_MIN`."""
+    """Pair boxes one to one, given a matrix of their overlaps. Return a dict from row to column.
+
+    The best overlaps are paired first, and those below `OVERLAP_MIN` not at all.
+    """
     pairs: dict[int, int] = {}
     taken = set()
     for row, column in sorted(np.argwhere(overlaps >= OVERLAP_MIN).tolist(), key=lambda at: -overlaps[*at]):

@@ -18,10 +18,10 @@ from ..replacement import Action
 
 FORMAT: Final = "facechain-decisions-1"
 DROP: Final = "drop"
-"""The action for a detection that is no face. Its pixels stay, and it does not count as a kept face."""
+"""The action by which a reviewer rejects a false face detection. Its pixels stay, and it counts as no face."""
 ACTIONS: Final = (*(action.value for action in Action), DROP)
 DECISIONS_MAX: Final = 5_000
-"""Most decisions about faces, and most boxes, in one photograph."""
+"""The longest list of faces, or of boxes, that a reviewer's decisions file may have for one photograph."""
 NUMBER_MAX: Final = 1_000_000
 
 
@@ -31,9 +31,9 @@ class Decision:
 
     box: Box
     action: str
-    """One of `ACTIONS`."""
+    """What to do with the face or rectangle, such as `replace`, `blur` or `keep`; one of `ACTIONS`."""
     draw: int = 0
-    """With the action `replace`, each number gives another synthetic face."""
+    """Selects the synthetic face for the action `replace`. A reviewer raises this number to get a different face."""
 
     @property
     def hides(self) -> bool:
@@ -63,17 +63,17 @@ class Decision:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PhotographDecisions:
-    """All decisions about one photograph."""
+    """A reviewer's instructions for one photograph: which faces and rectangles to replace, cover or keep."""
 
     faces: tuple[Decision, ...] = ()
-    """Decisions about detections. Each applies to the face or suggestion that its box overlaps most."""
+    """The reviewer's instructions for detected faces. Each applies to the detection that its box overlaps most."""
     boxes: tuple[Decision, ...] = ()
-    """Decisions about rectangles, whether or not anything was detected in them."""
+    """The reviewer's instructions for hand-drawn rectangles, whether or not a face was detected in them."""
     is_checked: bool = False
     photograph_hash: str | None = None
     """The SHA-256, in hex, of the original file that the decisions were made for; None if any file will do."""
     result_hash: str | None = None
-    """The SHA-256, in hex, of the result that the person checked; None if `is_checked` is valid for any."""
+    """The SHA-256, in hex, of the anonymised file that the reviewer approved; None if the approval covers any version."""
 
     def only_hiding(self) -> PhotographDecisions:
         """Return only the decisions that hide something. These are harmless even if made for another photograph."""
@@ -114,7 +114,7 @@ def encode_decisions(photographs: Mapping[str, PhotographDecisions]) -> bytes:
 
 
 def decode_decisions(data: bytes, what: str) -> dict[str, PhotographDecisions]:
-    """Parse a decisions file, and key it by the names of the results. `what` names the file in errors.
+    """Parse a file of a reviewer's corrections into a dict by output file name. `what` names the file in errors.
 
     Raises:
         FileRejected: the file is invalid. An unknown key is an error too, since a misspelt one could leave

@@ -24,7 +24,10 @@ CONTEXT: Final = 0.5
 """How far around a face the pixels influence what is drawn for it, as a fraction of its longer side."""
 
 Draw = Callable[[Array, Sequence[Treatment]], tuple[Sequence[CoveredFace | None], Array]]
-"""Treats an RGB image in place. Returns each treatment's outcome, and a mask that is 0 where pixels were erased."""
+"""The type of a function that replaces or covers faces in an RGB image, in place.
+
+It returns what it drew for each face, and a mask that is 0 where the original pixels were erased.
+"""
 
 
 def redraw(
@@ -36,11 +39,13 @@ def redraw(
     refreshed: Collection[int],
     draw: Draw,
 ) -> tuple[BareImage, list[Area]]:
-    """Draw some areas of the anonymised image `result` again. Return the new image, and the updated areas.
+    """Draw some faces or covers of the anonymised image `result` again, after a reviewer's corrections.
 
-    `areas` have their new decisions, but still the outcomes that `result` shows. `changed` and `refreshed`
-    are indices of the areas to draw again. For those only in `refreshed`, the pixels around the frame stay,
-    since a person may have painted over something there.
+    Return the new image, and `areas` updated with what was drawn. On entry, `areas` have the new decisions,
+    but still describe what `result` shows.
+
+    `changed` and `refreshed` are indices of the areas to draw again. For those only in `refreshed`, the
+    pixels around the bounding box stay, since a person may have painted over something there.
     """
     tight, changed = set(refreshed) - set(changed), {*changed, *refreshed}
     while True:

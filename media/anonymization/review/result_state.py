@@ -24,12 +24,15 @@ class ResultState:
     """How one version of an anonymised image was made from its photograph."""
 
     entry: ResultEntry
-    """What `anonymization.json` says about this version."""
+    """The entry that `anonymization.json` has for this version of the anonymised image."""
     areas: tuple[Area, ...]
     photograph_hash: str
     """The SHA-256, in hex, of the original file."""
     unmarked_hash: str
-    """The SHA-256, in hex, of the result without its C2PA manifest, so that signing does not undo a person's check."""
+    """The SHA-256, in hex, of the anonymised file without its C2PA signature.
+
+    A reviewer's approval is tied to this hash, so that it stays valid when the file is signed later.
+    """
     keeps_credit: bool
 
     @property
@@ -45,7 +48,6 @@ class ResultState:
         )
 
     def to_json(self) -> dict[str, Any]:
-        """Return the state as JSON values."""
         return {
             "entry": self.entry.to_json(),
             "areas": list(map(_area_json, self.areas)),
@@ -56,7 +58,7 @@ class ResultState:
 
     @classmethod
     def from_json(cls, item: Any) -> ResultState:
-        """Read what `to_json` returned. Raise KeyError, TypeError or ValueError if it is damaged."""
+        """Parse the JSON that `to_json` made. Raise KeyError, TypeError or ValueError if it is damaged."""
         areas = tuple(map(_area, item["areas"]))
         return cls(**item | {"entry": ResultEntry.from_json(item["entry"]), "areas": areas})
 

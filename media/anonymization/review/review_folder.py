@@ -27,22 +27,26 @@ STATE_FORMAT: Final = "facechain-review-state-1"
 
 
 def review_folder_for(out: Path | S3Path, parent: Path) -> Path:
-    """Return the path below `parent` of the review folder that belongs to the folder of results `out`."""
+    """Return where, below `parent`, the private review files for the output folder `out` are kept."""
     out = out.resolve() if isinstance(out, Path) else out
     return parent / f"{out.name[:40]}-{sha256(os.fsencode(str(out))).hex()[:16]}"
 
 
 class ReviewFolder:
-    """The decisions about the photographs of one folder of results, and how each result was made."""
+    """A private folder that stores a reviewer's corrections, and how each anonymised image was made."""
 
     def __init__(self, path: Path | str, decisions_file: Path | str | None = None) -> None:
-        """Use the folder `path`. The entries of `decisions_file` replace the saved ones of the same photographs."""
+        """Keep the review's files in the folder `path`.
+
+        `decisions_file` is a file of corrections that the user supplied. Its entries override the saved
+        corrections of the same photographs.
+        """
         self.path = Path(path)
         self.given_file = None if decisions_file is None else Path(decisions_file)
         self.saved: dict[str, PhotographDecisions] = {}
-        """The decisions that the results follow, by the results' names."""
+        """The reviewer's corrections that have already been applied, by output file name."""
         self.given: dict[str, PhotographDecisions] = {}
-        """The entries of `given_file`."""
+        """The corrections in the file that the user supplied (`given_file`), by output file name."""
 
     def check_outside(self, out: Path | S3Path) -> None:
         """Raise ConfigError if the review folder or the decisions file is inside the folder of results `out`."""
@@ -55,7 +59,7 @@ class ReviewFolder:
 
     @contextmanager
     def opened(self) -> Iterator[None]:
-        """Read the decisions, and save them when the `with` block ends. Raise FileRejected if they are invalid."""
+        """Load the reviewer's corrections, and save them when the `with` block ends. Raise FileRejected if invalid."""
         self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
         self.given = {} if self.given_file is None else _read(self.given_file)
         saved = self.path / DECISIONS_FILE
@@ -66,11 +70,11 @@ class ReviewFolder:
             self.save()
 
     def decisions(self, name: str) -> PhotographDecisions | None:
-        """Return the decisions about one photograph; None if there are none."""
+        """Return the reviewer's corrections for the output file `name`; None if there are none."""
         return self.given.get(name) or self.saved.get(name)
 
     def decide(self, name: str, decisions: PhotographDecisions) -> None:
-        """Save a person's decisions about one photograph, also in the decisions file that was given, if any."""
+        """Save a reviewer's corrections for one photograph. If the user supplied a file of corrections, update it too."""
         if self.given_file is not None:
             _write(self.given_file.resolve(), self.given | {name: decisions})
             self.given[name] = decisions
@@ -83,7 +87,10 @@ class ReviewFolder:
             _write(self.path / DECISIONS_FILE, self.saved)
 
     def states(self, name: str) -> tuple[ResultState, ...]:
-        """Return how the latest versions of a result were made, newest first; nothing if that is not known."""
+        """Return the saved details of how the output file `name` was made, one per version and newest first.
+
+        The tuple is empty if the details are missing or damaged.
+        """
         try:
             content = json.loads(self._state_file(name).read_bytes())
             versions = content["versions"] if content["format"] == STATE_FORMAT else ()
@@ -92,7 +99,7 @@ class ReviewFolder:
             return ()
 
     def save_states(self, name: str, states: Sequence[ResultState]) -> None:
-        """Remember how the latest versions of a result were made, newest first."""
+        """Save the details of how the latest versions of the output file `name` were made, newest first."""
         content = {"format": STATE_FORMAT, "versions": [state.to_json() for state in states]}
         durability = Durability.CONTENT if len(states) > 1 else Durability.NONE
         write_file(self._state_file(name), json.dumps(content).encode(), mode=0o600, durability=durability)

@@ -121,7 +121,7 @@ def tool_of(key: str, text: str) -> str | None:
 
 
 def is_bare_label(key: str, text: str) -> bool:
-    """Return whether a metadata field is one that labels an image as generated, and holds nothing but that label."""
+    """Return whether a metadata field only labels the image as AI-generated, and so contains no prompt."""
     if tool_of(key, text) == AIGC:
         return all(name in _AIGC_KEYS for name in re.findall(r'"([^"\\]*)\\?"\s*:', text))
     return bool(_GROK_SIGNATURE.fullmatch(text)) or text in {"fooocus", "a1111"}

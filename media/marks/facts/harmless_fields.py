@@ -30,13 +30,16 @@ _STRUCTURE_IN_XMP: Final = "format hasextendedxmp directory projectiontype iccpr
 _NAMES: Final = frozenset(
     f"{_AUTHORSHIP} {_EQUIPMENT} {_RIGHTS_IN_XMP} {_ORIGIN_IN_XMP} {_STRUCTURE_IN_XMP}".split()
 ) | {"creation time", "disclaimer"}
-"""The PNG keywords, EXIF tags and XMP properties that are kept, in lower case. An EXIF tag may be given in hex."""
+"""The metadata fields that are kept when prompts are removed from an image, in lower case.
+
+They are PNG keywords, XMP properties and EXIF tags. An EXIF tag may be given in hex.
+"""
 
 _COLOUR_PROFILES: Final = ("raw profile type icc", "raw profile type icm")
 _NO_WORDS: Final = re.compile(r"(?i)(?:[\s\d.,:/+TZ-]++|(?<=\d)e(?=[+-]?\d))*+|true|false")
-"""Matches numbers (also such as `1e-07`, in a gain map), dates and truth values."""
+"""Matches metadata values that cannot be a prompt: numbers (including `1e-07`), dates, and true or false."""
 _SETTINGS: Final = re.compile(r"""(?i)\{|\A[\w ]{1,64}: ?["\[]|(?:prompt|workflow)\W{0,3}[:=]""")
-"""Finds JSON or a named prompt. ComfyUI writes both into EXIF tags such as Make and Copyright."""
+"""Finds JSON, or a label such as `prompt:`, in a metadata value. ComfyUI writes both into EXIF tags like Make."""
 _XMP_SYNTAX: Final = re.compile(rb"""</?[\w.:-]++/?>|\A[\w.:-]++\s*+=\s*+["']|["']\Z""")
 
 

@@ -24,11 +24,14 @@ TEXT_BYTES_MAX: Final = 2**18
 """The most bytes of a hidden text that are read, both before and after decompression."""
 
 _PNG_HEADER: Final = slice(PNG_START + 8, PNG_START + 21)
-"""The content of a PNG's first chunk: width, height, and five bytes of which the last says "interlaced"."""
+"""The byte range of a PNG's header (IHDR) content: width, height and five more bytes, the last for interlacing."""
 
 
 def locate_hidden_text(frame: Frame) -> tuple[slice, int] | None:
-    """Return the colour channels and the number of pixel columns that a hidden text occupies, or None."""
+    """Find text that a generator hid in the lowest bits of an image's pixels; return None if there is none.
+
+    Return the channels that hold the text, as a slice, and the number of pixel columns that it fills.
+    """
     for channels, width in ((slice(3, RGBA), 1), (slice(0, 3), 3)):
         head = _lowest_bits(frame, channels, width, HIDDEN_HEAD_BITS)
         if head.startswith(HIDDEN_NAMES):
@@ -61,7 +64,10 @@ def read_hidden_text(data: bytes) -> str | None:
 
 
 def _may_hide_text(data: bytes) -> bool:
-    """Rule out most files without decoding all their pixels. Of a PNG, only the rows with the name are decoded."""
+    """Check cheaply whether an image file could have text hidden in the lowest bits of its pixels.
+
+    Of a PNG, only the first rows are decoded, since the text's signature would be there.
+    """
     if format_of(data) not in {PNG, WEBP}:
         return False
     with decoding():

@@ -24,7 +24,10 @@ def read_pem(path: Path) -> bytes:
 
 
 class CertificateFiles:
-    """The file of a certificate chain that signs C2PA manifests, and that of its key unless a command signs."""
+    """Loads a C2PA signing certificate and its private key from their files, and notices when they are renewed.
+
+    `key` is None if an external command holds the key.
+    """
 
     def __init__(
         self, chain: Path, key: Path | None, read_key_file: Callable[[Path], bytes] = read_pem
@@ -33,11 +36,14 @@ class CertificateFiles:
         self._key = key
         self._read_key_file = read_key_file
         self._loaded: bytes | None = b""
-        """The content of the chain's file that is in use: empty before there is one, None if it came from a pipe."""
+        """The content of the certificate file when it was last loaded, to notice a renewal.
+
+        It is empty before the first load, and None if the file is a pipe, which cannot be read again.
+        """
         self._complaint = ""
 
     def read(self) -> tuple[Certificates, bytes | None]:
-        """Return the chain, and the key in PEM. Raise CertificateError or OSError unless they can sign manifests."""
+        """Return the certificate chain and the private key (PEM). Raise CertificateError or OSError if unusable."""
         from ..certificates import read_certificates, read_key
 
         pem = read_pem(self._chain)

@@ -33,7 +33,7 @@ _LENGTH_BYTES_MAX: Final = 4
 def finish_manifest(
     draft: bytes, sign: Callable[[bytes], bytes], stamp: Callable[[bytes], bytes] | None
 ) -> bytes:
-    """Return the image file `draft` with the final form of its newest manifest.
+    """Sign the draft C2PA manifest in the image file `draft`, and return the finished file.
 
     `sign` returns the signature of the given bytes, and `stamp` an RFC 3161 time stamp token for them.
 
@@ -62,7 +62,7 @@ def _cbor_of(superbox: bytes) -> bytes:
 
 
 def _with_byte_strings(encoded: bytes) -> bytes:
-    """Re-encode a soft binding at the same length, with byte strings in place of its lists of numbers."""
+    """Convert the lists of numbers in a manifest's CBOR fingerprint entry to byte strings, keeping its length."""
     binding = cbor2.loads(encoded)
     if "pad" not in binding:
         return encoded
@@ -74,7 +74,10 @@ def _with_byte_strings(encoded: bytes) -> bytes:
 def _signed(
     draft: bytes, claim: bytes, sign: Callable[[bytes], bytes], stamp: Callable[[bytes], bytes] | None
 ) -> bytes:
-    """Return a COSE signature of `claim` with the length, algorithm and certificates of the signature `draft`."""
+    """Sign a C2PA manifest's `claim`, and return the COSE structure that replaces the placeholder signature `draft`.
+
+    The result has the same length, algorithm and certificates as the placeholder.
+    """
     protected = cbor2.loads(draft).value[0]
     signature = sign(cbor2.dumps(["Signature1", protected, b"", claim]))
     headers = {}
@@ -117,7 +120,10 @@ def _with_store(data: bytes, old: bytes, new: bytes) -> bytes:
 
 
 def _jpeg_pieces(data: bytes, store: bytes) -> Iterator[tuple[int, int]]:
-    """Yield the byte ranges of a JPEG over which `store` is split. Each segment repeats the store's header."""
+    """Yield the byte ranges of a JPEG file that hold the pieces of `store`, its block of C2PA manifests.
+
+    Each JPEG segment repeats the block's header. Only the first copy is included.
+    """
     header, skipped = store[: jumbf.HEADER_BYTES], 0
     for segment in chunks.jpeg_segments(data):
         if segment.name == chunks.START_OF_SCAN:

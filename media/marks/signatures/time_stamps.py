@@ -19,7 +19,7 @@ from ...errors import MarkError, SigningError
 ANSWER_SECONDS: Final = 10.0
 """How long a time stamp authority may stay silent before the request fails."""
 PAUSE_SECONDS: Final = 5.0
-"""After a request has timed out, further ones fail at once for this long, so that images do not pile up."""
+"""After a time stamp request has timed out, further requests fail at once for this long, instead of each waiting."""
 ANSWER_BYTES_MAX: Final = 2**16
 
 _SEQUENCE: Final = 0x30
@@ -63,7 +63,7 @@ class TimeStampAuthority:
         return token
 
     def error(self, reason: str) -> TimeStampError:
-        """Return the error that names this authority, without its password or query, and says `reason` about it."""
+        """Return an error that reads "the time stamp authority URL `reason`". The URL omits any password and query."""
         return TimeStampError(
             f"the time stamp authority {self._url.partition('?')[0]} {reason}",
             hint="try again later, or name another authority",
