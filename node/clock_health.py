@@ -34,7 +34,11 @@ class ClockTrouble:
 
 
 def future_tip_advice(chain: BlockTimes | None, latest_ms: int) -> str:
-    """Say what to do about a tip whose timestamp is after `latest_ms`, the latest that is possible now."""
+    """Return advice for an operator whose newest block has a timestamp in the future.
+
+    `latest_ms` is the latest timestamp that a block may have now. If `chain` is given, the advice names the
+    height to roll back to.
+    """
     advice, target = f"{CLOCK_ADVICE}; if the clock is right, other nodes refuse the newest blocks", "HEIGHT"
     if chain is not None:
         tip_height, time_ms_at = chain

@@ -136,7 +136,7 @@ class Node:
             )
         self.miner = self._build_miner()
         self._is_sole_producer = False
-        """Whether this node's mining key was the only key allowed to mine, when the miner last checked the tip."""
+        """Whether this node's mining key was the only key allowed to mine, when the miner last checked the chain."""
         self._first_producers = frozenset(
             grant.subject for grant in chain.genesis.grants if grant.role is SEALING_ROLE
         )

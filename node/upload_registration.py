@@ -115,7 +115,7 @@ class _OpenClient:
     requests: int = 0
     """The number of requests that are using the client now."""
     was_used: bool = False
-    """Whether a request ended since the last check for idleness."""
+    """Whether any request has finished using this client since the node last checked if the client is idle."""
 
 
 class MarkingClients:
@@ -137,14 +137,18 @@ class MarkingClients:
         self._detector_certificate = CertificateWatch.of_detector(config)
         self._asking = asyncio.Lock()
         self._uploads = UploadDecoder()
-        """Marking has its own decoding slots, because it may wait for a signer while detection must go on."""
+        """Limits how many uploads are decoded at once for being labelled as AI-generated.
+
+        The node's detector has a separate limit, so that it keeps working while labelling waits for a slow
+        signer.
+        """
 
     def check_certificate(self) -> None:
         """Raise CertificateError, UnsafePermissions or OSError unless the certificate and its key can sign images."""
         certificate_files(self._config).read()
 
     async def status(self) -> MarkingStatus:
-        """Return the size and age of the backlog of all keys, and when the signing certificates expire."""
+        """Return how many labelled images await registration, for how long, and when the signing certificates expire."""
         async with self._asking:
             return await in_thread(self._status)
 
@@ -168,7 +172,7 @@ class MarkingClients:
         )
 
     async def _watch_certificate(self) -> None:
-        """Log the state of both certificates until the node stops, whether or not any image is marked."""
+        """Check the node's signing certificates every minute, and log if one is unusable or expires soon."""
         while not self._closing.is_set():
             await in_thread(self._certificate.check)
             await in_thread(self._detector_certificate.check)
@@ -176,10 +180,9 @@ class MarkingClients:
                 await asyncio.wait_for(self._closing.wait(), CERTIFICATE_CHECK_SECONDS)
 
     async def resume(self, api: str, token: str, references: References | None) -> None:
-        """Start to deliver the marked images that were left in the queues when the node last stopped.
+        """Register the images that were still queued when the node last stopped, and watch the certificates.
 
-        `api` and `token` give access to the node's own API. `references` is where it keeps thumbnails. From now
-        on, the log also warns if the certificate expires soon.
+        `api` and `token` give access to the node's own API. `references` is where the node keeps thumbnails.
         """
         self._tasks.add(asyncio.create_task(self._watch_certificate(), name="marking certificate"))
         try:
@@ -195,7 +198,11 @@ class MarkingClients:
             self._leftovers[public] = asyncio.create_task(delivery, name="leftover marked images")
 
     async def _deliver_leftovers(self, public: bytes, api: NodeApi, references: References | None) -> None:
-        """Deliver one key's queue of marked images without that key, until the queue is empty."""
+        """Register the images that are still queued for the public key `public`, until none is left.
+
+        The private key is not available, so only statements that were signed before the node's restart can be
+        sent.
+        """
 
         async def store(thumbnails: Mapping[bytes, bytes]) -> None:
             found = await api.find(list(thumbnails))
@@ -353,7 +360,10 @@ def _has_expired(error: Exception) -> bool:
 
 
 def _signing_problem(error: Exception) -> ApiProblem:
-    """Log why a signature failed, and return the HTTP error. It leaves out paths and a signing command's output."""
+    """Log why the node could not sign an image, and return the HTTP error for the caller.
+
+    The HTTP error reveals neither local paths nor the output of an external signing command.
+    """
     from ..media.marks.signatures.time_stamps import TimeStampError  # noqa: PLC0415
 
     _log.error("an image was not signed: %s", error)

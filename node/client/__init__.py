@@ -7,7 +7,7 @@ The commands and other programs use this package to call a node's HTTP API. The 
     marking                     marking and registering an image in one call
     detecting                   checking whether an image is marked or registered as AI-generated
     compliance                  the report on the EU's Code of Practice
-    viewing                     decrypting the images of private batches
+    decrypting                  decrypting the images of private batches
     witnessing                  an administrator's votes for checkpoints
     auditing                    fetching evidence from a node and verifying it locally
     submitting                  the outbox, delivery of statements and upload of images

@@ -360,7 +360,7 @@ class AsyncNodeClient:
         return [batch async for batch in batches]
 
     def _outbox(self) -> Outbox:
-        """Return the folder that keeps signed statements until they are on the chain. It may be a temporary one."""
+        """Return the folder (outbox) that saves submitted batches. Without a data directory, it is a temporary one."""
         if self._cached_outbox is None:
             if self._data_dir is not None:
                 self._cached_outbox = Outbox.of(self._data_dir)

@@ -54,7 +54,7 @@ class DecryptedImage:
     number: int
     record: Record
     data: bytes | None
-    """The decrypted file; None if the node does not have it, or if `fault` is set."""
+    """The bytes of the decrypted image file; None if the node does not have the image, or if decrypting it failed."""
     suffix: str = ""
     """The file name extension for the image's format, with the dot."""
     fault: str | None = None

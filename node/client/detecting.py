@@ -49,7 +49,10 @@ class MarkDetector:
     network_id: bytes | None
     keeper: TrustStore | None
     unreachable: str = ""
-    """The connection error after which the node is no longer asked; empty while the node responds."""
+    """The message of the error with which connecting to the node failed; empty while the node responds.
+
+    Once this is set, the remaining images are checked without the node.
+    """
 
     async def detect_each(
         self, given: Iterable[Path | bytes], on_left_out: Callable[[LeftOut], object] | None = None

@@ -63,7 +63,10 @@ async def _check(context: ApiContext, data: bytes) -> tuple[Upload, Detection | 
 
 
 async def _download_url(context: ApiContext, upload: Upload, detection: Detection) -> str:
-    """Return the signed detection result as a `data:` URL, so that the node need not keep it for the download."""
+    """Return the node's signed answer to whether an image is AI-generated, as a `data:` URL for a download link.
+
+    With such a URL, the node need not store the answer.
+    """
     text = json.dumps(await signed_result(context, detection, upload.file_hash), indent=2) + "\n"
     return f"data:application/json;base64,{base64.b64encode(text.encode()).decode()}"
 

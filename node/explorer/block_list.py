@@ -1,7 +1,7 @@
-"""Builds the home page's list of blocks, collapsing each run of quiet blocks into one row.
+"""Builds the list of blocks on the explorer's home page.
 
-A block is quiet if it is empty or contains only checkpoint votes, with which administrators declare an
-earlier block final.
+Consecutive blocks with nothing to show are collapsed into one row. Those are blocks that are empty, or
+contain only the votes with which administrators declare an earlier block final.
 """
 
 from __future__ import annotations

@@ -36,7 +36,7 @@ from .revocation_status import ImageStatuses
 FACES_OF_A_BATCH: Final = 12
 FACES_OF_A_MODEL: Final = 8
 TRIED_MAX: Final = 32
-"""Maximum number of images examined when searching for a sample that has not been withdrawn."""
+"""Maximum number of images in a batch or cluster that are tried as the gallery's sample. Withdrawn ones are skipped."""
 BATCHES_COUNTED_MAX: Final = 10_000
 """Maximum number of batches counted for one model on the models page."""
 BATCHES_SEARCHED_MAX: Final = 20
@@ -134,7 +134,7 @@ class Gallery:
         }
 
     def _made_with(self, batches: list[Place]) -> list[dict[str, Any]]:
-        """Return sample images from the newest of these batches that has any to show."""
+        """Return sample images of a generator model, from the newest of its `batches` that has any to show."""
         for place in reversed(batches[-BATCHES_SEARCHED_MAX:]):
             statement = self._snapshot.chain.statement_at(place)
             faces = (

@@ -30,7 +30,6 @@ class Page:
 
     faces: list[dict[str, Any]]
     number: int
-    """The page number, starting at 1."""
     pages: int
     total: int
 

@@ -28,7 +28,7 @@ YEAR_9999_MS: Final = 253_402_300_799_000
 
 
 def review(claim: Mapping[str, Any]) -> str:
-    """Say what the registration of an anonymised photograph declares about its review by a person."""
+    """Return a phrase that says whether a person reviewed an anonymised photograph, according to its registration."""
     return describe_review(claim["model"]["details"].items(), bytes.fromhex(claim["pixel_hash"]))
 
 
@@ -94,7 +94,6 @@ def environment() -> Environment:
 
 
 def render(template: str, **values: Any) -> str:
-    """Render an explorer template to HTML."""
     return environment().get_template(template).render(**values)
 
 

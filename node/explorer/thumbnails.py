@@ -40,8 +40,6 @@ CACHE: Final = "private, max-age=3600"
 
 @dataclass(frozen=True, slots=True)
 class Thumbnail:
-    """An encoded thumbnail image and its media type."""
-
     data: bytes
     media_type: str
 
@@ -76,7 +74,7 @@ class Thumbnails:
     _thread: ThreadPoolExecutor = field(default_factory=lambda: ThreadPoolExecutor(1, "thumbnails"))
     _making: asyncio.Lock = field(default_factory=asyncio.Lock)
     uploads: UploadDecoder = field(default_factory=UploadDecoder)
-    """Ensures that only one large image is decoded at a time, whether for a thumbnail or for an upload."""
+    """The node's decoder for uploaded images, shared here so that only one large image is decoded at a time."""
 
     async def get(self, objects: ObjectFolder, digest: bytes) -> Thumbnail | None:
         """Return the thumbnail of a stored image by file hash, or None if the image is not available.

@@ -33,7 +33,7 @@ class FetchedImages:
     """A thread-safe disk cache of images fetched from peers. Call `count_files` before using it."""
 
     def __init__(self, root: Path, *, quota_bytes: int, free_disk_bytes: int = FREE_DISK_BYTES) -> None:
-        """Keep files in `root`; a quota of 0 keeps none."""
+        """Cache image files in the folder `root`, using at most `quota_bytes`. A quota of 0 disables the cache."""
         self._files = HashedFiles(root)
         self._quota_bytes = quota_bytes
         self._free_disk_bytes = free_disk_bytes

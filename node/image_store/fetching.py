@@ -35,7 +35,7 @@ from .missing import MissingImages
 from .storage_locations import ImageFolders
 
 SEARCHES_MAX: Final = 4
-"""Maximum number of searches among peers that run at the same time. Each is for a group of missing images.
+"""Maximum number of groups of missing images that are requested from peers at the same time.
 
 The images of a newly arrived block are requested even beyond this limit.
 """
@@ -64,7 +64,11 @@ class ImageFetcher:
         is_behind: Callable[[], bool],
         perform: Callable[[Iterable[Action]], None],
     ) -> None:
-        """`is_behind` returns whether blocks are still being synced. `perform` carries out the network actions."""
+        """Prepare to download missing images from peers, and subscribe to changes of the chain.
+
+        `is_behind` returns whether the node is still downloading blocks, which take priority. `perform`
+        carries out network actions, such as sending a request to a peer.
+        """
         self._runner = runner
         self._folders = folders
         self._is_behind = is_behind
@@ -77,13 +81,13 @@ class ImageFetcher:
         self._is_scanned = False
         """Whether the cache folder has been scanned since start-up."""
         self._has_news = False
-        """Whether a new block has arrived, whose images take priority."""
+        """Whether a new block has arrived whose images have not been requested yet. They go before older images."""
         self._keeping: set[asyncio.Task[None]] = set()
         self._awaited: dict[bytes, asyncio.Future[bytes | None]] = {}
         """The images that callers of `fetch` are waiting for: file hash -> future that receives the file or None."""
         self._withdrawn: list[Retract] = []
         self._disconnected: list[Block] = []
-        """Disconnected blocks whose cached images have yet to be removed."""
+        """The blocks that a reorganisation removed from the chain, and whose cached images have yet to be deleted."""
         runner.moved.subscribe(self._on_update)
 
     # Events.

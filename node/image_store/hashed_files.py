@@ -37,7 +37,7 @@ class HashedFiles:
     """A folder of files named by their SHA-256. It keeps no state in memory."""
 
     def __init__(self, root: Path) -> None:
-        """`root` is created when the first file is written."""
+        """Store files in the folder `root`, which is created when the first file is written."""
         self.root = root
 
     def path(self, digest: bytes) -> str:

@@ -30,7 +30,7 @@ BATCH_BYTES_MIN: Final = 256
 """A block body smaller than this cannot register any image, so the search for missing images skips it."""
 
 CLAIMS_MAX: Final = 16
-"""Maximum number of a file's registrations that are read to see whether it belongs to a pruned batch."""
+"""Maximum number of registrations that are read for one cached image, to see if it is in a withdrawn, pruned batch."""
 
 REFUSED_MAX: Final = 65_536
 """Maximum number of file hashes remembered as not being images, so that the files are not fetched again."""

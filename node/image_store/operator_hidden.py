@@ -20,7 +20,10 @@ class HiddenImages:
     """The set of images that the operator has hidden, by file hash."""
 
     def __init__(self, folder: Path | None = None) -> None:
-        """`folder` has an empty file for each hidden image, and need not exist yet. If it is None, nothing is hidden."""
+        """Read the hidden images from `folder`, which has an empty file named after each one's hash.
+
+        The folder need not exist yet. If it is None, nothing is hidden.
+        """
         self._folder = folder
 
     def __contains__(self, digest: bytes) -> bool:

@@ -23,7 +23,7 @@ class References:
     """
 
     def __init__(self, root: Path, *, quota_bytes: int) -> None:
-        """Store the reference copies in `root`. A quota of 0 stores none."""
+        """Store small copies of unpublished images in `root`, using at most `quota_bytes`. A quota of 0 stores none."""
         self._files = FetchedImages(root, quota_bytes=quota_bytes)
         self._is_counted = False
 
@@ -39,13 +39,13 @@ class References:
         return self._files.keep(references, time_s)
 
     def compare(self, image: Pixels, file_hash: bytes) -> Comparison | None:
-        """Compare an image with the reference copy of a registered file. Return None if there is no such copy."""
+        """Compare `image` with the stored thumbnail of the registered file `file_hash`. Return None if there is none."""
         # Pass a size to skip the hash check: a reference is named by the original's hash, not its own.
         data = self._files.get(file_hash, size=REFERENCE_BYTES_MAX)
         return None if data is None else compare_with_reference(image, data)
 
     def remove(self, digests: Iterable[bytes]) -> int:
-        """Delete the reference copies of these files, and return how many existed."""
+        """Delete the stored thumbnails of the images with these file hashes, and return how many existed."""
         return self._files.remove(digests)
 
     def digests(self) -> Iterator[bytes]:

@@ -28,7 +28,10 @@ class BucketFiles:
     """
 
     def __init__(self, url: str, index: Path) -> None:
-        """`url` locates the bucket, and `index` is the local list of its contents. Neither is opened until it is used."""
+        """Use the S3 bucket at `url`, with the local SQLite file `index` as the list of its contents.
+
+        Neither is opened until it is used.
+        """
         self.bucket = S3Bucket(url)
         self.index = BucketIndex(index, self.bucket.url)
         self._locks = [threading.Lock() for _ in range(256)]

@@ -34,7 +34,7 @@ class ObjectState(IntEnum):
 
     STORED = 0
     WRITING = 1
-    """It is uncertain whether the bucket has the file: a write was not confirmed, or a read did not find it intact."""
+    """The S3 bucket may or may not have the file: an upload was not confirmed, or a download did not find it intact."""
     DELETING = 2
 
 
@@ -45,7 +45,10 @@ class BucketIndex:
     """
 
     def __init__(self, path: Path, url: str) -> None:
-        """Use the database at `path` for the bucket at `url`. One built for another bucket is cleared on opening."""
+        """Use the SQLite file `path` as the list of the files in the S3 bucket at `url`.
+
+        If that file was made for another bucket, it is emptied when it is opened.
+        """
         self._path = path
         self._url = url
         self._lock = threading.RLock()
@@ -145,7 +148,6 @@ class BucketIndex:
         self._rows("DELETE FROM files WHERE digest = ? AND state = ?", digest, state)
 
     def close(self) -> None:
-        """Close the SQLite database."""
         with self._lock:
             if self._connection is not None:
                 self._connection.close()

@@ -79,7 +79,7 @@ class UploadedFiles(HashedFiles):
             yield from self.written_before(math.inf, first=first)
 
     def size_of(self, digest: bytes) -> int | None:
-        """Return the size of a file in bytes; None if it is not here."""
+        """Return the size in bytes of the uploaded file with the hash `digest`; None if the node does not have it."""
         with suppress(FileNotFoundError):
             return os.stat(self.path(digest)).st_size  # noqa: PTH116 - thousands at a time
         return None if self.remote is None else self.remote.index.size_of(digest)

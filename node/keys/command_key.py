@@ -1,8 +1,8 @@
-"""Ledger keys that stay in an HSM or a KMS, and sign through an external command.
+"""Supports signing keys that stay in a hardware security module (HSM) or a key management service (KMS).
 
-The command reads the bytes to sign from standard input, and writes their 64-byte Ed25519 signature to standard
-output. Every signature is verified before it is used. The signer must be deterministic, as RFC 8032 specifies,
-because the key of an encrypted batch is derived from a signature.
+An external command makes the signatures. It reads the bytes to sign from standard input, and writes their
+64-byte Ed25519 signature to standard output. Every signature is verified before it is used. The signer must
+be deterministic, as RFC 8032 specifies, because the key of an encrypted batch is derived from a signature.
 """
 
 from __future__ import annotations
@@ -21,27 +21,39 @@ from ...media.marks.signatures.sign_command import run_sign_command, split_comma
 
 FORMAT: Final = "facechain-signer-1"
 TRIAL_MESSAGE: Final = b"facechain/signer-check/v1"
-"""What a signing command signs when it is tested. No purpose of the protocol starts with these bytes."""
+"""The message that an external signing command is asked to sign as a test.
+
+No message of the protocol starts with these bytes, so the test signature cannot be misused.
+"""
 
 
 class KeySigningError(ReportedError):
-    """The signing command of a ledger key failed, or was asked for something that it cannot do."""
+    """An external signing command (as for an HSM) failed, or the caller asked to export the private key behind it."""
 
 
 class CommandPrivateKey(Ed25519PrivateKey):
-    """An Ed25519 private key that only a signing command can use. Pass it to `LedgerKey` like any other."""
+    """An Ed25519 private key that is kept elsewhere, such as in an HSM, and signs by running an external command.
+
+    It can be passed to `LedgerKey` like any other Ed25519 private key.
+    """
 
     def __init__(
         self, public: bytes, command: Sequence[str], *, error: Callable[[str], Exception] = KeySigningError
     ) -> None:
-        """Sign for the 32-byte key `public` with `command`. `error` makes the exception for a failed signature."""
+        """Set up signing through the external `command`, for the 32-byte public key `public`.
+
+        If signing fails, `error` is called with a message and must return the exception to raise.
+        """
         self.public = public
         self.command = split_command(command)
         self._error = error
 
     @classmethod
     def decode(cls, public: bytes, text: str | bytes) -> Self:
-        """Return the key `public` with the command that `encode` wrote. Raises ValueError for any other text."""
+        """Create the key from its `public` half and its signing command, which is JSON `text` as `encode` writes it.
+
+        Raises ValueError for any other text.
+        """
         match json.loads(text):
             case {"format": str(name), "command": list(command)} if name == FORMAT and command:
                 return cls(public, [str(argument) for argument in command])
@@ -55,7 +67,7 @@ class CommandPrivateKey(Ed25519PrivateKey):
         return Ed25519PublicKey.from_public_bytes(self.public)
 
     def sign(self, data: bytes | bytearray | memoryview) -> bytes:
-        """Run the command, and return its signature of `data` once that is verified. This blocks."""
+        """Run the external signing command on `data`, verify the signature that it writes, and return it. This blocks."""
         try:
             signature = run_sign_command(self.command, bytes(data))
             self.public_key().verify(signature, data)

@@ -103,7 +103,7 @@ class KeyInfo:
     """Ed25519 public key, 32 bytes."""
     encrypted: bool
     external: bool = False
-    """Whether the file has a signing command in place of the private key."""
+    """Whether the private key is kept elsewhere, such as in an HSM, and the file only names a command that signs."""
 
 
 def write_key_file(path: Path, key: LedgerKey | NodeKey, passphrase: bytes | None) -> None:
@@ -212,7 +212,10 @@ class Keystore:
         return inspect_key_file(self.path(name))
 
     def open(self, name: str, ask: Ask) -> LedgerKey:
-        """Load the private key `name`. Raises the errors of `read_key_file`."""
+        """Load the private key called `name`. `ask` is called for its passphrase if it is encrypted.
+
+        Raises the same errors as `read_key_file`.
+        """
         return read_key_file(self.path(name), LedgerKey, ask)
 
     def export(self, name: str, target: Path) -> None:
@@ -294,7 +297,11 @@ def _inspect(path: Path, text: str) -> KeyInfo:
 
 
 def _command_key(path: Path, text: str, public: bytes) -> CommandPrivateKey:
-    """Return the key whose signing command a key file names. Another user's command is never run."""
+    """Return a private key that signs by running the external command named in the key file at `path`.
+
+    Raise KeyRefused if the file belongs to a user other than root or the current one, since the command could
+    do anything.
+    """
     if path.stat().st_uid not in {0, real_uid()}:  # the real id, since root may be acting as the owner
         raise KeyRefused(
             f"{path} names a signing command, but belongs to another user",

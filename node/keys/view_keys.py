@@ -1,8 +1,8 @@
 """The X25519 keys of viewers, the people who may be granted access to encrypted images.
 
 This module reads and writes a viewer's key file. It also encrypts (*wraps*) a batch's symmetric key for a
-viewer with HPKE (RFC 9180), so that it can be put on the chain. The images themselves are encrypted in
-:mod:`.encrypted_files`.
+viewer with HPKE (RFC 9180), so that it can be put on the chain. The images themselves are encrypted in the
+module `image_encryption`.
 
 Source: ``docs/protocol.md``, section "Payloads".
 """
@@ -44,7 +44,7 @@ class KeyWrapContext:
 
     network_id: bytes
     batch: bytes
-    """Statement id of the batch."""
+    """The id of the statement that registers the batch of encrypted images."""
     viewer: bytes
     """The public key with which the viewer signs on the chain; not the viewer's encryption key."""
 

@@ -350,7 +350,11 @@ def _from_environment(environment: Mapping[str, str]) -> dict[str, Any]:
 
 
 def _from_file(path: Path, *, is_root_command: bool) -> dict[str, Any]:
-    """Read the settings in a TOML file. `is_root_command` says that root would run its signing command."""
+    """Read the node's settings from a TOML file.
+
+    `is_root_command` is true if the process runs as root and would execute the file's `mark_sign_command`. A
+    file that sets that command must then belong to root.
+    """
     try:
         with path.open("rb") as file:
             data, owner = file.read(MAX_FILE_BYTES + 1), os.fstat(file.fileno()).st_uid

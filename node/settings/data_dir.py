@@ -63,7 +63,7 @@ class DataDir:
 
     @property
     def keys(self) -> Path:
-        """Folder of encrypted keys."""
+        """The folder of the private keys that sign statements and blocks."""
         return self.root / "keys"
 
     @property

@@ -59,7 +59,7 @@ class GenesisDocument:
 
     @property
     def missing(self) -> tuple[bytes, ...]:
-        """Administrators that have not signed."""
+        """The public keys of the administrators who have not signed the genesis yet."""
         return tuple(key for key in self.genesis.administrators if key not in self.signatures)
 
     def signed(self, key: LedgerKey) -> "GenesisDocument":
@@ -93,7 +93,7 @@ class GenesisDocument:
         return genesis
 
     def encode(self) -> str:
-        """Return the JSON text."""
+        """Return the text of the file genesis.json."""
         genesis = self.genesis
         content = {
             "format": FORMAT,

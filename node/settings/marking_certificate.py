@@ -1,4 +1,8 @@
-"""Finds the certificates with which a node signs marked images and detection results, and watches them expire."""
+"""Finds the certificates with which a node signs, and warns before they expire.
+
+One signs the C2PA manifests of images that the node labels as AI-generated ("marks"). Another can sign the
+results of the node's detector for such images.
+"""
 
 from __future__ import annotations
 
@@ -22,17 +26,20 @@ if TYPE_CHECKING:
 
 
 def is_certificate_named(config: NodeConfig) -> bool:
-    """Return whether a setting names the marking certificate, its key or its signing command."""
+    """Return whether the node's settings name a certificate, key or command for signing images' C2PA manifests."""
     return bool(config.mark_certificate or config.mark_certificate_key or config.mark_sign_command)
 
 
 def has_certificate(config: NodeConfig) -> bool:
-    """Return whether a setting names a marking certificate, or the data directory has one."""
+    """Return whether the node has a certificate for signing C2PA manifests, in its settings or its data directory."""
     return is_certificate_named(config) or config.certificate_files[0].exists()
 
 
 def certificate_files(config: NodeConfig) -> CertificateFiles:
-    """Return the files of the marking certificate. Raise CertificateError if both a key and a command are set."""
+    """Return the files of the certificate and private key with which the node signs images' C2PA manifests.
+
+    Raise CertificateError if the settings name both a key file and an external signing command.
+    """
     if config.mark_sign_command and config.mark_certificate_key:
         raise CertificateError("set either mark_certificate_key or mark_sign_command, not both")
     chain, key = config.certificate_files
@@ -40,17 +47,24 @@ def certificate_files(config: NodeConfig) -> CertificateFiles:
 
 
 def private_certificate_files(chain: Path, key: Path | None) -> CertificateFiles:
-    """Return the files of a certificate whose key is refused if other users can read it."""
+    """Return an object that loads a certificate chain and its private key, and refuses a key that others can read."""
     return CertificateFiles(chain, key, partial(read_private_file, max_bytes=FILE_BYTES_MAX))
 
 
 class CertificateWatch:
-    """Follows one of a node's certificate chains through renewals, and logs when it expires soon or cannot be used."""
+    """Monitors the files of a certificate with which the node signs, and logs if it expires soon or cannot be used.
+
+    Renewed files are picked up without a restart.
+    """
 
     def __init__(
         self, chain: Path | None, find_files: Callable[[], CertificateFiles | None], failure: str
     ) -> None:
-        """`find_files` returns None while there is no certificate. `failure` says what an unusable one prevents."""
+        """Prepare to monitor the certificate chain in the PEM file `chain`.
+
+        `find_files` returns the certificate's files, or None while there is no certificate. `failure` starts
+        the log message about an unusable certificate, as in "this node cannot mark images".
+        """
         self._chain, self._find_files, self._failure = chain, find_files, failure
         self._files: CertificateFiles | None = None
         self._in_use: Certificates | None = None
@@ -58,7 +72,7 @@ class CertificateWatch:
 
     @classmethod
     def of_marking(cls, config: NodeConfig) -> Self:
-        """Return a watch on the certificate that signs marked images."""
+        """Return a monitor for the certificate with which the node signs images' C2PA manifests."""
         return cls(
             config.certificate_files[0],
             lambda: certificate_files(config) if has_certificate(config) else None,
@@ -67,7 +81,7 @@ class CertificateWatch:
 
     @classmethod
     def of_detector(cls, config: NodeConfig) -> Self:
-        """Return a watch on the certificate that signs detection results."""
+        """Return a monitor for the certificate that signs the results of the node's detector of AI-generated images."""
         chain, key = config.detector_certificate, config.detector_certificate_key
         return cls(
             chain,
@@ -76,9 +90,10 @@ class CertificateWatch:
         )
 
     def check(self) -> float | None:
-        """Look at the certificate's files, and return the Unix time at which it expires; None if there is none.
+        """Check the certificate's files, log any problem, and return the Unix time at which the certificate expires.
 
-        While renewed files cannot be used, the result is still that of the previous certificate. This blocks.
+        Return None if there is no certificate. If the files were renewed but cannot be used, the previous
+        certificate's time is returned. This call blocks.
         """
         with self._lock:
             try:

@@ -33,13 +33,20 @@ from ...media.system.users import (
 from .data_dir import DataDirError
 
 Access = Callable[[], AbstractContextManager[object]]
-"""Returns a context manager in whose block the process has the rights of a particular user."""
+"""The type of a function that returns a context manager, inside which the process accesses files as a given user."""
 
 LARGE_FOLDERS: Final = frozenset({"objects", "references"})
-"""Folders of the data directory that may hold millions of files, and that only the node and `db` use."""
+"""The names of the data directory's folders that may hold millions of files.
+
+Only the node and `facechain db` use them, so other commands skip them when they check who owns each file.
+"""
 
 INSTALLATION: Final = (Path(os.__file__), Path(__file__))
-"""Files that a user must be able to reach before a command takes on its identity, since imports are lazy."""
+"""One file of the Python installation and one of facechain.
+
+Root switches to another user only if that user can reach both, because modules are still imported after the
+switch.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,7 +59,10 @@ class User:
 
 
 def owner_of(root: Path) -> User | None:
-    """Return the user who owns a data directory, or else its store. None if there is only root, or no directory."""
+    """Return the user other than root who owns the data directory `root`, or else its subfolder `store`.
+
+    Return None if root owns both, or if the directory does not exist.
+    """
     for read in (root.stat, root.lstat, (root / "store").lstat):
         with suppress(OSError):
             if (found := read()).st_uid:
@@ -62,13 +72,13 @@ def owner_of(root: Path) -> User | None:
 
 @contextmanager
 def acting_for_owner(root: Path, *, switch: bool = False, everywhere: bool = False) -> Iterator[None]:
-    """Run a command on the data directory `root`, so that its new files there belong to the directory's owner.
+    """Let the root user run a command on another user's data directory, so that new files belong to that owner.
 
     Args:
         root: the data directory.
-        switch: take on the owner's identity, unless the directory or the installation is usable only by root.
-            The command must then open the other files that it was given through `access_to`.
-        everywhere: the command also uses `LARGE_FOLDERS`.
+        switch: run as the directory's owner, unless the directory or the installation is usable only by root.
+            The command must then open any files outside the directory through `access_to`.
+        everywhere: the command also uses the folders named in `LARGE_FOLDERS`.
 
     Raises:
         DataDirError: the directory contains a link of another user, and the command cannot run as the owner.
@@ -96,15 +106,19 @@ def acting_for_owner(root: Path, *, switch: bool = False, everywhere: bool = Fal
 
 
 def current_access() -> Access:
-    """Capture the user as whom the process now accesses files. The result switches back to that user for a block."""
+    """Remember the user as whom the process now accesses files, so that code can switch back to that user later.
+
+    The result is a function that returns a context manager for the switch.
+    """
     return partial(_as_user, _current_user()) if is_root_acting_as_user() else nullcontext
 
 
 def access_to(path: Path) -> Access:
-    """Return a function that switches to the right user for a path from the command line, such as a backup.
+    """Choose as which user to access a path from the command line, such as a backup's destination.
 
-    While root acts as a data directory's owner, that user is root, unless the owner could have redirected the
-    path with a link. Otherwise it is the present user.
+    The result is a function that returns a context manager for switching to that user. A switch is needed
+    only while root runs a command as the owner of a data directory. The path is then accessed as root, unless
+    that owner could have redirected it with a symbolic link.
     """
     if not is_root_acting_as_user():
         return nullcontext
@@ -140,7 +154,10 @@ def _current_user() -> User:
 
 @contextmanager
 def _as_user(user: User) -> Iterator[None]:
-    """Give all threads of a process that root started the effective ids of `user`, until the block ends."""
+    """Switch the process's effective user and groups to `user` until the block ends.
+
+    This affects all threads, and works only in a process that root started.
+    """
     before = _current_user()
     try:
         become(user.uid, user.gid, user.groups)
@@ -150,7 +167,7 @@ def _as_user(user: User) -> Iterator[None]:
 
 
 def _can_reach(owner: User, root: Path) -> bool:
-    """Return whether this process can take on the owner's identity, and then reach `root` and the installation."""
+    """Return whether the process can switch to the user `owner`, and still reach `root` and the Python installation."""
     try:
         with _as_user(owner):
             for path in (root.absolute(), *INSTALLATION):

@@ -58,7 +58,7 @@ class AuditedRegistration:
     A proof can pass them all and still come from a chain that the auditor has no reason to trust.
     """
     story: Provenance | None
-    """The registration's verified provenance; None if a check failed."""
+    """Who registered the image, when, and how it was made, according to the proof; None if a check failed."""
     judged: JudgedClaim | None = None
     """The audit result for this registration alone."""
 
@@ -77,9 +77,12 @@ class Audit:
     likeness: Candidate | None = None
     """The registered image that this one resembles, if it was found by perceptual hash; otherwise None."""
     judgement: Judgement | None = None
-    """The explanation of `result` for people: a one-line summary and the reasons."""
+    """The audit's result in words for the user: a one-line summary and the reasons."""
     lookup: Lookup | None = None
-    """The details of the search, including any match by perceptual hash or watermark. None when a hash was audited."""
+    """How the image was searched for, including any match by perceptual hash or watermark.
+
+    None if only a hash was audited.
+    """
 
     @property
     def primary(self) -> AuditedRegistration | None:

@@ -37,7 +37,7 @@ GROUP_PIXELS_MAX: Final = 1 << 26
 """Memory budget, in bytes, of a group of images that are audited together. Files and decoded pixels both count."""
 
 LoadedInput: TypeAlias = AuditedImage | bytes | ClientError
-"""An input after reading: a decoded image, a hash, or the error from reading it."""
+"""One input of a bulk audit after it was read: a decoded image, a hash, or the error from reading it."""
 
 
 PrefetchedInput: TypeAlias = "tuple[str, LoadedInput, PrefetchedEvidence | None]"
@@ -141,7 +141,7 @@ class _Groups:
         self._size = 1
 
     async def next(self) -> list[PrefetchedInput]:
-        """Return the next group of inputs with their prefetched evidence; an empty list at the end.
+        """Read the next group of images or hashes to audit, and fetch their proofs. The list is empty at the end.
 
         Groups grow only while inputs arrive quickly, so that a slow input does not delay earlier results.
         """
@@ -189,7 +189,7 @@ def _read_some(asked: Iterator[AuditInput], count: int) -> list[tuple[str, Loade
 
 
 def _bytes_held(item: LoadedInput | ImageFile) -> int:
-    """Return how many bytes an input occupies in memory until it is verified."""
+    """Return how many bytes of memory an image occupies while it waits to be audited. A hash or an error counts as 0."""
     if isinstance(item, ImageFile):
         return len(item.data)
     return len(item.pixels.rgb) + len(item.data) if isinstance(item, AuditedImage) and item.pixels else 0

@@ -1,4 +1,8 @@
-"""Checks a saved, signed detection result offline: its signature, its signer, and the file that it is about."""
+"""Checks a saved result of a node's detector for AI-generated images, without contacting a node.
+
+The node signed the result. The checks cover that signature, the signer, and the image file that the result is
+about.
+"""
 
 from __future__ import annotations
 
@@ -17,12 +21,12 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CheckedResult:
-    """The outcome of checking a signed detection result."""
+    """The outcome of checking a file in which a node signed its answer to whether an image is AI-generated."""
 
     signed: SignedResult | None
-    """The file's content; None unless its signature is valid."""
+    """The parsed detection result from the checked file; None unless its signature is valid."""
     problem: str = ""
-    """Why the file is not a valid result for the image; empty if it is."""
+    """Why the checked file is invalid, or is about another image; empty if neither is the case."""
     distrust: str | None = None
     """Why the signer is not trusted; None if the signer is trusted or the signature is not valid."""
     is_of_image: bool | None = None
@@ -30,7 +34,10 @@ class CheckedResult:
 
     @property
     def exit_code(self) -> ExitCode:
-        """The exit code of `facechain verify`, which is about the signature and not about the answer."""
+        """The exit code of `facechain verify` for this result file.
+
+        It says whether the file is valid and its signer is trusted, not whether the image is AI-generated.
+        """
         return ExitCode.FAILED if self.problem else ExitCode.UNVOUCHED if self.distrust else ExitCode.OK
 
 
@@ -45,9 +52,10 @@ def is_result_file(path: Path) -> bool:
 def check_result_file(
     path: Path, image: Path | None = None, *, node_keys: Collection[bytes] = (), roots: bytes = b""
 ) -> CheckedResult:
-    """Check a signed detection result, and that it is about the file `image` if one is given.
+    """Check a file in which a node signed its answer to whether an image is AI-generated.
 
-    The signer is trusted if it is one of `node_keys`, or has a certificate under one of the PEM `roots`.
+    If `image` is given, the answer must be about exactly that file. The signer is trusted if it is one of
+    `node_keys`, or has a certificate under one of the PEM `roots`.
     """
     from ....media.verdict.signed_result import FILE_BYTES_MAX, InvalidResultError, verify_result
 

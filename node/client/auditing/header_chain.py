@@ -35,7 +35,7 @@ class HeaderChain:
     """An auditor's own validated copy of the block headers, which can be updated from a node and saved to a file."""
 
     def __init__(self, genesis: Genesis, client: LightClient | None = None) -> None:
-        """Start at the genesis, or continue with an existing light client of the same network."""
+        """Create a chain of block headers that has only the network's first block, or else those in `client`."""
         from ....consensus.audit.light_client import LightClient
 
         self.client: LightClient = client or LightClient.from_genesis(genesis)

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class NoProof(NotFoundError):
-    """No proof file is available for the audit's result; the message says why."""
+    """The node has no valid proof that an image is registered, or that it is not. The message says why."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

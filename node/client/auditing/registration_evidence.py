@@ -27,13 +27,13 @@ if TYPE_CHECKING:
     from .trust_store import TrustStore
 
 Claims: TypeAlias = "dict[bytes, Evidence]"
-"""Maps each registration's proof file to its decoded evidence, oldest registration first."""
+"""The proofs of all registrations of one image, oldest first, as {bytes of the proof file: the decoded proof}."""
 
 CLAIMS_MAX: Final = 16
 """Maximum number of registrations of one image whose evidence is fetched and verified, oldest first."""
 
 TIP_TRIES: Final = 3
-"""Limit on the attempts to fetch an image's evidence while the node's chain is being reorganised."""
+"""How often an image's proofs are fetched again if the node's newest block changes while they are checked."""
 
 
 class Unproven(CheckFailedError):

@@ -46,9 +46,9 @@ class RemoteRegistry:
     """
 
     async def judge_exact(self) -> Judgement:
-        """Audit the registrations of the image's pixel hash.
+        """Verify the registrations of exactly this image, found by the hash of its pixels, and return the verdict.
 
-        If there are none and the image is in a lossy format, audit those of its file hash instead.
+        If there are none and the image is in a lossy format, the hash of its file is looked up instead.
         """
         image = self.image
         found = await self._judge(image.digest, image.subject, self.ready)

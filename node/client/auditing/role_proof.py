@@ -1,4 +1,4 @@
-"""Fetches and verifies proofs that a key held a role at a given height."""
+"""Fetches and verifies proofs that a public key had a role, such as administrator, at a given block height."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JudgedRole:
-    """A verified role proof, and whether it shows that the key held the role at `height`."""
+    """The result of verifying a proof of a key's role (such as producer): whether the key had it at block `height`."""
 
     file: RoleFile
     verdict: RoleVerdict
@@ -36,7 +36,7 @@ class JudgedRole:
 
 
 async def role_file(node: NodeApi, role: str, key: bytes) -> RoleFile:
-    """Fetch from a node the proof of when `key` held `role`.
+    """Fetch from a node a proof of the block heights at which the public key `key` had a role, such as producer.
 
     Raises CheckFailedError if the proof is malformed, or is about another role or key.
     """

@@ -23,7 +23,7 @@ def api_token(data_dir: DataDir | None) -> str | None:
 
 
 def admin_token(data_dir: DataDir) -> str | None:
-    """Return the admin token, from $FACECHAIN_ADMIN_TOKEN or else a file in `data_dir`. None if neither has one."""
+    """Return the token for the operator's API routes, from $FACECHAIN_ADMIN_TOKEN or a file in `data_dir`; else None."""
     return _token(ADMIN_TOKEN_VARIABLE, data_dir.admin_token_file)
 
 

@@ -1,7 +1,7 @@
-"""Finds out how many administrators have approved a decision, and whether it is in force.
+"""Finds out how many administrators have approved a decision, such as granting a role, and whether it is in force.
 
-The receipt of a proposal, an approval or a vote only says that the statement is in a block. The decision
-itself needs a quorum.
+A decision takes effect only once enough administrators (a quorum) have approved it. The receipt for one
+administrator's approval does not show that: it only says that the approval is in a block.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Approvals:
-    """The progress of one decision of the administrators."""
+    """How many administrators have approved a decision, such as granting a role, and how many must (`quorum`)."""
 
     count: int
-    """The number of approvals, including the caller's even if it is not in a block yet."""
+    """How many administrators have approved. This includes the user's own approval, even if it is in no block yet."""
     quorum: int
     in_force: bool
 
@@ -37,9 +37,10 @@ class Approvals:
 async def approvals_of(
     client: NodeApi, author: bytes, payload: AnyPayload, status: StatementStatus
 ) -> Approvals | None:
-    """Return the progress of the role change or upgrade for which the key `author` has just submitted `payload`.
+    """Return how many administrators have approved a role change or a protocol upgrade, and whether it is in force.
 
-    Return None for other kinds of statement, and if the node does not list the decision.
+    `payload` is the proposal or approval that the key `author` has just submitted. Return None if it is about
+    anything else, or if the node does not list the decision.
     """
     if isinstance(payload, ProtocolUpgrade):
         return await _of_upgrade(client, author, payload, status)
@@ -60,7 +61,10 @@ async def approvals_of(
 
 
 async def votes_for_checkpoint(client: NodeApi, author: bytes, height: int) -> Approvals:
-    """Return the progress of the checkpoint at `height`, for which the key `author` has just voted."""
+    """Return how many administrators have voted to make the block at `height` final, and whether it is final.
+
+    The vote that the key `author` has just submitted is counted, even if it is in no block yet.
+    """
     checkpoints = await client.checkpoints()
     is_final = checkpoints.in_force is not None and height <= checkpoints.final_height
     return _counted({author, *checkpoints.approvals(height)}, checkpoints.quorum, in_force=is_final)

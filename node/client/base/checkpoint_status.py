@@ -1,7 +1,8 @@
-"""Parses a node's checkpoint status, and derives from it which blocks an administrator should vote for.
+"""Parses a node's response about checkpoints, the blocks that administrators have made final by their votes.
 
-The heights that are due follow from the chain alone, so all administrators choose the same ones. The module
-also decides when an earlier vote for another branch can no longer reach a quorum.
+From that response, the module derives which blocks an administrator should vote for next. Those heights
+depend only on the chain, so all administrators choose the same ones. It also decides whether an earlier vote
+for another branch can still get enough votes to count.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ MARGIN_BLOCKS: Final = 6
 
 
 class _VotedBlock(Protocol):
-    """The block that a vote is for."""
+    """The height and hash of a block that an administrator has voted to make final."""
 
     @property
     def height(self) -> int: ...

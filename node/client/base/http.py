@@ -1,7 +1,7 @@
 """Sends HTTP requests to one node, limits the size of responses, and converts failures to `ClientError`s.
 
 If a response has a `Retry-After` header, the request is retried for a time that the caller chooses. The
-methods for the individual routes are in the module `api`.
+methods for the individual routes are in the module `low_level_client`.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ class NodeBusy(UnreachableError):
 
 
 class ProxyBusy(NodeBusy):
-    """A reverse proxy limits requests, or cannot reach the node."""
+    """A reverse proxy in front of the node refused the request for now, because of a rate limit or an outage."""
 
 
 class NotANode(UnreachableError, AnswerError):
@@ -286,7 +286,7 @@ async def split_events(lines: AsyncGenerator[str, None]) -> AsyncGenerator[tuple
 
 
 def _parse_json(content: bytes) -> Any:
-    """Return the value of a JSON text, None for anything else."""
+    """Parse JSON text. Return None if it is not valid JSON."""
     try:
         return json.loads(content)
     except (ValueError, RecursionError):

@@ -185,14 +185,17 @@ class Account:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RoleHolding:
-    """The history of one role of one key, from `GET /v1/roles`."""
+    """The block heights at which one public key had one role, such as producer, from `GET /v1/roles`."""
 
     role: str
     key: bytes
     held: bool
-    """Whether the key holds the role at the requested height."""
+    """Whether the key has the role at the block height that the client asked about."""
     intervals: tuple[tuple[int, int | None], ...]
-    """The height ranges [from, until) in which the key held the role; `until` is None if it was not revoked."""
+    """The ranges of block heights in which the key had the role, as (first height, height at which it ended).
+
+    The second value is None if the role has not been revoked.
+    """
     suspect_since: int | None
     name: str | None = None
     """The name that administrators gave the key."""

@@ -80,9 +80,9 @@ class BatchFolder:
     model: str | None
     clustering: str | None
     filter: str | None
-    """A reference to the provenance step (stage) that filtered the images, or None.
+    """Identifies the record of how the generated images were filtered, or is None if there is no such record.
 
-    It is the label of one of this batch's own stages, or the hex id of a statement that describes the stage.
+    The value is the label of an entry in `stages`, or the hex id of a record that is already on the chain.
     """
     sizes: tuple[SizeRun, ...] = ()
     """The width and height of the images, for each stretch of consecutive images that share them.
@@ -103,11 +103,11 @@ class BatchFolder:
     warnings: tuple[str, ...] = ()
     """Warnings to show the user, for example that an image's registration cannot be found by its watermark."""
     source: Source | None = None
-    """Reads the images again if the caller passed them as a list. None if they can be read again from `path`."""
+    """The source for reading the images again, if they were passed as a list. None if they are read from `path`."""
     marked_model: Model | None = None
     """The generator model that the C2PA manifests of all images name, if the batch does not name one itself."""
     disclosures: tuple[tuple[str, tuple[str, ...]], ...] = ()
-    """Each kind of private data found in the images' metadata, with the files that contain it."""
+    """The private data found in the images' metadata, as pairs of (description, names of the files that have it)."""
     has_indices_from_names: bool = False
     """Whether each image is registered under the number in its file name, such as 42 for `00000042.png`.
 
@@ -116,7 +116,7 @@ class BatchFolder:
     stand_in_files: frozenset[bytes] = frozenset()
     """For anonymised photographs, the file hashes of the generated portraits that supplied new faces."""
     composites: tuple[tuple[int, bool], ...] = ()
-    """Pairs of a number of consecutive images, and whether their metadata declares them only partly AI-generated."""
+    """Whether the images are declared only partly AI-generated, as (number of consecutive images, answer) pairs."""
 
     @property
     def omitted(self) -> tuple[str, ...]:
@@ -254,7 +254,7 @@ def _disclosures(source: Source, images: Sequence[ImageFacts]) -> tuple[tuple[st
 
 
 def _with_marked_model(folder: BatchFolder, models: set[Model | None]) -> BatchFolder:
-    """If a batch has no provenance, credit it to the generator model that is named in its images' C2PA manifests.
+    """If a batch does not say which model generated its images, add the model that their C2PA manifests name.
 
     `models` has the model named by each image. If they differ, the returned batch has a warning instead.
     """
@@ -270,11 +270,11 @@ def _with_marked_model(folder: BatchFolder, models: set[Model | None]) -> BatchF
 
 
 def _by_seed(images: Sequence[ImageFacts], seeds: Mapping[str, bytes]) -> Sequence[ImageFacts]:
-    """Reorder images so that those whose watermarks come from the same seed are next to each other.
+    """Reorder a batch's images so that those which can be registered in one statement are next to each other.
 
-    One statement can register only images with the same seed, width and height. `images` is already grouped
-    by width and height, and that grouping is kept. Within a group, images without a watermark seed come last.
-    Partly AI-generated images need statements of their own, so they follow the others with their seed.
+    Such images have the same width and height, and their watermarks were made from the same random seed. They
+    are also either all wholly or all partly AI-generated. `images` is already grouped by width and height,
+    and that grouping is kept. Within a group, images without a watermark seed come last.
     """
     if not seeds and not any(image.is_composite for image in images):
         return images

@@ -29,7 +29,7 @@ _LARGE_IMAGE: Final = threading.Lock()
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImageFacts:
-    """The hashes, size and marks of one image, as needed to register it. `look` is its perceptual hash."""
+    """The data needed to register one image: its hashes, size, watermark and metadata. `look` is its perceptual hash."""
 
     name: str
     pixel_hash: bytes

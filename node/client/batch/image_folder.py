@@ -22,7 +22,10 @@ from .parallel_hashing import Progress, examine_each
 
 SKIPPED: Final = "to leave them out, add --skip-damaged"
 OPTIONAL_SUFFIXES: Final = tuple(IMAGE_SUFFIXES - SUFFIXES)
-"""A damaged GIF or APNG in a folder does not stop a batch, because release 0.2.0 left these files out."""
+"""The file extensions of GIF and APNG images. Damaged files of these types are skipped without failing the batch.
+
+Release 0.2.0 ignored such files, and folders that it accepted must still be accepted.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,7 +43,10 @@ class PlainImages:
 
     images: tuple[ImageFacts, ...]
     left_out: tuple[str, ...]
-    """The files that were skipped: those that are not images, and copies of loose images found in nested archives."""
+    """The names of the files that were skipped.
+
+    They are not images, or they are inside an archive and identical to an image outside it.
+    """
     damaged: tuple[BatchRejected, ...]
     stand_in_files: frozenset[bytes] = frozenset()
     """For anonymised photographs, the file hashes of the generated portraits that supplied new faces."""

@@ -43,5 +43,5 @@ class ListedImages:
         return str(image) if isinstance(image, Path) else f"image {int(name.partition('.')[0])}"
 
     def image(self, name: str) -> Path | bytes:
-        """Return the path or bytes that `name` stands for."""
+        """Return the path or bytes of the listed image whose made-up file name is `name`, such as `00000003.png`."""
         return self._images[int(name.partition(".")[0])]

@@ -132,7 +132,7 @@ class _SmallImages:
         return SMALL_AHEAD if self._processes else 1
 
     def expect(self, images: int) -> None:
-        """Start the worker processes if the number of remaining `images` justifies it."""
+        """Start worker processes for hashing, if the number of `images` still to be hashed makes that worthwhile."""
         # Workers open files by path, so they would follow a symbolic link that the source refuses.
         is_plain = isinstance(self._source, FolderSource) and not self._source.refused
         is_worth_it = images >= PROCESSES_FROM and is_plain and can_start()

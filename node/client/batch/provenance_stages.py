@@ -73,7 +73,7 @@ def model_stage(model: Model) -> StageDraft:
 
 
 def is_statement_id(reference: str) -> bool:
-    """Return whether a stage reference is a statement id (64 hex digits) rather than a label."""
+    """Return whether a text is the id of a statement on the chain (64 hex digits), rather than a local label."""
     return _ID.fullmatch(reference) is not None
 
 

@@ -1,4 +1,4 @@
-"""Applies to a batch the submitter's choice of whether nodes serve its files openly, encrypted or not at all."""
+"""Applies the submitter's privacy choice to a batch: nodes serve its image files openly, encrypted, or not at all."""
 
 from __future__ import annotations
 

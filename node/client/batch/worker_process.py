@@ -63,7 +63,10 @@ class HashingWorker:
         ]
 
     def _ask(self, paths: bytes) -> bytes:
-        """Send NUL-separated file paths to the worker, and return its response. A dead worker's is cut short."""
+        """Send NUL-separated file paths to the worker process, and return the bytes of its response.
+
+        If the worker has died, the response is incomplete or empty.
+        """
         try:
             self._requests.write(LENGTH.pack(len(paths)) + paths)
             self._requests.flush()

@@ -45,9 +45,9 @@ class Measure:
     """The command with which a user can check that this requirement is met."""
     is_optional: bool = False
     trial: str = ""
-    """A warning that this measure is met only in a test set-up, for example with a self-made certificate.
+    """A warning, with advice, that the requirement is met only for a trial, such as with a self-made certificate.
 
-    It also says what to do. Empty if the measure would be met in production too.
+    Empty if the requirement would be met in production too.
     """
 
     def as_json(self) -> dict[str, Any]:
@@ -68,7 +68,7 @@ class ComplianceFacts:
     is_published: bool = True
     """Whether nodes may serve the batch's files."""
     signs_results: bool = True
-    """Whether the node's detector gave a validly signed result, as sub-measure 2.1.2 requires."""
+    """Whether the node's detector for AI-generated images signed its result validly, as measure 2.1.2 requires."""
 
 
 def judge_measures(batch: ComplianceFacts) -> Iterator[Measure]:

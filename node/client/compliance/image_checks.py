@@ -43,12 +43,12 @@ class ImageMarks:
     Otherwise, a search for the JPEG, as in `facechain detect`, must find the image's registration.
     """
     has_self_made_signer: bool = False
-    """Whether the signer's certificate does not come from a public authority."""
+    """Whether the certificate that signed the image's C2PA manifest seems self-made, not issued by a public authority."""
     has_earlier_marks: bool = False
     has_lost_marks: bool = False
     """Whether marking the image as AI-generated removed or changed a C2PA manifest that it already had."""
     has_original: bool = False
-    """Whether the image was compared with its original from before marking."""
+    """Whether the user supplied the image as it was before it was labelled as AI-generated, so the two were compared."""
 
     @property
     def is_marked(self) -> bool:

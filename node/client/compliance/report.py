@@ -141,7 +141,7 @@ async def check_compliance(
 
 
 async def _signs_results(client: NodeApi) -> bool:
-    """Return whether the node's detector answers with a validly signed result. It is asked about a blank image."""
+    """Send a blank image to the node's detector of AI images, and return whether its answer is validly signed."""
     from PIL import Image
 
     from ....consensus.base.hashing import sha256

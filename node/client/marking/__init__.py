@@ -1,5 +1,7 @@
-"""Lets a program that generates images mark and register each one with a single call (docs/service.md).
+"""Lets a program label each image that it generates as AI-generated and register it, with a single call.
 
-`queue` stores pending registrations on disk, and `queue_delivery` groups them into batches and delivers those
-to a node. `key_takeover` moves them to a key's successor, and `backlog` lets commands work on them.
+Labelling ("marking") adds a watermark and a signed C2PA manifest; see docs/service.md. The registration
+follows in the background. The module `queue` stores pending registrations on disk, and `queue_delivery` sends
+them to a node in batches. `key_takeover` moves them to a new signing key after a key rotation, and `backlog`
+lets commands work on them.
 """

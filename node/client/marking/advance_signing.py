@@ -1,12 +1,12 @@
-"""Signs the registrations of waiting images in advance, so that they can be delivered later without the key.
+"""Signs the registrations of queued images in advance, so that they can be sent later without the signing key.
 
-A node that marks images over HTTP has a key only in memory, and only after a request has brought its token.
-So before it returns a marked file, it signs statements for all images that are still unsent, and saves them
-in the queue's database in place of the previous ones. Superseded statements never leave the disk. The saved
-ones are delivered at the end of the block interval, or at the node's next start.
+A node that labels uploaded images as AI-generated holds the signing key only in memory. It can decrypt that
+key only with the API token that a request brings. So before it returns a labelled file, it signs statements
+for all images that are still unsent. They replace the previous statements in the queue's database, which are
+then never sent. The saved statements are sent when the next block is due, or at the node's next start.
 
-They carry the key's next sequence numbers. If another program uses those numbers first, the node refuses the
-statements, and the images must be signed again.
+The statements use the key's next sequence numbers. If another program uses those numbers first, the node
+refuses the statements, and the images must be signed again.
 """
 
 from __future__ import annotations
@@ -35,13 +35,16 @@ if TYPE_CHECKING:
     from ..base.low_level_client import NodeApi
 
 IMAGES_MAX: Final = RUN_NUMBERS
-"""The most images whose registrations are signed in advance, so that a long backlog does not slow each request."""
+"""Maximum number of queued images whose registrations are signed ahead of being sent.
+
+The signing is repeated for each new image, so without a limit a long queue would slow down every request.
+"""
 
 _SAME_BATCH: Final = "batch, kind, seed, number / :run, width, height"
 
 
 class AdvanceSigner:
-    """Signs statements for the unsent images of one queue, and saves them in it."""
+    """Signs the registrations of queued images before they are due, so that they can later be sent without the key."""
 
     def __init__(self, queue: ImageQueue, api: NodeApi, key: LedgerKey, genesis: Genesis) -> None:
         self._queue = queue
@@ -50,7 +53,7 @@ class AdvanceSigner:
         self._genesis = genesis
 
     async def sign(self) -> None:
-        """Replace the saved statements with ones that cover the images that are unsent now."""
+        """Sign registrations for all unsent images in the queue, and save them in place of those signed before."""
         unsent = await in_thread(self._unsent)
         sequences = count((await self._api.account(self._key.public)).next_sequence)
         stages: dict[bytes, tuple[bytes, Statement | None]] = {}
@@ -72,7 +75,11 @@ class AdvanceSigner:
         await in_thread(self._save, rows)
 
     def _unsent(self) -> list[tuple[PendingBatch, int, list[tuple[Record, bytes]]]]:
-        """Return the batches that the unsent images would form, each with its last image's id and its images."""
+        """Group the queued images that are not sent yet into batches, without changing the queue.
+
+        Return (batch, queue id of its last image, its images) for each. An image is given as its record and
+        its perceptual hash.
+        """
         from ....consensus.records import NO_CLUSTER, Record
 
         with self._queue.transaction(writes=False) as db:
@@ -97,7 +104,11 @@ class AdvanceSigner:
         ]
 
     async def _stage(self, stage: AnyPayload, sequences: Iterator[int]) -> tuple[bytes, Statement | None]:
-        """Return the id of the statement that describes a model, and that statement if it had to be signed now."""
+        """Find or sign the statement that describes the model which generated a batch. `stage` is its payload.
+
+        Return (the statement's id, the statement). The second value is None if the node already has the
+        statement.
+        """
         outbox = Outbox(self._queue.folder)
         known = outbox.stage_id(self._genesis.network_id, self._key.public, stage.encode())
         try:
@@ -129,9 +140,11 @@ class AdvanceSigner:
 
 
 def use_advance_signatures(queue: ImageQueue, author: bytes) -> None:
-    """Form the batches that were signed in advance, and put their statements where the delivery looks for them.
+    """Prepare to send the image registrations that were signed earlier, while the signing key was still in memory.
 
-    Call this with the queue's delivery lock. After a crash, it can be repeated.
+    The queued images are grouped into the batches for which those statements were signed. The statements are
+    then copied to the outbox, the folder from which batches are sent. The caller must hold the queue's
+    `delivery_lock`. The call can safely be repeated after a crash.
     """
     from ....consensus.statement import Statement
 

@@ -181,7 +181,7 @@ class AsyncMarkingClient:
         await self._stack.aclose()
 
     async def _finish(self, parts: _Resources, delivering: asyncio.Task[None]) -> None:
-        """Wait for running `mark` calls, then try for a few seconds to send the queued registrations to the node."""
+        """Shut down: wait for running `mark` calls, then try for a few seconds to send the queued registrations."""
         delivering.cancel()
         await asyncio.wait([delivering, *self._marking])
         try:

@@ -1,7 +1,8 @@
-"""Lists, delivers and erases the images that marking clients have left in a data directory, without such a client.
+"""Lists, sends and erases the images that wait in a data directory to be registered.
 
-The commands `outbox list`, `submit --resume` and `erase` use these functions. They may run beside open
-clients.
+`MarkingClient` queues such images after it has labelled them as AI-generated. These functions work on its
+queues without opening that client, for the commands `outbox list`, `submit --resume` and `erase`. They may
+run while clients are open.
 """
 
 from __future__ import annotations
@@ -31,17 +32,17 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Backlog:
-    """The marked images that wait in a data directory under one public key."""
+    """The number of images that wait in a data directory to be registered under one public key."""
 
     key: bytes
     unsent: int
-    """How many of the images no node has acknowledged. They are lost if the data directory is."""
+    """How many of the queued images no node has received yet. If the local disk is lost, they are never registered."""
     unconfirmed: int
-    """How many of the images a node has, but not yet with enough confirmations."""
+    """How many of the queued images were sent to a node, but are not yet confirmed by enough blocks."""
 
 
 def backlogs(data_dir: Path) -> list[Backlog]:
-    """Return how many marked images wait in a data directory, for each key that has any."""
+    """Return how many images wait in a data directory to be registered, for each signing key that has any."""
     found = []
     for key, queue in open_queues(data_dir):
         with queue.transaction(writes=False) as db:
@@ -54,7 +55,9 @@ def backlogs(data_dir: Path) -> list[Backlog]:
 async def deliver_backlog(
     api: NodeApi, data_dir: Path, key: QueueKey, *, wait: int, timeout_seconds: float
 ) -> None:
-    """Send a node the marked images that wait under a key or its predecessors, and wait for `wait` confirmations.
+    """Register the images that are queued in a data directory for `key`, and wait for `wait` confirmations.
+
+    The images of older keys that `key` has replaced through a key rotation are included.
 
     Raises:
         ClientError: the node is unreachable or refuses, the key is not available, or the timeout expired.
@@ -77,7 +80,10 @@ async def deliver_backlog(
 
 
 def queued_images(outbox: Outbox, target: WithdrawalTarget) -> list[WaitingImage]:
-    """Return the entries of an image in the marking queues of an outbox, so that it can be erased."""
+    """Find the image `target` among those that `MarkingClient` has queued for registration, so that it can be erased.
+
+    The queues of all signing keys are searched. They are inside the folder `outbox`.
+    """
     found: list[WaitingImage] = []
     for key, folder in queue_folders(outbox.root.parent):
         # Nothing is uploaded from a damaged queue, so it must not prevent an erasure.

@@ -1,4 +1,4 @@
-"""Turns marked images that wait in a queue into a batch that the outbox can sign and send."""
+"""Turns images that are queued for registration into an unsigned batch, and saves it for signing and sending."""
 
 from __future__ import annotations
 
@@ -17,9 +17,10 @@ if TYPE_CHECKING:
 def draft_of(
     batch: PendingBatch, images: list[tuple[Record, bytes]], author: bytes
 ) -> tuple[Draft, Records, tuple[bytes, ...]]:
-    """Return the unsigned description, the records and the perceptual hashes of a batch of marked images.
+    """Build an unsigned batch from queued images. Return its description, its records and its perceptual hashes.
 
-    `images` has each image's record and perceptual hash. `author` is the public key that will sign.
+    `images` has each image's record (its exact hashes) and perceptual hash. `author` is the public key that
+    will sign.
     """
     from ....consensus.records import Records
     from ....consensus.statement import seed_commitment

@@ -1,10 +1,10 @@
-"""Lets a key take over the marked images that still wait under the keys that were rotated to it.
+"""After a key rotation, moves the images that still await registration from the old key's queue to the new key's.
 
-After `facechain key rotate`, the old key can register nothing. Its images move to the new key's queue in the
-same data directory, with their watermark numbers, and with the registrations that they already have. An image
-is copied before it is deleted, and is never copied twice, so a crash loses and repeats nothing.
+Once `facechain key rotate` has replaced a signing key, that key can register nothing. Its queued images move
+within the data directory, and keep their watermark numbers and any registrations that they already have. An
+image is copied before it is deleted, and is never copied twice, so a crash loses and repeats nothing.
 
-    outbox/marking/KEY/predecessors    the public keys that were rotated to KEY, 32 bytes each
+    outbox/marking/KEY/predecessors    the public keys that KEY has replaced, 32 bytes each
 """
 
 from __future__ import annotations
@@ -26,13 +26,19 @@ if TYPE_CHECKING:
 
 FILE: Final = "predecessors"
 IMAGES_AT_ONCE: Final = 1_000
-"""How many images that are in no batch yet are moved to another key's queue in one transaction."""
+"""How many queued images are moved from a replaced signing key's queue to the new key's in one transaction.
+
+The limit does not apply to images that already form a batch, which moves as a whole.
+"""
 
 _log: Final = logging.getLogger("facechain.marking")
 
 
 def saved_predecessors(folder: Path) -> tuple[bytes, ...]:
-    """Return the keys that were rotated to the key of an outbox folder, as far as that folder records them."""
+    """Return the older public keys that a signing key has replaced through key rotation, as saved on disk.
+
+    `folder` holds that signing key's queue of images. The result is empty if nothing is saved there.
+    """
     try:
         saved = (folder / FILE).read_bytes()
     except FileNotFoundError:
@@ -41,18 +47,21 @@ def saved_predecessors(folder: Path) -> tuple[bytes, ...]:
 
 
 class Lineage:
-    """A public key and the keys that were rotated to it, as far as a node has reported them."""
+    """A public signing key, and the older keys that it has replaced through key rotation, as a node reported them."""
 
     def __init__(self, folder: Path, api: NodeApi, public: bytes) -> None:
-        """`folder` is the key's folder in the outbox, where the node's answer is saved."""
+        """Start with the older keys that are saved in `folder`, the folder of the image queue of the key `public`."""
         self._folder = folder
         self._api = api
         self.keys: tuple[bytes, ...] = (public, *saved_predecessors(folder))
-        """The key itself, then its predecessors, newest first."""
+        """The current public key, followed by the older keys that it has replaced through key rotation, newest first."""
         self._is_complete = len(self.keys) > 1
 
     async def learn(self) -> tuple[bytes, ...]:
-        """Ask the node for the key's predecessors, unless they are known, and return `keys`."""
+        """Return the current public key, followed by the older keys that it has replaced through key rotation.
+
+        Unless the older keys are already known, they are fetched from the node and saved.
+        """
         # Only a key without a role can gain a predecessor.
         if not self._is_complete:
             has_role = bool((await self._api.account(self.keys[0])).roles)
@@ -62,11 +71,17 @@ class Lineage:
         return self.keys
 
     def folders(self) -> list[Path]:
-        """Return the folders of the key and of its known predecessors, whether or not they exist."""
+        """Return the folders for the image queues of the current key and of the older keys that it has replaced.
+
+        The folders need not exist.
+        """
         return [self._folder, *(self._folder.with_name(key.hex()) for key in self.keys[1:])]
 
     def may_inherit(self) -> bool:
-        """Return whether the data directory has waiting images of a key that is, or may be, a predecessor."""
+        """Return whether the data directory may hold queued images of an older key that the current key has replaced.
+
+        While the replaced keys are not known, the queued images of any other key count.
+        """
         if self._is_complete:
             return any((folder / DATABASE).exists() for folder in self.folders()[1:])
         try:
@@ -76,7 +91,10 @@ class Lineage:
 
 
 async def take_over(queue: ImageQueue, lineage: Lineage) -> None:
-    """Move the images that wait under a key's predecessors into that key's queue. Call this with its delivery lock."""
+    """Move the images that are queued for registration under replaced (rotated) keys into the current key's `queue`.
+
+    The caller must hold that queue's `delivery_lock`.
+    """
     for folder in lineage.folders()[1:]:
         if (folder / DATABASE).exists():
             with closing(await in_thread(ImageQueue.open, folder, issues_numbers=False)) as old:
@@ -87,7 +105,10 @@ async def take_over(queue: ImageQueue, lineage: Lineage) -> None:
 
 
 def _move(old: ImageQueue, new: ImageQueue) -> int:
-    """Move all images, with their files and erasures, from one queue to another. Return how many there were."""
+    """Move all images from one registration queue to another, and return how many there were.
+
+    Their files that await upload move too, as do the user's pending requests to erase them.
+    """
     for group in (
         Outbox(old.folder).groups()
     ):  # Drop the old key's signed batches. Those that the node already has are found again by their records.
@@ -110,7 +131,10 @@ def _move(old: ImageQueue, new: ImageQueue) -> int:
 
 
 def _next_images(queue: ImageQueue) -> list[tuple[Any, ...]]:
-    """Return the database rows of a queue's oldest batch, or else of some images that are in no batch."""
+    """Return the database rows of the next images to move to another key's queue.
+
+    These are the images of the oldest batch or, if there is no batch, the oldest `IMAGES_AT_ONCE` images.
+    """
     with queue.transaction(writes=False) as db:
         whole = "SELECT * FROM images WHERE batch = (SELECT min(batch) FROM images) ORDER BY id"
         return (
@@ -120,7 +144,10 @@ def _next_images(queue: ImageQueue) -> list[tuple[Any, ...]]:
 
 
 def _copy(images: list[tuple[Any, ...]], queue: ImageQueue) -> dict[int, int]:
-    """Add rows of another queue's images to `queue`, unless it has them. Return the new id for each old one."""
+    """Insert `images`, which are database rows from another key's queue, into `queue`. Skip those that it already has.
+
+    Return a mapping from each image's id in the other queue to its id in `queue`.
+    """
     copies: dict[int, int] = {}
     first = 0
     with queue.transaction() as db:

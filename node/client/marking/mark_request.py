@@ -1,4 +1,4 @@
-"""Does the blocking work of one call of `MarkingClient.mark`: marks the image, and queues its registration."""
+"""Does the blocking work of `MarkingClient.mark`: labels an image as AI-generated, and queues its registration."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ Markable: TypeAlias = "Image | ArrayLike | bytes"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MarkRequest:
-    """How one image is to be marked and registered. `AsyncMarkingClient.mark` describes the choices."""
+    """The options for labelling one image as AI-generated and registering it; see `AsyncMarkingClient.mark`."""
 
     model: Model
     format: str | None
@@ -40,13 +40,17 @@ class MarkRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _CheckedImage:
-    """An input of `mark` whose format and size are known, with functions that treat files and pixels alike."""
+    """An image that is about to be labelled as AI-generated, with one interface for encoded files and raw pixels."""
 
     size: tuple[int, int]
     content: Callable[[], bytes]
-    """Returns the bytes of the file, or else those of the pixels."""
+    """A function that returns the image as bytes: the encoded file if it was given as one, or else its raw pixels."""
     mark: Callable[[bytes | None, bytes], MarkedImageData]
-    """Marks the image. It takes the watermark code to embed, and the seed from which the code was made."""
+    """A function that labels the image as AI-generated, and returns the new file.
+
+    Its arguments are the code to embed as a watermark (None for no watermark), and the random seed from which
+    that code was made.
+    """
 
 
 def mark_and_queue(
@@ -58,7 +62,7 @@ def mark_and_queue(
     limits: BacklogLimits,
     keep_references: bool,
 ) -> MarkedImage:
-    """Mark an image, and return the file once its registration is synced to the queue on disk."""
+    """Label an image as AI-generated, and return the new file once its registration is safely queued on disk."""
     checked, repeatable = _check(marker, image, request.format, request.quality), None
     if request.idempotency_key is not None:
         repeatable = RepeatableRequest(
@@ -137,7 +141,10 @@ def _is_composite(image: Markable, options: MarkOptions | None) -> bool:
 
 
 def _check(marker: Marker, image: Markable, form: str | None, quality: int | None) -> _CheckedImage:
-    """Check that an image can be marked in this format and quality."""
+    """Check that an image can be saved in the format `form` at this `quality`, and wrap it for labelling.
+
+    An image that is given as a file's bytes must keep its own format and quality.
+    """
     from ....media.marks.encode_image import Encoding, plain_image
     from ....media.pixels.frames import decoding, open_checked
     from ....media.pixels.limits import check_container

@@ -1,6 +1,7 @@
-"""Records which watermark codes a data directory has issued, so that their images can be recognised without a node.
+"""Records on disk which watermark codes each signing key has issued, so that they can be recognised without a node.
 
-When an edit of an earlier image is marked, its old watermark is replaced only if it is the provider's own.
+This matters when an edited image is labelled as AI-generated again: its old watermark may be replaced only if
+the same provider made it.
 
     outbox/marking/KEY/watermarks    16 bytes for each range of codes: the first code and the last
 """
@@ -21,7 +22,10 @@ _ROW_BYTES: Final = 2 * CODE_BYTES
 
 
 def record_codes(folder: Path, seed: bytes, numbers: range) -> None:
-    """Record durably in a key's folder that the watermarks made from `seed` and `numbers` belong to that key."""
+    """Record durably that a signing key has issued the watermarks made from `seed` and the serial `numbers`.
+
+    `folder` is the folder that the data directory has for that key.
+    """
     for path in (*reversed(folder.parents[:3]), folder):
         path.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
     with os.fdopen(
@@ -38,7 +42,7 @@ def record_codes(folder: Path, seed: bytes, numbers: range) -> None:
 
 
 def has_issued(folder: Path, code: bytes) -> bool:
-    """Return whether a key's folder records the 8-byte watermark `code` as one of that key's."""
+    """Return whether the 8-byte watermark `code` was issued by the signing key whose records are in `folder`."""
     try:
         rows = (folder / FILE).read_bytes()
     except FileNotFoundError:

@@ -62,7 +62,7 @@ class BatchKey:
     The registered size can differ: a JPEG with a rotation flag is registered at its rotated size.
     """
     is_composite: bool = False
-    """Whether the images are declared only partly AI-generated. Such images share no batch with others."""
+    """Whether the images are declared only partly AI-generated. Such images get batches of their own."""
 
     def encode(self) -> str:
         """Return the model, privacy level and image size as one JSON string, for the database column `kind`."""
@@ -98,7 +98,10 @@ class QueuedImage:
     It is the image file if the author publishes the image, and otherwise a thumbnail.
     """
     is_resent: bool = False
-    """Whether the file was already marked, and came back unchanged. It may then be registered already."""
+    """Whether the caller passed in a file that was already labelled as AI-generated, and got it back unchanged.
+
+    Such a file may be registered already, which is checked before it is sent to a node.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -115,7 +118,7 @@ class PendingBatch:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BacklogLimits:
-    """The backlog limits: how many images, and how many bytes of files, may be queued."""
+    """The limits on the queue of images that await registration: the number of images, and the bytes of their files."""
 
     images: int
     file_bytes: int
@@ -132,14 +135,14 @@ def keys_with_backlog(data_dir: Path) -> tuple[bytes, ...]:
 
 
 def open_queues(data_dir: Path) -> Iterator[tuple[bytes, ImageQueue]]:
-    """Open the queues of marked images in a data directory one at a time, and yield each with its public key."""
+    """Open each signing key's queue of images that await registration, one at a time. Yield (public key, queue)."""
     for key, folder in queue_folders(data_dir):
         with closing(ImageQueue.open(folder, issues_numbers=False)) as queue:
             yield key, queue
 
 
 def queue_folders(data_dir: Path) -> list[tuple[bytes, Path]]:
-    """Return the public key and the folder of each queue of marked images in a data directory."""
+    """Return (public key, folder) for each signing key that has a queue of images to register in a data directory."""
     databases = sorted(queue_folder(data_dir, b"").glob(f"{'[0-9a-f]' * 64}/{DATABASE}"))
     return [(bytes.fromhex(path.parent.name), path.parent) for path in databases]
 
@@ -194,7 +197,6 @@ class ImageQueue:
         return queue
 
     def close(self) -> None:
-        """Close the database."""
         with self._lock:
             self._connection.close()
 
@@ -222,9 +224,10 @@ class ImageQueue:
     def insert(
         self, db: sqlite3.Connection, entry: QueuedImage, limits: BacklogLimits, *, now_ms: int
     ) -> None:
-        """Queue a marked image as `add` does, but in the caller's transaction `db`.
+        """Add an image to the registration queue, inside the caller's transaction `db`.
 
-        A file that was sent again unchanged is skipped if it is already queued to be at least as public.
+        An image that was already labelled as AI-generated (`entry.is_resent`) is skipped if the same file is
+        queued already, and that entry makes at least as much of it public.
         """
         record = entry.record
         if entry.is_resent:
@@ -245,7 +248,7 @@ class ImageQueue:
         _count(db, images=1, file_bytes=len(entry.file or b""))
 
     def add_file(self, image: int, content: bytes) -> None:
-        """Keep a file to upload for the queued image with this id, unless it has one."""
+        """Store the file to upload for the queued image with the id `image`, unless one is stored already."""
         with self.transaction() as db:
             if db.execute("INSERT OR IGNORE INTO files VALUES (?, ?)", (image, content)).rowcount:
                 _count(db, file_bytes=len(content))
@@ -304,10 +307,11 @@ class ImageQueue:
             return _batches(db)
 
     def gather_range(self, first: int, last: int) -> PendingBatch | None:
-        """Make a batch of the image with the id `first` and those up to `last` that can share its batch.
+        """Form a batch from the queued images with the ids `first` to `last`, and return it.
 
-        If that image already starts a batch, leave it as it is. Return the batch, or None if there is no such
-        batch or a node has acknowledged it.
+        Only the images that can be registered together with image `first` are included. If that image already
+        starts a batch, the batch stays unchanged. Return None if no batch starts with that image, or if a
+        node has already accepted the batch.
         """
         with self.transaction() as db:
             db.execute(
@@ -401,7 +405,7 @@ class ImageQueue:
             _remove_images(db, images)
 
     def shred(self, file_hash: bytes) -> None:
-        """Overwrite and delete the file that was kept for uploading an image. The image stays queued."""
+        """Securely delete the queue's stored copies of the image file with this hash. The image stays queued."""
         with self.transaction() as db:
             db.execute("PRAGMA secure_delete = ON")
             images = db.execute("SELECT id FROM images WHERE file_hash = ?", (file_hash,)).fetchall()

@@ -47,9 +47,9 @@ FIRST_RETRY_SECONDS: Final = 5.0
 REPORT_SECONDS: Final = 600.0
 """The interval at which a persistent delivery failure is logged."""
 ALARM_SECONDS: Final = 60.0
-"""The interval at which an error is logged while the key has no role, and no marked image can be registered."""
+"""Seconds between repeats of the logged error that the signing key is not authorised to register images."""
 ADVANCE_SECONDS: Final = 5.0
-"""The longest time for which a marked file is held back so that its registration can be signed in advance."""
+"""How many seconds a call of `mark` may spend on signing the queued registrations before it returns its image."""
 REFERENCES_BYTES: Final = 4 * 2**20
 """Bytes of thumbnails that are uploaded in one request.
 
@@ -62,15 +62,18 @@ _log: Final = logging.getLogger("facechain.marking")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QueueKey:
-    """The key under which a queue's marked images are registered. Its private half is asked for only when needed."""
+    """The signing key under which queued images are registered. The private key is loaded only when it is needed."""
 
     public: bytes
     network_id: bytes | None
     """The id of the network that the node must be on. None accepts any network."""
     open: Callable[[], LedgerKey]
-    """Returns the private key, or raises UsageError if it is not available."""
+    """A function that returns the private signing key, or raises UsageError if it is not available."""
     store_references: Callable[[Mapping[bytes, bytes]], Awaitable[object]] | None = None
-    """Stores thumbnails by their images' file hashes. None uploads them, which needs the private key."""
+    """A function that stores thumbnails of unpublished images on the node, given as {file hash: thumbnail}.
+
+    If this is None, the thumbnails are uploaded through the API instead, which needs the private signing key.
+    """
 
 
 class Courier:
@@ -102,11 +105,14 @@ class Courier:
         self._warned: set[str] = set()
         self.lineage = Lineage(queue.folder, api, key.public)
         self.problem: Exception | None = None
-        """The error of the last delivery attempt; None if it succeeded."""
+        """The error from the last attempt to send the queued images to the node; None if that attempt succeeded."""
 
     @property
     def missing_role(self) -> str | None:
-        """A message with advice if the last delivery failed because the key may not register images; otherwise None."""
+        """A message with advice if the node refused the last registration because the signing key is not authorised.
+
+        None if the last attempt succeeded, or failed for another reason.
+        """
         if isinstance(self.problem, NodeRefused) and self.problem.code == NO_ROLE:
             return f"the key may not register images; {self.problem.advice or 'ask an administrator'}"
         return None
@@ -150,7 +156,10 @@ class Courier:
             )
 
     async def _try_takeover(self) -> float:
-        """Take over the images of rotated keys, and log any failure. Return the seconds to wait before doing so again."""
+        """Move the queued images of replaced (rotated) signing keys into this queue, logging any failure.
+
+        Return the number of seconds to wait before the next attempt.
+        """
         try:
             await self.take_over()
         except UnreachableError:
@@ -161,7 +170,10 @@ class Courier:
         return FIRST_RETRY_SECONDS
 
     def report(self, reason: str) -> None:
-        """Log why images stay in the queue: as an error if the key has no role, and otherwise as a warning."""
+        """Log why the queued images could not be registered.
+
+        An unauthorised signing key is logged as an error. Any other `reason` is logged as a warning.
+        """
         if self.missing_role:
             _log.error(
                 "Marked images are NOT being registered: %s. They stay in %s",
@@ -172,7 +184,7 @@ class Courier:
             _log.warning("Marked images stay in %s and will be sent later: %s", self._queue.folder, reason)
 
     async def take_over(self) -> None:
-        """Add to the queue the images that wait in the data directory under keys that were rotated to its key."""
+        """Move into this queue the images that are still queued for older keys, which its signing key has replaced."""
         if await in_thread(self.lineage.may_inherit):
             await self.lineage.learn()
             if len(self.lineage.keys) > 1:
@@ -180,7 +192,10 @@ class Courier:
                     await take_over(self._queue, self.lineage)
 
     async def sign_in_advance(self) -> None:
-        """Sign and save the registrations of all unsent images, if `sign_in_advance` was set. Log any failure."""
+        """Sign and save the registrations of all unsent images now, so that they can later be sent without the key.
+
+        This does nothing unless the constructor's option `sign_in_advance` is set. A failure is only logged.
+        """
         if not self._signs_in_advance:
             return
         try:
@@ -239,7 +254,11 @@ class Courier:
         return None if oldest is not None and oldest[0] <= up_to else least
 
     async def _register(self, up_to: int) -> tuple[dict[PendingBatch, int], list[ClientError]]:
-        """Send the batches that are due. Return the confirmations of those that the node has, and its refusals."""
+        """Send the node the batches of queued images that have waited long enough.
+
+        Return {batch: number of confirmations} for the batches that the node has, and the errors with which
+        it refused others.
+        """
         interval_ms = (await self._network()).params.spacing_ms
         await check_resent_files(self._queue, self._api, self.lineage)
         if up_to or await in_thread(self._is_batch_due):
@@ -257,7 +276,11 @@ class Courier:
         return delivered, list(refused.values())
 
     async def _deliver(self, batch: PendingBatch) -> int:
-        """Send a batch and the erasure requests for its images, unless the node has them. Return its confirmations."""
+        """Send a batch of images to the node, unless the node has it, and return the batch's number of confirmations.
+
+        If the user has erased any of the images meanwhile, the requests to erase them are sent too. The
+        result is then the lowest number of confirmations among the batch and those requests.
+        """
         confirmations = await self._confirmations_of(batch)
         if confirmations is None:
             submitter = Submitter(
@@ -332,9 +355,9 @@ class Courier:
             self._erasures.remove(digest)
 
     async def _upload(self, batch: PendingBatch) -> ClientError | None:
-        """Upload a batch's published files or thumbnails.
+        """Upload a batch's image files to the node, or only their thumbnails if the files are not to be published.
 
-        If the node refuses one, return that error instead of raising it, so that registrations continue.
+        If the node refuses a file, return that error instead of raising it, so that registrations continue.
         """
         refusal, after = None, 0
         is_published = batch.kind.publication is Publication.PUBLISHED

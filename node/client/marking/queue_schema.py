@@ -1,4 +1,4 @@
-"""The tables of the SQLite database in which marked images wait for their registration."""
+"""Defines the tables of the SQLite database in which images wait to be registered once labelled as AI-generated."""
 
 from __future__ import annotations
 
@@ -42,7 +42,10 @@ CREATE TABLE IF NOT EXISTS results (
 );
 CREATE INDEX IF NOT EXISTS results_by_time ON results (time_ms);
 """
-"""Tables that release 0.3.0 does not have. It ignores them, so the version of the database is unchanged."""
+"""SQL that creates the tables which were added after release 0.3.0.
+
+That release ignores these tables, so the database's version number did not have to change.
+"""
 
 
 def prepare_database(connection: sqlite3.Connection, database: Path) -> None:

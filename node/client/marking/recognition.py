@@ -1,6 +1,8 @@
-"""Recognises the images that a key or its predecessors have marked, first from the data directory, then by a node.
+"""Finds out whether an image was labelled as AI-generated earlier with the user's own signing key.
 
-A file's own manifest is not consulted, because anyone can write one that names the key.
+Older keys that this key has replaced through key rotation count too. The records in the data directory are
+consulted first, and then a node. The file's own C2PA manifest is not consulted, because anyone can write one
+that names the key.
 """
 
 from __future__ import annotations
@@ -31,28 +33,42 @@ if TYPE_CHECKING:
     from ..base.low_level_client import NodeApi
 
 UNNAMED: Final = "unnamed"
-"""The folder, beside those of the keys, for the watermarks that `facechain mark` made without `--author`."""
+"""The name of the folder that records the watermarks which `facechain mark` made without a signing key (`--author`).
+
+Other watermarks are recorded in sibling folders, each named after a public key.
+"""
 ASK_SECONDS: Final = 5.0
-"""How long marking waits for a node to say whose watermark an image has."""
+"""How many seconds to wait for a node to say whether the user's own key registered an image or its watermark."""
 
 AskNode: TypeAlias = "Callable[[Callable[[NodeApi], Coroutine[Any, Any, bool]]], bool]"
-"""A blocking function that runs a coroutine function with a client of the node, and returns its result."""
+"""The type of a function with which a worker thread puts a yes-or-no question to a node, and waits for the answer.
+
+The question is an async function that takes a client of the node.
+"""
 
 
 class KeyImages:
-    """The images that one key and its predecessors have marked. It implements `OwnImages`, and its methods block."""
+    """Answers whether a watermark or a file comes from an image that one signing key labelled as AI-generated.
+
+    Older keys that this key has replaced through key rotation count too. The class implements the protocol
+    `OwnImages`, and its methods block.
+    """
 
     def __init__(
         self, folder: Path, key: bytes | None, ask: AskNode, queue: ImageQueue | None = None
     ) -> None:
-        """`folder` is the key's folder in the outbox, and `queue` the open queue in it. Without `key`, no node is asked."""
+        """Prepare to look up the earlier images of the public key `key`.
+
+        `folder` holds that key's records on disk, and `queue` is its open queue of images that await
+        registration. `ask` sends a question to a node. If `key` is None, only the records on disk are used.
+        """
         self._folder = folder
         self._key = key
         self._ask = ask
         self._queue = queue
 
     def has_watermark(self, code: bytes) -> bool:
-        """Return whether the key or one of its predecessors issued this 8-byte watermark code."""
+        """Return whether this 8-byte watermark code was issued by the signing key or an older key that it replaced."""
         if self._has_issued(code, saved_predecessors(self._folder)):
             return True
 
@@ -62,7 +78,7 @@ class KeyImages:
         return self._node_confirms(ask)
 
     def has_file(self, file_hash: bytes) -> bool:
-        """Return whether the file with this SHA-256 was queued or registered by the key or a predecessor."""
+        """Return whether the signing key, or an older key that it replaced, queued or registered this file hash."""
         if self._waits_under(saved_predecessors(self._folder), file_hash):
             return True
 
@@ -74,7 +90,10 @@ class KeyImages:
         return self._node_confirms(ask) or self._waits_under(earlier, file_hash)
 
     def _waits_under(self, keys: Iterable[bytes], file_hash: bytes) -> bool:
-        """Return whether a file waits under one of these rotated keys, or in the key's own queue, to which it moves."""
+        """Return whether a file is queued for registration under the current signing key or one of the older `keys`.
+
+        The current key's queue is searched last, because images move there from the older keys' queues.
+        """
         for folder in (self._folder.with_name(key.hex()) for key in keys):
             if (folder / DATABASE).exists():
                 with (
@@ -92,7 +111,11 @@ class KeyImages:
     def _node_confirms(
         self, question: Callable[[NodeApi, tuple[bytes, ...]], Coroutine[Any, Any, bool]]
     ) -> bool:
-        """Put a question about the key and its predecessors to the node. Without an answer, return False."""
+        """Run the yes-or-no `question` against the node, and return its answer.
+
+        `question` gets a client of the node, and the signing key followed by the older keys that it replaced.
+        Return False if there is no signing key, or if the node does not answer in time.
+        """
         if (key := self._key) is None:
             return False
 
@@ -107,9 +130,10 @@ class KeyImages:
 
 @contextmanager
 def marking_folder(data_dir: Path, author: bytes | None, out: Path, ask: AskNode) -> Iterator[KeyImages]:
-    """Yield the earlier images of `author`, for a block that writes marked copies into the folder `out`.
+    """Keep track of the watermarks that are issued while a `with` block writes labelled images into the folder `out`.
 
-    The watermarks that `out` lists before and after the block are recorded in the data directory as that key's.
+    Before and after the block, the watermarks listed in `out` are recorded in the data directory as belonging
+    to the public key `author`. The yielded object recognises the images that this key has labelled before.
     """
     folder = queue_folder(data_dir, author) if author else queue_folder(data_dir, b"") / UNNAMED
 
@@ -129,5 +153,8 @@ def marking_folder(data_dir: Path, author: bytes | None, out: Path, ask: AskNode
 
 
 def _is_first(claims: tuple[Registration, ...], keys: tuple[bytes, ...]) -> bool:
-    """Return whether one of `keys` made the oldest of a watermark's registrations. Anyone can make later ones."""
+    """Return whether one of the public `keys` made the oldest of `claims`, the registrations of one watermark.
+
+    Only the oldest shows who owns the watermark, because anyone can register it again later.
+    """
     return bool(claims) and claims[0].author in keys

@@ -1,8 +1,9 @@
-"""Keeps marked files for a day, so that a request with the same idempotency key gets the same file again.
+"""Makes requests to label an image as AI-generated idempotent, by keeping each resulting file for a day.
 
-A file is saved in the transaction that queues its registration, so a retry never causes a second
-registration. It is encrypted with a key that is derived from the whole request, including the unmarked image.
-The disk alone therefore reveals no customer's image.
+A request that repeats an idempotency key gets the same file again. The file is saved in the transaction that
+queues its registration, so a retry never causes a second registration. It is encrypted with a key that is
+derived from the whole request, including the original image. The disk alone therefore reveals no customer's
+image.
 """
 
 from __future__ import annotations
@@ -20,9 +21,9 @@ from ..base.errors import UsageError
 from .results import MarkedImage
 
 KEPT_MS: Final = 86_400_000
-"""How long a marked file is kept for a repeated request."""
+"""How many milliseconds a labelled image is kept, so that a retry with the same idempotency key gets the same file."""
 KEPT_BYTES_MAX: Final = 2**30
-"""The most bytes of marked files that one signing key keeps for repeated requests. The oldest go first."""
+"""Maximum total size of the images kept for retried requests, for each signing key. The oldest are deleted first."""
 KEY_CHARACTERS_MAX: Final = 255
 _NONCE_BYTES: Final = 12
 
@@ -32,10 +33,17 @@ class IdempotencyKeyReusedError(UsageError):
 
 
 class RepeatableRequest:
-    """One request to mark an image that has an idempotency key. Call its methods in a transaction of the queue."""
+    """Saves and finds the result of one request to label an image as AI-generated, by the request's idempotency key.
+
+    The methods take an open transaction of the database in which images are queued for registration.
+    """
 
     def __init__(self, idempotency_key: str, options: str, image: bytes) -> None:
-        """`options` and `image` must be the same whenever the request is repeated, and differ otherwise."""
+        """Identify a request by its idempotency key, and derive the key that encrypts its saved result.
+
+        `options` is a text form of the request's arguments, and `image` is its input image. The saved result
+        can be decrypted only if a retry has exactly the same values.
+        """
         if not 0 < len(idempotency_key) <= KEY_CHARACTERS_MAX:
             raise UsageError(f"An idempotency key must have 1 to {KEY_CHARACTERS_MAX} characters")
         self._name = sha256(json.dumps(["facechain/idempotency-name/v1", idempotency_key]).encode())
@@ -45,7 +53,10 @@ class RepeatableRequest:
         self._cipher = ChaCha20Poly1305(sha256(secret.encode()))
 
     def earlier_result(self, db: sqlite3.Connection, now_ms: int) -> MarkedImage | None:
-        """Return the file that this request got before, if any. Raise IdempotencyKeyReusedError if the request differs."""
+        """Return the labelled image that was saved for this idempotency key, or None if there is none.
+
+        Raise IdempotencyKeyReusedError if it was saved for another input image or other options.
+        """
         query = "SELECT file_hash, box FROM results WHERE name = ? AND time_ms > ?"
         if (row := db.execute(query, (self._name, now_ms - KEPT_MS)).fetchone()) is None:
             return None
@@ -70,7 +81,10 @@ class RepeatableRequest:
         )
 
     def keep(self, db: sqlite3.Connection, marked: MarkedImage, now_ms: int) -> None:
-        """Save the marked file for a repetition of this request, and delete the files that are too old or too many."""
+        """Save this request's resulting image, encrypted, so that a retry gets the same file.
+
+        Saved results that have expired or exceed the size limit are deleted.
+        """
         head = [
             marked.media_type,
             marked.pixel_hash.hex(),
@@ -90,5 +104,5 @@ class RepeatableRequest:
 
 
 def forget_old_results(db: sqlite3.Connection, now_ms: int) -> None:
-    """Delete the marked files that have been kept long enough for repeated requests."""
+    """Delete the images that were saved for retried requests and are now more than a day old."""
     db.execute("DELETE FROM results WHERE time_ms <= ?", (now_ms - KEPT_MS,))

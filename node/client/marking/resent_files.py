@@ -1,7 +1,7 @@
-"""Keeps a marked file that is sent for marking again, unchanged, from being registered a second time.
+"""Prevents a second registration when a caller asks to label a file that is already labelled as AI-generated.
 
-Such a file is queued in any case, because no node may be at hand to say whether it was ever registered. It
-joins a batch only after a node has said that it was not.
+Such a file is returned unchanged. It is queued for registration all the same, because a node may not be
+reachable to say whether it was ever registered. It joins a batch only after a node has said that it was not.
 """
 
 from __future__ import annotations
@@ -22,9 +22,11 @@ if TYPE_CHECKING:
 
 
 async def check_resent_files(queue: ImageQueue, api: NodeApi, lineage: Lineage) -> None:
-    """Check each queued file that was sent for marking again, unchanged. Call this with the queue's delivery lock.
+    """Decide whether to register each queued file that was already labelled as AI-generated when it was passed in.
 
-    Drop the file if its key or a predecessor has already queued or registered it. Otherwise let it join a batch.
+    Such a file is dropped if the signing key, or an older key that it replaced, has already queued or
+    registered it. Otherwise it is registered like any other. The caller must hold the queue's
+    `delivery_lock`.
     """
     if not await in_thread(_resent, queue):
         return
@@ -43,7 +45,10 @@ async def check_resent_files(queue: ImageQueue, api: NodeApi, lineage: Lineage) 
 
 
 async def _is_registered(api: NodeApi, file_hash: bytes, kind: BatchKey, keys: tuple[bytes, ...]) -> bool:
-    """Return whether one of `keys` has registered a file, and has made at least as much of it public as `kind` asks."""
+    """Return whether one of the public `keys` has already registered a file, so that it need not be registered again.
+
+    A registration counts only if it makes at least as much of the image public as `kind.publication` would.
+    """
     for claim in await api.file_registrations(file_hash):
         if claim.batch is None:  # the node has pruned it
             return True
@@ -58,7 +63,10 @@ async def _is_registered(api: NodeApi, file_hash: bytes, kind: BatchKey, keys: t
 
 
 def _is_queued(queue: ImageQueue, file_hash: bytes, kind: BatchKey) -> bool:
-    """Return whether a file is already due to be registered, with at least as much made public as `kind` asks."""
+    """Return whether the queue already has a regular entry that will register this file.
+
+    An entry counts only if it makes at least as much of the image public as `kind.publication` would.
+    """
     with queue.transaction(writes=False) as db:
         rows = db.execute(
             "SELECT kind FROM images WHERE file_hash = ? AND ifnull(batch, 1) > 0", (file_hash,)

@@ -30,20 +30,34 @@ Each image's watermark is made from its serial number. This many images can be r
 1 MiB.
 """
 PAUSE_MS: Final = 600_000
-"""A watermark seed that was unused for this long is replaced, since its machine may be resumed from a snapshot."""
+"""After this many milliseconds without a new watermark, the random seed for watermarks is replaced.
+
+During such a pause the machine may have been restored from a snapshot, and the old seed would then repeat
+watermarks.
+"""
 
 
 class WatermarkCounter:
-    """Numbers the watermarks of one open queue. Call its methods inside a write transaction of that queue."""
+    """Issues a unique (random seed, serial number) for each new watermark.
+
+    The counter is stored in the database in which images are queued for registration. Call the methods inside
+    a write transaction of that database.
+    """
 
     def __init__(self, folder: Path) -> None:
-        """`folder` is the queue's folder, in which the issued codes are recorded."""
+        """Create the counter. The watermark codes that it issues are recorded in a file in `folder`."""
         self._folder = folder
         self._uses = 0
-        """How many numbers the database had issued when this process last took one."""
+        """The total number of watermarks issued, as this process last saw it in the database.
+
+        A lower number in the database later means that the database was restored from a backup.
+        """
 
     def restart(self, db: sqlite3.Connection) -> None:
-        """Give up the current seed, for all processes that share the queue. The next number gets a new one."""
+        """Discard the random seed for watermarks, so that the next watermark gets a new one.
+
+        This affects all processes that share the database.
+        """
         seed, free = db.execute("SELECT seed, free FROM counter").fetchone()
         if seed is not None and free and not (self._folder / FILE).exists():  # release 0.3.0 kept no record
             record_codes(self._folder, seed, range(free))
@@ -51,7 +65,10 @@ class WatermarkCounter:
         db.execute("DELETE FROM runs")
 
     def take(self, db: sqlite3.Connection, kind: str, now_ms: int) -> tuple[bytes, int]:
-        """Return an unused (seed, number) for a watermark. Images of one `kind` get neighbouring numbers."""
+        """Return an unused (random seed, serial number) from which to make a watermark.
+
+        `kind` identifies the images that can be registered in one batch. Such images get consecutive numbers.
+        """
         uses, used_ms = db.execute("SELECT uses, time_ms FROM counter_use").fetchone() or (0, now_ms)
         if uses < self._uses or abs(now_ms - used_ms) > PAUSE_MS:
             self.restart(db)

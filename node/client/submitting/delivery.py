@@ -103,7 +103,7 @@ class BatchDelivery:
         self._key: LedgerKey | None = None
         self._warnings: list[str] = []
         self.receipt: SubmissionReceipt | None = None
-        """The progress so far; None until the node's genesis has been fetched."""
+        """The status of each of the batch's statements so far; None until the node has first answered."""
 
     async def run(self, *, wait: int) -> SubmissionReceipt:
         """Send the batch's statements and image files to the node, and return the receipt.
@@ -248,7 +248,7 @@ class BatchDelivery:
             self._registered_by = signed.author
 
     async def _submit_erasures(self, part: Part, item: StatementProgress) -> None:
-        """Send an erasure request for each image in a part of the batch that was erased while it waited."""
+        """Ask nodes to erase those images of one statement (`part`) that the user erased before the batch was sent."""
         erased = await in_thread(self._erasures.hashes)  # `erase` may run while this batch is being sent
         for record, digest in enumerate(part.payload.records.file_hashes() if erased else ()):
             if digest in erased and item.id is not None:
@@ -256,11 +256,11 @@ class BatchDelivery:
                 await self._erasures.send(self._client, self._author, digest, request)
 
     async def _can_reuse(self, statement_id: bytes, header: BatchHeader) -> bool:
-        """Return whether the earlier registration `statement_id` of these images makes a new one unnecessary.
+        """Return whether an earlier registration of the same images, `statement_id`, makes a new one unnecessary.
 
-        `header` describes the new registration. The earlier one must make at least as much public. It must
-        also have the same batch seed: the images' watermarks are derived from that seed, and a node finds the
-        registration by them.
+        `header` describes the new registration. The earlier one must make at least as much of the images
+        public. It must also name the same random seed, because the images' watermarks are derived from that
+        seed, and a node uses it to find an image by its watermark.
         """
         from ....consensus.statement import ABSENT
 

@@ -1,8 +1,8 @@
-"""Asks all nodes to erase the files of an image or a batch.
+"""Asks all nodes to delete the image files of one image or of a batch. The registration stays on the chain.
 
-The chain accepts an erasure request from anyone, but nodes ignore it unless its key is entitled to erase the
-files. That is checked here first, so that the user finds out. An image that still waits in an outbox is
-withheld from its upload, which needs no node.
+The chain accepts such an erasure request from anyone, but nodes ignore it unless its key is entitled to erase
+the files. That is checked here first, so that the user finds out. An image may also still wait on the local
+disk to be submitted. It is then excluded from the upload, which needs no node.
 """
 
 from __future__ import annotations
@@ -133,7 +133,11 @@ async def erase(
 async def _send(
     client: NodeApi, author: Author, requests: list[Erasure], withheld: list[WaitingImage]
 ) -> list[StatementStatus]:
-    """Sign and send erasure requests. Note those for waiting images in their outbox, so that it does not repeat them."""
+    """Sign and send requests to erase image files, and return the status of each.
+
+    `withheld` lists the erased images that still wait on the local disk to be submitted. Their requests are
+    recorded as sent, so that the later submission does not repeat them.
+    """
     sent = [await author.say(client, Kind.CANCEL, item.payload(), wait=0, timeout=0) for item in requests]
     for item in withheld:
         if item.request in requests:
@@ -149,7 +153,7 @@ async def _withhold(images: list[WaitingImage]) -> list[WaitingImage]:
 
 
 def _waiting_in(outbox: Outbox, target: WithdrawalTarget) -> Iterator[WaitingImage]:
-    """Yield the entries of an image in those batches of the outbox that are not known to be in a block."""
+    """Find the image `target` in the batches that are saved on disk (`outbox`) and may not be in a block yet."""
     wanted, erasures = {target.digest, target.pixel_hash}, PendingErasures(outbox.root)
     for group in outbox.groups():
         with suppress(CheckFailedError, OSError, KeyError):  # a damaged batch cannot be sent either
@@ -166,7 +170,10 @@ def _waiting_in(outbox: Outbox, target: WithdrawalTarget) -> Iterator[WaitingIma
 
 
 def _request_for(group: OutboxBatch, file_hash: bytes) -> Erasure | None:
-    """Return the request that erases a file of a batch in the outbox; None if its part has not been signed."""
+    """Return the request that would make nodes erase one file of `group`, a batch that is saved on the local disk.
+
+    Return None if the statement that registers this file has not been signed yet.
+    """
     from ....consensus.payloads import ImageBatch
 
     for path in sorted(group.path.glob("part-*.statement")):
@@ -187,7 +194,10 @@ async def _plan(
     *,
     is_old_node: bool,
 ) -> list[_Plan]:
-    """Work out the erasure requests for the target's registrations in blocks. `key` is None for an administrator."""
+    """Work out the requests that make nodes delete the files of `target`, an image or batch that is in a block.
+
+    `key` is the user's public key, or None if the user is an administrator and may erase any file.
+    """
     parts = outbox.parts_of(target.digest)
     try:
         claims = [] if parts else await claims_of(client, target)
@@ -206,10 +216,10 @@ async def _plan(
 
 
 async def _plan_sent(client: NodeApi, image: WaitingImage, key: bytes) -> _Plan:
-    """Plan the erasure of a waiting image whose batch is in the node's mempool, since its file may be uploaded.
+    """Work out the request to erase an image whose batch has reached the node, but is not in a block yet.
 
-    Only the batch's own key can do that, because only its statements are sure to enter the chain after the
-    batch.
+    The request is needed because the image's file may have been uploaded already. It is planned only if `key`
+    signed the batch, because only that key's statements are sure to enter the chain after the batch.
     """
     if image.request is not None:
         with suppress(NotFoundError):

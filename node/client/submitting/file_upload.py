@@ -112,7 +112,7 @@ async def send_objects(
 
 
 async def read_again(draft: Draft) -> BatchFolder:
-    """Read the images of a resumed batch from their path. Raise ClientError if that is no longer possible."""
+    """Read a batch's images from disk again, to resume an interrupted upload. Raise ClientError if that is impossible."""
     from ..batch.batch_reader import read_batch
 
     if draft.is_list:

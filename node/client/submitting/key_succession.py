@@ -1,8 +1,8 @@
-"""Finds out from a node which key replaced which, through `facechain key rotate`.
+"""Asks a node which signing keys have replaced which others through a key rotation (`facechain key rotate`).
 
-A rotation ends the old key's roles and starts those of the new key at the same height, so the statement that
-links the two keys is in the block before that height. The node's answers are not verified. They only decide
-which of the user's own keys signs the user's own waiting images.
+A rotation ends the old key's roles and starts those of the new key at the same block height. The statement
+that links the two keys is therefore in the block before that height. The node's answers are not verified,
+because they only decide which of the user's own keys signs the user's own queued images.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ if TYPE_CHECKING:
     from ..base.low_level_client import NodeApi
 
 NO_ROLE: Final = "unauthorized-author"
-"""The code with which a node refuses a statement whose key has no role that allows it."""
+"""The error code with which a node refuses a statement because its signing key lacks the required role."""
 ROTATIONS_MAX: Final = 256
-"""The longest chain of key rotations that is followed."""
+"""Maximum number of successive key rotations that are followed when searching for a key's older or newer keys."""
 
 
 async def predecessors(client: NodeApi, key: bytes) -> tuple[bytes, ...]:
-    """Return the public keys that were rotated to `key`, directly or in several steps, newest first."""
+    """Return the older public keys that `key` has replaced through one or more key rotations, newest first."""
     found = [key]
     while len(found) <= ROTATIONS_MAX:
         starts = [start for start, _ in await _role_intervals(client, found[-1])]
@@ -34,7 +34,7 @@ async def predecessors(client: NodeApi, key: bytes) -> tuple[bytes, ...]:
 
 
 async def successors(client: NodeApi, key: bytes) -> tuple[bytes, ...]:
-    """Return the public keys to which `key` was rotated, directly or in several steps, newest last."""
+    """Return the newer public keys that have replaced `key` through one or more key rotations, newest last."""
     found = [key]
     while len(found) <= ROTATIONS_MAX:
         ends = [end for _, end in await _role_intervals(client, found[-1]) if end is not None]
@@ -47,7 +47,7 @@ async def successors(client: NodeApi, key: bytes) -> tuple[bytes, ...]:
 
 
 async def advice_without_role(client: NodeApi, key: bytes) -> str:
-    """Return advice for a user whose public key `key` a node has refused because it has no role."""
+    """Return advice for a user whose statement was refused because the signing key `key` lacks the required role."""
     later = await successors(client, key)
     if later:
         return f"key {key.hex()} was rotated, so sign with its successor {later[-1].hex()}"
@@ -61,7 +61,7 @@ async def _role_intervals(client: NodeApi, key: bytes) -> list[tuple[int, int | 
 
 
 async def _rotations(client: NodeApi, height: int) -> list[tuple[bytes, bytes]]:
-    """Return (old key, new key) for each rotation that took effect at `height`."""
+    """Return (old public key, new public key) for each key rotation that took effect at the block height `height`."""
     if height <= 1:
         return []
     block = Fields.of("block", (await client.block(height - 1)).content)
@@ -77,7 +77,11 @@ async def _rotations(client: NodeApi, height: int) -> list[tuple[bytes, bytes]]:
 
 
 async def _rotation_from_roles(client: NodeApi, height: int) -> list[tuple[bytes, bytes]]:
-    """Infer a key rotation in a pruned block: at `height`, exactly one key lost the roles that one other key got."""
+    """Infer which key replaced which at a block height, when the node has pruned the block that says so.
+
+    A rotation is assumed if, at `height`, exactly one key lost its roles and exactly one other key gained the
+    same roles. Return [(old key, new key)] in that case, and otherwise an empty list.
+    """
     changes = [(entry, span) for entry in (await client.roles()).entries for span in entry.intervals]
     lost = {(entry.key, entry.role) for entry, (_, end) in changes if end == height}
     got = {(entry.key, entry.role) for entry, (start, _) in changes if start == height}

@@ -97,9 +97,10 @@ class Draft:
     Each pair is a number of consecutive images, and the seed that they share.
     """
     models: tuple[tuple[int, str | None], ...] = ()
-    """Pairs of a number of consecutive images and the label of their model's stage. Empty if `model` is for all.
+    """Which model description applies to which images, as pairs of (number of consecutive images, label in `stages`).
 
-    A batch has two such stages if only some of its images are declared partly AI-generated.
+    Empty if the field `model` applies to all images. Two descriptions are needed if only some of the images
+    are declared partly AI-generated.
     """
 
     @property
@@ -114,7 +115,10 @@ class Draft:
 
     @property
     def is_list(self) -> bool:
-        """Whether a program passed the images as a list. `path` then only says how many there are."""
+        """Whether a program passed the images as a Python list instead of a folder.
+
+        If so, `path` is not a real path, but a text such as "12 images".
+        """
         path = Path(self.path)
         return re.fullmatch(r"\d+ images", path.name) is not None and not path.exists()
 
@@ -191,7 +195,7 @@ def _seed_run(value: object) -> tuple[int, bytes | None]:
 
 
 def _model_run(value: object) -> tuple[int, str | None]:
-    """Parse a JSON list [image count, label of the model's stage or null]. Raise ValueError if it is malformed."""
+    """Parse a JSON list [image count, label of the images' model or null]. Raise ValueError if it is malformed."""
     match value:
         case [int(count), str() | None as label] if count > 0:
             return count, label
@@ -249,7 +253,7 @@ class Outbox:
         return group
 
     def groups(self) -> tuple[OutboxBatch, ...]:
-        """Return every batch in the outbox, oldest first. A batch is submitted as a "group" of statements."""
+        """Return every submitted batch that is saved in this folder, oldest first."""
         found = [OutboxBatch(path) for path in (self.root / "groups").glob("[0-9a-f]*") if path.is_dir()]
         return tuple(sorted(found, key=lambda group: (group.path.stat().st_mtime_ns, group.path.name)))
 
@@ -315,7 +319,7 @@ class OutboxBatch:
 
     @property
     def exists(self) -> bool:
-        """Whether the batch is stored. Its folder is created atomically, so it is then complete."""
+        """Whether the batch has been saved to disk. Its folder is created atomically, so it is never partly saved."""
         return (self.path / "batch.json").exists()
 
     def draft(self) -> Draft:

@@ -113,7 +113,10 @@ class Part:
     It is set only if the batch has several seeds. Otherwise it is None, and the batch's own value applies.
     """
     model: str | None = None
-    """The label of the stage that describes the model of the images in this slice. None means the batch's own."""
+    """The label of the record that describes which model generated this slice of the batch's images.
+
+    None means that the record for the whole batch applies.
+    """
 
 
 def records_per_part(params: Params, *, public: bool) -> int:
@@ -163,9 +166,9 @@ def split(draft: Draft, records: Records, looks: Sequence[bytes], params: Params
 
 
 def _runs(draft: Draft, images: int) -> Iterator[tuple[int, int, tuple[int, int], bytes | None, str | None]]:
-    """Divide a batch into stretches of consecutive images that have the same size, watermark seed and model stage.
+    """Divide a batch into stretches of consecutive images that have the same size, watermark seed and generator model.
 
-    Yield (start index, exclusive end index, (width, height), seed, label of the stage) for each stretch.
+    Yield (start index, exclusive end index, (width, height), seed, label of the model) for each stretch.
     """
     sizes = draft.sizes or ((images, draft.width, draft.height),)
     seeds = draft.seeds or ((images, draft.seed),)

@@ -1,4 +1,4 @@
-"""Remembers which images were erased while they still waited in an outbox.
+"""Remembers which images the user erased while they still waited on the local disk (the outbox) to be submitted.
 
 The file of such an image is never uploaded. The image is registered all the same, and an erasure request
 follows its registration, so that nodes also refuse the file from anyone else.
@@ -29,7 +29,10 @@ if TYPE_CHECKING:
 
 
 class PendingErasures:
-    """The hashes of the files in one outbox that must not be uploaded, because the user has erased them."""
+    """The image files that the user erased before their batch was sent, and that must therefore not be uploaded.
+
+    The set is stored on disk, by file hash.
+    """
 
     def __init__(self, outbox_root: Path) -> None:
         self._folder = outbox_root / "erasures"
@@ -38,7 +41,7 @@ class PendingErasures:
         return frozenset(bytes.fromhex(path.name) for path in self._folder.glob("[0-9a-f]" * 2 * HASH_BYTES))
 
     def add(self, file_hash: bytes) -> None:
-        """Record durably that the file with this hash is erased."""
+        """Record durably that the image file with this hash must not be uploaded, because the user has erased it."""
         if not (self._folder / file_hash.hex()).exists():
             write_durably(self._folder / file_hash.hex(), b"")
 
@@ -46,7 +49,10 @@ class PendingErasures:
         (self._folder / file_hash.hex()).unlink(missing_ok=True)
 
     def keep_sent(self, file_hash: bytes, request: Erasure, statement: bytes) -> None:
-        """Record that a node has accepted `request`, which erases this file, in the statement with the given id."""
+        """Record that the `request` to erase a file was sent to a node, so that it is not sent again.
+
+        `statement` is the id of the signed statement that carries the request.
+        """
         write_durably(self._folder / file_hash.hex(), request.batch + statement)
 
     async def send(
@@ -71,7 +77,7 @@ class PendingErasures:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WaitingImage:
-    """An image that is still in an outbox, from which its file could be uploaded."""
+    """An image that the user wants to erase, and that still waits on the local disk to be sent to a node."""
 
     author: bytes
     file_hash: bytes
@@ -79,7 +85,7 @@ class WaitingImage:
     """The request that would erase the image on the nodes. None if its batch has not been signed yet."""
     erasures: PendingErasures
     delete_file: Callable[[], object] = lambda: None
-    """Deletes the outbox's own copy of the file, if it keeps one."""
+    """A function that deletes the copy of the image file that was kept on disk for uploading, if there is one."""
 
     def withhold(self) -> None:
         """Make sure that the image's file is not uploaded, and that an erasure request follows its registration."""

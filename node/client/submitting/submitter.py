@@ -46,9 +46,12 @@ class Submitter:
     Its second argument is the receipt so far, or None if the node has accepted none of the images.
     """
     on_warning: Callable[[str], object] = lambda _warning: None
-    """Called before anything is sent, for each warning that is known by then. The receipt lists all warnings."""
+    """A callback for each warning about a batch that is known before it is sent. The receipt later lists all warnings."""
     lineage: tuple[bytes, ...] = ()
-    """The public key that signs, followed by the keys that were rotated to it. It may sign their batches too."""
+    """The public signing key, followed by the older keys that it has replaced through key rotation.
+
+    The first key also signs any unfinished batches of the older ones.
+    """
 
     async def submit(self, folder: BatchFolder, **options: Unpack[DraftOptions]) -> SubmissionReceipt:
         """Save a batch in the on-disk queue (the outbox), send it to the node, and return its receipt."""
@@ -111,7 +114,7 @@ class Submitter:
 
 
 class DeliveryOptions(TypedDict):
-    """The timeout and the callbacks of a submission. `Submitter` describes them."""
+    """The timeout and the callbacks for sending a batch of images to a node; see the fields of `Submitter`."""
 
     timeout_seconds: float
     on_progress: Progress
@@ -196,7 +199,10 @@ def unfinished(outbox: Outbox, wait: int) -> Iterator[tuple[OutboxBatch, int]]:
 
 
 def _models(draft: Draft) -> set[tuple[object, ...]]:
-    """Return what a batch's provenance says about its model, without the source type, which earlier releases omitted."""
+    """Return a summary of how a batch's images were made, to check that two submissions name the same model.
+
+    The flag for partly AI-generated images is left out, because earlier releases did not record it.
+    """
     return {
         (stage.name, stage.artifact, frozenset(stage.details) - {COMPOSITE_DETAIL}) for stage in draft.stages
     }

@@ -1,4 +1,4 @@
-"""Resolves the target of `retract` or `erase` (a statement id, an image or its hash) to its registrations."""
+"""Finds the registrations of the image that a user wants to withdraw (`retract`) or delete from nodes (`erase`)."""
 
 from __future__ import annotations
 

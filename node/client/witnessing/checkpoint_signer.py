@@ -39,10 +39,10 @@ class Contradiction(RefusedError):
 
 
 class CheckpointSigner:
-    """Signs checkpoints with one key, and records each vote before it is sent."""
+    """Signs one administrator's votes to make blocks final (checkpoints), and records each on disk before sending it."""
 
     def __init__(self, key: LedgerKey, network_id: bytes, file: VoteFile) -> None:
-        """`file` records the key's earlier votes on this network."""
+        """Prepare to sign votes with the administrator's `key`. `file` has that key's earlier votes on this network."""
         self._key = key
         self._network_id = network_id
         self._file = file

@@ -40,7 +40,7 @@ class Vote:
     hash: bytes
     """The hash of the block that is voted for."""
     sequence: int
-    """The vote's number among all statements of its key, which numbers them consecutively."""
+    """The sequence number of the signed statement that carries this vote. Each key numbers its statements in order."""
     time_ms: int
 
     def encode(self) -> bytes:

@@ -35,7 +35,10 @@ class WitnessReport:
     """
 
     state: str
-    """`vouched` if a vote to make a block final was signed, `refused` if it was declined, or else `waiting`."""
+    """The outcome: `vouched` if the administrator's vote to make a block final was signed, or else `waiting`.
+
+    It is `refused` if the vote would have contradicted an earlier one.
+    """
     text: str
     height: int | None = None
     hash: str | None = None
