@@ -23,7 +23,7 @@ from .exported_generator import FaceSampler
 from .networks import Probe
 
 OPSET: Final = 13
-"""The newest ONNX operator set that OpenCV 4.10 reads."""
+"""The ONNX operator set of the exported networks. Every supported version of ONNX Runtime reads it."""
 
 
 def require_onnx() -> None:
@@ -51,7 +51,7 @@ def _to_onnx(network: nn.Module, **inputs: Tensor) -> bytes:
 
     file = io.BytesIO()
     with warnings.catch_warnings():
-        # The newer exporter needs more packages and writes operator sets that OpenCV 4.10 does not read.
+        # The newer exporter needs more packages.
         warnings.simplefilter("ignore", DeprecationWarning)
         torch.onnx.export(
             network,

@@ -1,12 +1,15 @@
-"""Reads the files of a model folder, and runs its ONNX networks with OpenCV."""
+"""Reads the files of a model folder, and runs its ONNX networks with ONNX Runtime."""
 
 from __future__ import annotations
 
-import threading
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from importlib import import_module
 from pathlib import Path
-from typing import Final
+from types import ModuleType
+from typing import ClassVar, Final
 
-import cv2
 import numpy as np
 
 from ..errors import ConfigError
@@ -16,23 +19,71 @@ PROBE_FILE: Final = "probe.onnx"
 PAINTER_FILE: Final = "painter.onnx"
 MAX_FILE_BYTES: Final = 64 * 2**20
 MODEL_HINT: Final = "name a folder that `facechain train-anonymizer` has finished"
+_FATAL_ONLY: Final = 4
 
 
 class OnnxNetwork:
-    """A callable ONNX neural network with one output. It is thread-safe, and runs one call at a time."""
+    """A callable ONNX neural network. It is thread-safe.
+
+    Raises:
+        ValueError: `content` is not a network that ONNX Runtime can run.
+    """
+
+    threads: ClassVar[int] = 1
+    """How many threads each network that is loaded from now on may use.
+
+    Raise it only in a process that never forks: a forked child would wait for the missing threads when it exits.
+    """
 
     def __init__(self, content: bytes) -> None:
-        self._content, self._lock = content, threading.Lock()
-        self._network = cv2.dnn.readNetFromONNX(np.frombuffer(content, np.uint8))
+        runtime = _runtime_without_telemetry()
+        options = runtime.SessionOptions()
+        options.intra_op_num_threads = self.threads
+        options.add_session_config_entry("session.intra_op.allow_spinning", "0")
+        options.enable_mem_pattern = False  # it would store a plan for each size of input, without limit
+        options.log_severity_level = _FATAL_ONLY
+        self._content = content
+        with _builtin_errors():
+            self._session = runtime.InferenceSession(
+                content, options, providers=["CPUExecutionProvider"], enable_fallback=False
+            )
 
     def __reduce__(self) -> tuple[object, ...]:
         return OnnxNetwork, (self._content,)
 
     def __call__(self, **inputs: Floats) -> Floats:
-        with self._lock:
-            for name, array in inputs.items():
-                self._network.setInput(np.ascontiguousarray(array, dtype=np.float32), name)
-            return np.array(self._network.forward(), dtype=np.float32)
+        return self.outputs(**inputs)[0]
+
+    def outputs(self, **inputs: Floats) -> list[Floats]:
+        """Run the network on its named inputs, and return all of its outputs in the order of its file."""
+        arrays = {name: np.ascontiguousarray(array, dtype=np.float32) for name, array in inputs.items()}
+        with _builtin_errors():
+            return list(self._session.run(None, arrays))
+
+
+def _runtime_without_telemetry() -> ModuleType:
+    """Import ONNX Runtime so that it sends no usage data to Microsoft and stores no identifier of the machine.
+
+    Its official builds do both by default, starting at import.
+    """
+    os.environ["ORT_DISABLE_TELEMETRY"] = "1"
+    runtime = import_module("onnxruntime")
+    runtime.disable_telemetry_events()  # for Windows' event tracing, and if the caller imported it earlier
+    return runtime
+
+
+@contextmanager
+def _builtin_errors() -> Iterator[None]:
+    """Convert the errors of ONNX Runtime, which have no common base class, to MemoryError or ValueError."""
+    try:
+        yield
+    except MemoryError:
+        raise
+    except Exception as error:
+        is_memory = any(
+            words in str(error) for words in ("bad_alloc", "bad allocation", "to allocate memory")
+        )
+        raise (MemoryError if is_memory else ValueError)(str(error)) from error
 
 
 def read_model_file(path: Path) -> bytes:

@@ -1,4 +1,4 @@
-"""Paints synthetic faces into crops (aligned squares cut from photographs), with OpenCV and without torch.
+"""Paints synthetic faces into crops (aligned squares cut from photographs), without torch.
 
 The painting network never sees the real face. It gets only ten rounded "steering values", such as pose and
 skin colour, which `describe` estimates. In blind mode, even those are guessed from the face's surroundings.
@@ -81,7 +81,7 @@ class FacePainter:
         try:
             self.model: PaintingModel = kind(*files)
             """The loaded networks. They are internal, and may change without notice."""
-        except (cv2.error, zipfile.BadZipFile, EOFError, KeyError, TypeError, ValueError) as error:
+        except (zipfile.BadZipFile, EOFError, KeyError, TypeError, ValueError) as error:
             message = f"the anonymizer model in {folder} is damaged, or was made by a newer version"
             raise ConfigError(message, hint=MODEL_HINT) from error
 

@@ -1,11 +1,11 @@
-"""Downloads the face detector YuNet (Wu et al. 2023, MIT licence), verifies its hash, and runs it with OpenCV."""
+"""Downloads the face detector YuNet (Wu et al. 2023, MIT licence), verifies its hash, and runs it."""
 
 from __future__ import annotations
 
 import hashlib
-import threading
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+import re
+from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -15,6 +15,7 @@ import numpy as np
 from ...errors import ConfigError, MissingPackageError
 from ...system.packages import install_hint
 from ..alignment import Array
+from ..onnx_network import OnnxNetwork
 from .centerface import CenterFace
 from .search import FaceSearch, Sensitivity
 
@@ -24,8 +25,10 @@ SHA256: Final = "8f2383e4dd3cfbb4553ea8718107fc0423210dc964f9f4280604804ed2552fa
 FILE_BYTES_MAX: Final = 2**20
 CONFIDENCE_MIN: Final = 0.3
 """YuNet reports no face below this confidence. It can be low, because doubtful faces are checked again later."""
-BOXES_MAX: Final = 2**20
-"""Most raw boxes that OpenCV merges into faces: more than a tile can have. Its default of 5,000 loses faces in a crowd."""
+OVERLAP_MAX: Final = 0.3
+"""Of two detected boxes whose intersection over union is higher than this, only the more confident one is kept."""
+STRIDES: Final = (8, 16, 32)
+"""YuNet predicts a face for each cell of three grids. These are the widths of their cells in pixels."""
 _BY_HAND: Final = f"download https://huggingface.co/{REPOSITORY}/resolve/main/{FILE} on any computer, and name it with --detector"
 
 
@@ -71,37 +74,54 @@ def _read_checked(file: Path) -> bytes:
 class _YuNet:
     """A callable that runs the face detector YuNet on an RGB image, and returns one row of numbers per face.
 
-    A lock serialises calls, because OpenCV's detector is not thread-safe.
+    The rows are those of OpenCV's `FaceDetectorYN`, which takes twice as long.
     """
 
     def __init__(self, weights: bytes) -> None:
-        self._weights, self._lock = weights, threading.Lock()
-        with _opencv_errors_only():
-            self._network = cv2.FaceDetectorYN.create(
-                "onnx", np.frombuffer(weights, np.uint8), np.empty(0, np.uint8), (32, 32), CONFIDENCE_MIN
-            )
-        self._network.setTopK(BOXES_MAX)
-
-    def __reduce__(self) -> tuple[object, ...]:
-        return _YuNet, (self._weights,)
+        self._network = OnnxNetwork(_for_any_size(weights))
 
     def __call__(self, image: Array) -> Array:
-        with self._lock:
-            self._network.setInputSize((image.shape[1], image.shape[0]))
-            rows: Array | None = self._network.detect(cv2.cvtColor(image, cv2.COLOR_RGB2BGR))[1]
-        return np.empty((0, 15)) if rows is None else rows[np.isfinite(rows).all(axis=1)]
+        below, right = (-side % STRIDES[-1] for side in image.shape[:2])
+        if below or right:
+            image = cv2.copyMakeBorder(image, 0, below, 0, right, cv2.BORDER_CONSTANT)
+        blue_green_red = image.transpose(2, 0, 1)[None, ::-1]
+        rows = _decode(self._network.outputs(input=blue_green_red), image.shape[1])
+        rows = rows[np.isfinite(rows).all(axis=1)]
+        if len(rows) < 2:
+            return rows
+        boxes = rows[:, :4].clip(-(2**14), 2**14).astype(np.int32)  # OpenCV computes their areas in 32 bits
+        return rows[list(cv2.dnn.NMSBoxes(boxes.tolist(), rows[:, 14].tolist(), 0, OVERLAP_MAX))]
 
 
-@contextmanager
-def _opencv_errors_only() -> Iterator[None]:
-    """Silence OpenCV 5's warning about its own default target. OpenCV before 4.13 has no such warning or switch."""
-    logging = getattr(cv2.utils, "logging", None)
-    level = logging and logging.setLogLevel(logging.LOG_LEVEL_ERROR)
-    try:
-        yield
-    finally:
-        if logging:
-            logging.setLogLevel(level)
+def _for_any_size(weights: bytes) -> bytes:
+    """Remove the image size of 640 x 640 pixels from YuNet's file, because ONNX Runtime would insist on it.
+
+    The file ends with the shapes of its tensors, in Protocol Buffers. Each dimension that follows from the
+    image size (20, 40, 80, or 128 and more) gets a field number that ONNX does not know, which leaves it open.
+    This suits only the file with the hash `SHA256`.
+    """
+    network, start, shapes = weights.rpartition(b"\x0a\x05input\x12\x18")
+    return (
+        network + start + re.sub(rb"(?<=\x0a\x03)\x08|(?<=\x0a\x02)\x08(?=[\x14\x28\x50])", b"\x78", shapes)
+    )
+
+
+def _decode(outputs: Sequence[Array], width: int) -> Array:
+    """Convert YuNet's outputs for an image that is `width` pixels wide to one row for each possible face.
+
+    A row has the box (left, top, width, height), five (x, y) landmarks and the confidence.
+    """
+    rows = [np.empty((0, 15), np.float32)]
+    for at, stride in enumerate(STRIDES):
+        classes, objects, boxes, landmarks = outputs[at :: len(STRIDES)]
+        squares = (classes * objects).ravel()
+        (cells,) = (squares >= CONFIDENCE_MIN**2).nonzero()
+        if len(cells):
+            corners = np.array(np.divmod(cells, width // stride)[::-1], np.float32).T
+            centres, sides = (corners + boxes[0, cells, :2]) * stride, np.exp(boxes[0, cells, 2:]) * stride
+            points = (corners[:, None] + landmarks[0, cells].reshape(-1, 5, 2)).reshape(-1, 10) * stride
+            rows.append(np.column_stack((centres - sides / 2, sides, points, np.sqrt(squares[cells]))))
+    return np.concatenate(rows)
 
 
 def _cached_or_downloaded() -> Path:

@@ -20,6 +20,7 @@ import cv2
 
 from ....consensus.base.exit_codes import ReportedError
 from ...system.resources import KEEP_FREED_MEMORY, prefer_for_oom_kill, set_malloc_options
+from ..onnx_network import OnnxNetwork
 from ..photograph_job import Anonymizer, FinishedPhotograph, draw_photograph
 
 LENGTH: Final = struct.Struct(">Q")
@@ -36,6 +37,7 @@ class PhotographWorker:
     def __init__(self, models: bytes, *, threads: int) -> None:
         set_malloc_options(KEEP_FREED_MEMORY)
         cv2.setNumThreads(threads)
+        OnnxNetwork.threads = threads
         self._models: bytes | Anonymizer = models
 
     def answer(self, request: bytes) -> bytes:

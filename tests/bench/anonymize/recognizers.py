@@ -52,8 +52,8 @@ class OnnxRecognizer:
         self.name, self.prefix, self.digest = path.stem, f"{path.stem}_", hashlib.sha256(content).hexdigest()
         try:
             self.network, graph = OnnxNetwork(content), onnx.load_from_string(content).graph
-        except cv2.error:
-            sys.exit(f"OpenCV cannot read {path} as an ONNX network.")
+        except ValueError:
+            sys.exit(f"Cannot read {path} as an ONNX network.")
         weights = {tensor.name for tensor in graph.initializer}
         first = next(item for item in graph.input if item.name not in weights)
         shape = [axis.dim_value for axis in first.type.tensor_type.shape.dim]

@@ -2,7 +2,8 @@
 
 Each gets the whole folder in one call, with its default options, and its start counts. After one untimed photograph each,
 they take turns, and the other one begins the next round. A ratio is the median of the rounds' ratios. Wall times mean
-something only on an idle machine.
+something only on an idle machine. `deface` needs an environment of its own: it switches to ONNX Runtime wherever it finds
+that and the package onnx, and its default installation has neither.
 """
 
 import os

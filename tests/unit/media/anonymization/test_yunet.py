@@ -6,6 +6,7 @@ import subprocess
 import sys
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from itertools import product
 from pathlib import Path
 
 import cv2
@@ -108,10 +109,58 @@ def test_a_cached_file_is_used_without_a_request_unless_it_is_damaged(tmp_path, 
     assert (yunet._cached_or_downloaded(), requests) == (Path("new"), [{"force_download": True}])
 
 
-def test_opencv_without_a_log_level_is_accepted(monkeypatch):
-    monkeypatch.delattr(cv2.utils, "logging", raising=False)
-    with pytest.raises(cv2.error):  # gets as far as reading the network
-        yunet._YuNet(b"no network")
+def yunet_like_network():
+    """Return a network with YuNet's declared shapes that sees a face of 6 x 8 cells in each red cell of its second grid."""
+    from onnx import TensorProto, helper, numpy_helper
+
+    biases = {"cls": [0], "obj": [1], "bbox": [0.5, 0.5, *np.log([6, 8])], "kps": range(10)}
+    nodes, weights, ends = [], [], []
+    for (kind, bias), stride in product(biases.items(), (8, 16, 32)):
+        name, kernel = f"{kind}_{stride}", np.zeros((len(bias), 3, stride, stride), np.float32)
+        kernel[:, 2] = (name == "cls_16") / stride**2 / 255
+        constants = {
+            f"w{name}": kernel,
+            f"b{name}": np.float32(bias),
+            f"s{name}": np.int64([1, -1, len(bias)]),
+        }
+        weights += map(numpy_helper.from_array, constants.values(), constants)
+        nodes += [
+            helper.make_node("Conv", ["input", f"w{name}", f"b{name}"], [f"c{name}"], strides=[stride] * 2),
+            helper.make_node("Transpose", [f"c{name}"], [f"t{name}"], perm=[0, 2, 3, 1]),
+            helper.make_node("Reshape", [f"t{name}", f"s{name}"], [name]),
+        ]
+        ends.append(
+            helper.make_tensor_value_info(name, TensorProto.FLOAT, [1, (640 // stride) ** 2, len(bias)])
+        )
+    start = helper.make_tensor_value_info("input", TensorProto.FLOAT, [1, 3, 640, 640])
+    graph = helper.make_graph(nodes, "cells", [start], ends, weights)
+    return helper.make_model(
+        graph, ir_version=6, opset_imports=[helper.make_opsetid("", 11)]
+    ).SerializeToString()
+
+
+def test_outputs_become_one_row_for_each_face_in_an_image_of_any_size():
+    network, image = yunet._YuNet(yunet_like_network()), np.zeros((70, 300, 3), np.uint8)
+    assert network(image).shape == (0, 15)
+    for column, red in {2: 200, 3: 255, 10: 20, 15: 102}.items():  # overlapping, best, too weak, apart
+        image[16:32, 16 * column : 16 * column + 16, 0] = red
+    best, apart = network(image)
+    assert best == pytest.approx([8, -40, 96, 128, 48, 32, 80, 64, 112, 96, 144, 128, 176, 160, 1], abs=0.01)
+    assert apart[[0, 14]] == pytest.approx([200, 0.4**0.5], abs=0.01)
+
+
+@needs_yunet
+@pytest.mark.parametrize("size", [(1, 1), (96, 96), (333, 401)])
+def test_the_rows_are_those_of_opencv(size):
+    from matplotlib import cbook
+
+    with cbook.get_sample_data("grace_hopper.jpg") as file:
+        image = np.tile(Image.open(file).resize(size), (2, 3, 1))
+    reference = cv2.FaceDetectorYN.create(YUNET, "", image.shape[1::-1], yunet.CONFIDENCE_MIN)
+    expected, rows = reference.detect(image[..., ::-1].copy())[1], open_detector(YUNET).network(image)
+    expected = np.empty((0, 15)) if expected is None else expected
+    assert len(rows) >= 6 or size == (1, 1)
+    assert np.sort(rows, axis=0) == pytest.approx(np.sort(expected, axis=0), abs=0.01)
 
 
 def centerface_file(path):
