@@ -31,193 +31,66 @@ class CommandEntry:
     summary: str
 
 
-_NETWORK: Final = "Run a network"
-_PROOF: Final = "Check and register images"
-_MARKS: Final = "Marks in image files (signing needs the extra 'c2pa')"
-_PHOTOGRAPHS: Final = "Photographs of real people"
-_RIGHTS: Final = "Keys and roles"
-_PRODUCER: Final = "Make synthetic faces (needs the extra 'producer')"
-_TRIAL: Final = "Get started"
+_SECTIONS: Final = {
+    "Get started": {
+        "cli.demo.commands:demo": "Run a network, register synthetic faces and audit them, in one go.",
+        "cli.testnet.commands:testnet": "Run a test network of several nodes on this machine.",
+        "cli.completion:completion": "Print a shell completion script.",
+    },
+    "Check and register images": {
+        "cli.registry.detect:detect": "Check whether an image is marked or registered as AI-generated.",
+        "cli.registry.audit:audit": "Find out who registered an image, when, and from which model.",
+        "cli.registry.verify:verify": "Check a proof file or a signed result offline.",
+        "cli.registry.submit:submit": "Register a batch of images on the chain.",
+        "cli.registry.retract:retract": "Withdraw the registration of an image, a batch or a stage.",
+        "cli.registry.erase:erase": "Delete the files of registered images from all nodes.",
+        "cli.registry.outbox:outbox": "List and drop the batches that you submitted.",
+        "cli.registry.attest:attest": "Generate an image again, and confirm the match on the chain.",
+        "cli.registry.headers:headers": "Download block headers to verify proofs offline.",
+    },
+    "Marks in image files (signing needs the extra 'c2pa')": {
+        "cli.marks.mark:mark": "Mark images as AI-generated, with Content Credentials.",
+        "cli.marks.read:read": "Show the marks in an image file, without asking a node.",
+        "cli.marks.certificate:certificate": "Create and check certificates for Content Credentials.",
+        "cli.marks.compliance:compliance": "Check a batch against the EU's Code of Practice on marking.",
+    },
+    "Photographs of real people": {
+        "cli.anonymize.anonymize:anonymize": "Replace the faces in photographs with synthetic ones.",
+    },
+    "Run a network": {
+        "cli.operate.node:node": "Start, inspect and stop a node.",
+        "cli.operate.peers:peers": "List, add, remove and ban the peers of a running node.",
+        "cli.operate.genesis_commands:network": "Create a network, or upgrade its protocol.",
+        "cli.operate.db:db": "Check, repair, back up and prune a node's store.",
+        "cli.operate.doctor:doctor": "Find problems with a node, and say how to fix them.",
+        "cli.operate.mining_benchmark:mine": "Measure how fast this machine mines.",
+    },
+    "Keys and roles": {
+        "cli.access.key:key": "Create and manage signing keys.",
+        "cli.access.role:role": "Grant and revoke roles.",
+        "cli.access.viewers:view": "Share encrypted batches with viewers.",
+        "cli.access.checkpoint:checkpoint": "Sign checkpoints, which make blocks final.",
+    },
+    "Make synthetic faces (needs the extra 'producer')": {
+        "cli.production.crop:crop": "Find, align and crop the faces in photographs, for training.",
+        "cli.production.train:train": "Train a generator on real faces.",
+        "cli.production.train_anonymizer:train_anonymizer": "Train the networks that replace faces in photographs.",
+        "cli.production.evaluate:evaluate": "Measure the quality of a generator against held-out people.",
+        "cli.production.generate:generate": "Generate synthetic faces as PNG files.",
+        "cli.production.cluster:cluster": "Sort faces into clusters by mini-batch k-means.",
+        "cli.production.produce:produce": "Generate, filter, cluster and register a batch of faces.",
+        "cli.production.privacy_report:privacy_report": "Test what a generator reveals about its training faces.",
+        "cli.production.expression:expression": "Recognise facial expressions.",
+        "cli.production.ablation:ablation": "Repeat the paper's ablation study on a small budget.",
+        "cli.production.report:report": "Write a page with the paper's tables and figures for a run.",
+    },
+}
+"""The sections of the help page. Each maps the `module:function` of its commands to their one-line summaries."""
 
 COMMANDS: Final = {
-    "demo": CommandEntry(
-        section=_TRIAL,
-        target="cli.demo.commands:demo",
-        summary="Run a network, register synthetic faces and audit them, in one go.",
-    ),
-    "testnet": CommandEntry(
-        section=_TRIAL,
-        target="cli.testnet.commands:testnet",
-        summary="Run a test network of several nodes on this machine.",
-    ),
-    "completion": CommandEntry(
-        section=_TRIAL,
-        target="cli.completion:completion",
-        summary="Print a shell completion script.",
-    ),
-    "detect": CommandEntry(
-        section=_PROOF,
-        target="cli.registry.detect:detect",
-        summary="Check whether an image is marked or registered as AI-generated.",
-    ),
-    "audit": CommandEntry(
-        section=_PROOF,
-        target="cli.registry.audit:audit",
-        summary="Find out who registered an image, when, and from which model.",
-    ),
-    "verify": CommandEntry(
-        section=_PROOF,
-        target="cli.registry.verify:verify",
-        summary="Check a proof file or a signed result offline.",
-    ),
-    "submit": CommandEntry(
-        section=_PROOF,
-        target="cli.registry.submit:submit",
-        summary="Register a batch of images on the chain.",
-    ),
-    "retract": CommandEntry(
-        section=_PROOF,
-        target="cli.registry.retract:retract",
-        summary="Withdraw the registration of an image, a batch or a stage.",
-    ),
-    "erase": CommandEntry(
-        section=_PROOF,
-        target="cli.registry.erase:erase",
-        summary="Delete the files of registered images from all nodes.",
-    ),
-    "outbox": CommandEntry(
-        section=_PROOF,
-        target="cli.registry.outbox:outbox",
-        summary="List and drop the batches that you submitted.",
-    ),
-    "attest": CommandEntry(
-        section=_PROOF,
-        target="cli.registry.attest:attest",
-        summary="Generate an image again, and confirm the match on the chain.",
-    ),
-    "headers": CommandEntry(
-        section=_PROOF,
-        target="cli.registry.headers:headers",
-        summary="Download block headers to verify proofs offline.",
-    ),
-    "mark": CommandEntry(
-        section=_MARKS,
-        target="cli.marks.mark:mark",
-        summary="Mark images as AI-generated, with Content Credentials.",
-    ),
-    "read": CommandEntry(
-        section=_MARKS,
-        target="cli.marks.read:read",
-        summary="Show the marks in an image file, without asking a node.",
-    ),
-    "certificate": CommandEntry(
-        section=_MARKS,
-        target="cli.marks.certificate:certificate",
-        summary="Create and check certificates for Content Credentials.",
-    ),
-    "compliance": CommandEntry(
-        section=_MARKS,
-        target="cli.marks.compliance:compliance",
-        summary="Check a batch against the EU's Code of Practice on marking.",
-    ),
-    "anonymize": CommandEntry(
-        section=_PHOTOGRAPHS,
-        target="cli.anonymize.anonymize:anonymize",
-        summary="Replace the faces in photographs with synthetic ones.",
-    ),
-    "node": CommandEntry(
-        section=_NETWORK, target="cli.operate.node:node", summary="Start, inspect and stop a node."
-    ),
-    "peers": CommandEntry(
-        section=_NETWORK,
-        target="cli.operate.peers:peers",
-        summary="List, add, remove and ban the peers of a running node.",
-    ),
-    "network": CommandEntry(
-        section=_NETWORK,
-        target="cli.operate.genesis_commands:network",
-        summary="Create a network, or upgrade its protocol.",
-    ),
-    "db": CommandEntry(
-        section=_NETWORK,
-        target="cli.operate.db:db",
-        summary="Check, repair, back up and prune a node's store.",
-    ),
-    "doctor": CommandEntry(
-        section=_NETWORK,
-        target="cli.operate.doctor:doctor",
-        summary="Find problems with a node, and say how to fix them.",
-    ),
-    "mine": CommandEntry(
-        section=_NETWORK,
-        target="cli.operate.mining_benchmark:mine",
-        summary="Measure how fast this machine mines.",
-    ),
-    "key": CommandEntry(
-        section=_RIGHTS, target="cli.access.key:key", summary="Create and manage signing keys."
-    ),
-    "role": CommandEntry(section=_RIGHTS, target="cli.access.role:role", summary="Grant and revoke roles."),
-    "view": CommandEntry(
-        section=_RIGHTS, target="cli.access.viewers:view", summary="Share encrypted batches with viewers."
-    ),
-    "checkpoint": CommandEntry(
-        section=_RIGHTS,
-        target="cli.access.checkpoint:checkpoint",
-        summary="Sign checkpoints, which make blocks final.",
-    ),
-    "crop": CommandEntry(
-        section=_PRODUCER,
-        target="cli.production.crop:crop",
-        summary="Find, align and crop the faces in photographs, for training.",
-    ),
-    "train": CommandEntry(
-        section=_PRODUCER, target="cli.production.train:train", summary="Train a generator on real faces."
-    ),
-    "train-anonymizer": CommandEntry(
-        section=_PRODUCER,
-        target="cli.production.train_anonymizer:train_anonymizer",
-        summary="Train the networks that replace faces in photographs.",
-    ),
-    "evaluate": CommandEntry(
-        section=_PRODUCER,
-        target="cli.production.evaluate:evaluate",
-        summary="Measure the quality of a generator against held-out people.",
-    ),
-    "generate": CommandEntry(
-        section=_PRODUCER,
-        target="cli.production.generate:generate",
-        summary="Generate synthetic faces as PNG files.",
-    ),
-    "cluster": CommandEntry(
-        section=_PRODUCER,
-        target="cli.production.cluster:cluster",
-        summary="Sort faces into clusters by mini-batch k-means.",
-    ),
-    "produce": CommandEntry(
-        section=_PRODUCER,
-        target="cli.production.produce:produce",
-        summary="Generate, filter, cluster and register a batch of faces.",
-    ),
-    "privacy-report": CommandEntry(
-        section=_PRODUCER,
-        target="cli.production.privacy_report:privacy_report",
-        summary="Test what a generator reveals about its training faces.",
-    ),
-    "expression": CommandEntry(
-        section=_PRODUCER,
-        target="cli.production.expression:expression",
-        summary="Recognise facial expressions.",
-    ),
-    "ablation": CommandEntry(
-        section=_PRODUCER,
-        target="cli.production.ablation:ablation",
-        summary="Repeat the paper's ablation study on a small budget.",
-    ),
-    "report": CommandEntry(
-        section=_PRODUCER,
-        target="cli.production.report:report",
-        summary="Write a page with the paper's tables and figures for a run.",
-    ),
+    target.partition(":")[2].replace("_", "-"): CommandEntry(section=section, target=target, summary=summary)
+    for section, summaries in _SECTIONS.items()
+    for target, summary in summaries.items()
 }
 """All subcommands by name, in the order of the help page. Import paths are relative to the package `facechain`."""
 
@@ -267,7 +140,7 @@ class LazyGroup(click.Group):
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """List the commands on the help page, section by section, without importing them."""
-        for section in dict.fromkeys(entry.section for entry in COMMANDS.values()):
+        for section in _SECTIONS:
             rows = [(name, entry.summary) for name, entry in COMMANDS.items() if entry.section == section]
             with formatter.section(section):
                 formatter.write_dl(rows)
