@@ -13,6 +13,7 @@ import click
 
 from ...media.system.signals import call_on_signals
 from ...node.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
+from ...node.client.submitting.statement_signing import Author, known_network
 from ..common.keyring import Passphrases, open_key
 from ..common.options import (
     api_option,
@@ -21,15 +22,13 @@ from ..common.options import (
     json_option,
     key_option,
     passphrase_file_option,
-    signing_options,
 )
 from ..common.output import columns, emit, facts, say
-from ..common.submit_statement import report_receipt
+from ..common.submit_statement import Signing, report_receipt, statement_options
 from ..errors import NotFoundError, UsageError
 
 if TYPE_CHECKING:
     from ...node.client.base.checkpoint_status import Checkpoints, EndorsedBlock
-    from ...node.client.submitting.statement_signing import Author
     from ...node.client.witnessing.witness import WitnessReport
     from ...node.settings.data_dir import DataDir
 
@@ -48,51 +47,30 @@ def checkpoint() -> None:
     epilog=examples("facechain checkpoint create --key alice", "facechain checkpoint create 1200 --key alice")
 )
 @click.argument("height", type=click.IntRange(min=0), required=False)
-@signing_options
-def create(
-    *,
-    height: int | None,
-    key: str,
-    passphrase_file: Path | None,
-    data_dir: DataDir,
-    api: str,
-    wait: int,
-    timeout: float,
-    as_json: bool,
-) -> None:
+@statement_options
+def create(*, height: int | None, signing: Signing) -> None:
     """Sign a checkpoint for the block at HEIGHT.
 
     Your signature is a vote to make that block final. Without HEIGHT, the command signs the block 6 below the
     tip. It relies on the node to say which block that is, so use your own node. The command records each vote
     in the data directory, and never signs for two different chains.
     """
-    from ...node.client.base.api_tokens import ask_node
     from ...node.client.base.approvals import votes_for_checkpoint
     from ...node.client.witnessing.checkpoint_signer import create_checkpoint
 
-    author = _author(data_dir, key, passphrase_file)
-    signed_height, status = ask_node(
-        api,
-        data_dir,
+    author, data_dir = signing.author(), signing.data_dir
+    signed_height, status = signing.ask(
         lambda client: create_checkpoint(
-            client, author, data_dir, height=height, wait=wait, timeout_seconds=timeout
-        ),
+            client, author, data_dir, height=height, wait=signing.wait, timeout_seconds=signing.timeout
+        )
     )
     report_receipt(
         f"checkpoint of block {signed_height}",
         status,
         lambda client: votes_for_checkpoint(client, author.key.public, signed_height),
-        api=api,
+        api=signing.api,
         data_dir=data_dir,
-        as_json=as_json,
-    )
-
-
-def _author(data_dir: DataDir, key: str, passphrase_file: Path | None) -> Author:
-    from ...node.client.submitting.statement_signing import Author, known_network
-
-    return Author(
-        key=open_key(data_dir, key, Passphrases(file=passphrase_file)), network_id=known_network(data_dir)
+        as_json=signing.as_json,
     )
 
 
@@ -150,7 +128,8 @@ def witness(
         else:
             say(f"{report.state}: {report.text}")
 
-    author = _author(data_dir, key, passphrase_file)
+    opened = open_key(data_dir, key, Passphrases(file=passphrase_file))
+    author = Author(key=opened, network_id=known_network(data_dir))
     asyncio.run(_witness(api, author, data_dir, every=every, depth=depth, tell=tell))
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ..common.keyring import NEW_PASSPHRASE, Passphrases, ledger_key_info, open_key
+from ..common.keyring import NEW_PASSPHRASE, Passphrases, ledger_key_info
 from ..common.options import (
     data_dir_option,
     examples,
@@ -15,10 +15,9 @@ from ..common.options import (
     json_option,
     passphrase_file_option,
     path_option,
-    signing_options,
 )
 from ..common.output import columns, emit, facts, say
-from ..common.submit_statement import submit_statement_and_report
+from ..common.submit_statement import Signing, statement_options
 from ..errors import RefusedError
 
 if TYPE_CHECKING:
@@ -217,10 +216,8 @@ def link(name: str, public_key: Path, *, sign_command: str, data_dir: DataDir, a
 
 @key.command(epilog=examples("facechain key rotate alice-2 --key alice --wait 1"))
 @click.argument("new_key", metavar="NEW")
-@signing_options
-def rotate(
-    *, new_key: str, key: str, passphrase_file: Path | None, data_dir: DataDir, api: str, **sending: Any
-) -> None:
+@statement_options
+def rotate(*, new_key: str, signing: Signing) -> None:
     """Transfer all roles of --key to NEW, one of your keys that has no role yet.
 
     The old key cannot sign statements afterwards, and its registrations stay under its name. NEW cannot grant
@@ -230,23 +227,11 @@ def rotate(
     from ...consensus.base.signing import Purpose
     from ...consensus.enums_and_permissions import Kind
     from ...consensus.payloads import KeyRotate
-    from ...node.client.base.api_tokens import ask_node
-    from ...node.client.submitting.statement_signing import Author, known_network
 
-    passphrases = Passphrases(file=passphrase_file)
-    old, new = (open_key(data_dir, name, passphrases) for name in (key, new_key))
-    author = Author(key=old, network_id=known_network(data_dir))
-    network_id = ask_node(api, data_dir, author.greet).network_id
-    submit_statement_and_report(
-        "rotation",
-        Kind.KEY_ROTATE,
-        KeyRotate(new_key=new.public, consent=new.sign(Purpose.KEY_ROTATE, network_id, old.public)),
-        key=key,
-        author=old,
-        passphrases=passphrases,
-        data_dir=data_dir,
-        api=api,
-        **sending,
+    old, new = signing.author(), signing.open_key(new_key)
+    consent = new.sign(Purpose.KEY_ROTATE, signing.ask(old.greet).network_id, old.key.public)
+    signing.submit(
+        "rotation", Kind.KEY_ROTATE, KeyRotate(new_key=new.public, consent=consent), author=old.key
     )
 
 

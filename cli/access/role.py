@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
 from ..common.confusable_key_names import check_approval, note_with_name
 from ..common.hexadecimal import read_hash
-from ..common.keyring import Passphrases, public_key
+from ..common.keyring import public_key
 from ..common.options import (
     LongNameOption,
     api_option,
@@ -18,10 +18,9 @@ from ..common.options import (
     file_option,
     json_option,
     network_option,
-    signing_options,
 )
 from ..common.output import columns, emit
-from ..common.submit_statement import submit_statement_and_report
+from ..common.submit_statement import Signing, statement_options
 from ..common.trusted_network import trusted_network
 from ..errors import UsageError
 
@@ -72,7 +71,7 @@ def role() -> None:
     metavar="TEXT",
     help="With --grant producer or submitter: the name that audits and pages show for the key.",
 )
-@signing_options
+@statement_options
 def propose(
     *,
     role_name: str,
@@ -83,17 +82,14 @@ def propose(
     encryption_key: str | None,
     note: str,
     name: str | None,
-    key: str,
-    passphrase_file: Path | None,
-    data_dir: DataDir,
-    api: str,
-    **sending: Any,
+    signing: Signing,
 ) -> None:
     """Propose to grant ROLE to SUBJECT, or to revoke it.
 
     SUBJECT is a public key, or the name of a key on this machine.
     """
-    from ...consensus.enums_and_permissions import Kind
+    from ...consensus.enums_and_permissions import Kind, Role, RoleAction
+    from ...consensus.payloads import RoleProposal
 
     if grant == revoke:
         raise UsageError(f"give either --grant or --revoke{', not both' if grant else ''}")
@@ -102,36 +98,29 @@ def propose(
             "--grant viewer needs the viewer's public key",
             advice="pass --encryption-key HEX, which the viewer gets from `facechain view key`",
         )
-    subject_key = public_key(data_dir, subject)
+    subject_key = public_key(signing.data_dir, subject)
     if name is not None:
         if revoke:
             raise UsageError("--name can be used only with --grant, not with --revoke")
-        note = note_with_name(name, note, role=role_name, subject=subject_key, api=api, data_dir=data_dir)
-    payload = _proposal(
-        GRANT if grant else REVOKE,
-        role_name,
-        subject_key,
+        note = note_with_name(
+            name, note, role=role_name, subject=subject_key, api=signing.api, data_dir=signing.data_dir
+        )
+    payload = RoleProposal(
+        action=RoleAction[(GRANT if grant else REVOKE).upper()],
+        role=Role[role_name.upper()],
+        subject=subject_key,
         suspect_since=suspect_since,
         encryption_key=None if encryption_key is None else read_hash("--encryption-key", encryption_key),
         note=note,
     )
-    submit_statement_and_report(
-        "proposal",
-        Kind.ROLE_PROPOSAL,
-        payload,
-        key=key,
-        passphrases=Passphrases(file=passphrase_file),
-        data_dir=data_dir,
-        api=api,
-        **sending,
-    )
+    signing.submit("proposal", Kind.ROLE_PROPOSAL, _checked(payload))
 
 
 @role.command(epilog=examples("facechain role quorum 3 --key alice --wait 1"))
 @click.argument("number", type=click.IntRange(min=1, max=MAX_QUORUM))
 @click.option("--note", default="", help="Reason for the change. It is public on the chain.")
-@signing_options
-def quorum(*, number: int, note: str, passphrase_file: Path | None, **sending: Any) -> None:
+@statement_options
+def quorum(*, number: int, note: str, signing: Signing) -> None:
     """Propose that NUMBER administrators must agree on future decisions.
 
     NUMBER must be more than half of all administrators. The present quorum has to approve the change. Needs
@@ -150,37 +139,20 @@ def quorum(*, number: int, note: str, passphrase_file: Path | None, **sending: A
         note=note,
         quorum=number,
     )
-    submit_statement_and_report(
-        "proposal",
-        Kind.ROLE_PROPOSAL,
-        _checked(payload),
-        passphrases=Passphrases(file=passphrase_file),
-        **sending,
-    )
+    signing.submit("proposal", Kind.ROLE_PROPOSAL, _checked(payload))
 
 
 @role.command(epilog=examples("facechain role approve 9d3e…01 --key bob --wait 1"))
 @click.argument("proposal_id")
-@signing_options
-def approve(
-    *, proposal_id: str, key: str, passphrase_file: Path | None, data_dir: DataDir, api: str, **sending: Any
-) -> None:
+@statement_options
+def approve(*, proposal_id: str, signing: Signing) -> None:
     """Approve a proposal; `facechain role list` shows the ids."""
     from ...consensus.enums_and_permissions import Kind
     from ...consensus.payloads import RoleApproval
 
     proposal = read_hash("PROPOSAL_ID", proposal_id)
-    check_approval(proposal, api=api, data_dir=data_dir)
-    submit_statement_and_report(
-        "approval",
-        Kind.ROLE_APPROVAL,
-        RoleApproval(proposal=proposal),
-        key=key,
-        passphrases=Passphrases(file=passphrase_file),
-        data_dir=data_dir,
-        api=api,
-        **sending,
-    )
+    check_approval(proposal, api=signing.api, data_dir=signing.data_dir)
+    signing.submit("approval", Kind.ROLE_APPROVAL, RoleApproval(proposal=proposal))
 
 
 @role.command("list", epilog=examples("facechain role list", "facechain role list --at 1200 --json"))
@@ -266,30 +238,6 @@ def prove(
     answer = judge(file, height=height, trusted=trusted, headers=headers, must_vouch=True)
     out.write_bytes(file.encode())
     emit({**answer.json(), "file": str(out)}, as_json=as_json, lines=[*answer.lines(), f"wrote {out}"])
-
-
-def _proposal(
-    action: str,
-    role_name: str,
-    subject: bytes,
-    *,
-    suspect_since: int | None,
-    encryption_key: bytes | None,
-    note: str,
-) -> RoleProposal:
-    from ...consensus.enums_and_permissions import Role, RoleAction
-    from ...consensus.payloads import RoleProposal
-
-    return _checked(
-        RoleProposal(
-            action=RoleAction[action.upper()],
-            role=Role[role_name.upper()],
-            subject=subject,
-            encryption_key=encryption_key,
-            suspect_since=suspect_since,
-            note=note,
-        )
-    )
 
 
 def _checked(payload: RoleProposal) -> RoleProposal:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -19,10 +19,9 @@ from ..common.options import (
     folder_option,
     json_option,
     passphrase_file_option,
-    signing_options,
 )
 from ..common.output import emit, facts, say
-from ..common.submit_statement import submit_statement_and_report
+from ..common.submit_statement import Signing, statement_options
 from ..errors import UsageError
 
 if TYPE_CHECKING:
@@ -112,18 +111,9 @@ def key(*, out: Path, no_passphrase: bool, passphrase_file: Path | None, as_json
     metavar="HEIGHT",
     help="Last block at which the grant is valid. Needs protocol version 2.  [default: no end]",
 )
-@signing_options
+@statement_options
 def grant(
-    *,
-    batch: str,
-    viewer: str,
-    content_key: Path | None,
-    until_height: int | None,
-    key: str,
-    passphrase_file: Path | None,
-    data_dir: DataDir,
-    api: str,
-    **sending: Any,
+    *, batch: str, viewer: str, content_key: Path | None, until_height: int | None, signing: Signing
 ) -> None:
     """Give VIEWER access to the encrypted batch with the id BATCH.
 
@@ -134,36 +124,17 @@ def grant(
     `view show` refuse the grant.
     """
     from ...consensus.enums_and_permissions import Kind
-    from ...node.client.base.api_tokens import ask_node
     from ...node.client.decrypting import draft_grant
 
-    batch_id, viewer_key = read_hash("BATCH", batch), public_key(data_dir, viewer)
-    passphrases = Passphrases(file=passphrase_file)
+    batch_id, viewer_key = read_hash("BATCH", batch), public_key(signing.data_dir, viewer)
     given = None if content_key is None else _content_key(content_key)
-    author = open_key(data_dir, key, passphrases)
-    payload = ask_node(
-        api,
-        data_dir,
+    author, trusted = signing.open_key(), known_network(signing.data_dir)
+    payload = signing.ask(
         lambda client: draft_grant(
-            client,
-            batch_id,
-            viewer_key,
-            key=given or author,
-            until_height=until_height,
-            trusted=known_network(data_dir),
-        ),
+            client, batch_id, viewer_key, key=given or author, until_height=until_height, trusted=trusted
+        )
     )
-    submit_statement_and_report(
-        "view grant",
-        Kind.VIEW_GRANT,
-        payload,
-        key=key,
-        author=author,
-        passphrases=passphrases,
-        data_dir=data_dir,
-        api=api,
-        **sending,
-    )
+    signing.submit("view grant", Kind.VIEW_GRANT, payload, author=author)
 
 
 @view.command("open", epilog=examples("facechain view open 51ac…7e --view-key viewer.pem --out batch.key"))

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.options import bundle_options, file_option
+from ..common.options import add_options, bundle_options, file_option
 from ..errors import UsageError
 
 if TYPE_CHECKING:
@@ -47,26 +47,12 @@ class FaceOptions:
 
 def face_options(command: Callable[..., object]) -> Callable[..., object]:
     """Add the options that choose the face detector and the cover. The command receives them as `faces: FaceOptions`."""
-    names = ("detector", "also_detector", "sensitivity", "aligned", "cover", "no_replace")
-    command = bundle_options("faces", FaceOptions, *names)(command)
-    for option in (
-        click.option("--no-replace", is_flag=True, help="Cover every face instead of painting a new one."),
+    return add_options(
+        bundle_options("faces", FaceOptions)(command),
         click.option(
-            "--cover",
-            type=click.Choice(("blur", "mosaic", "fill")),
-            default="fill",
-            help="What hides a face that is not replaced. A fill continues the surrounding colours.",
-        ),
-        click.option(
-            "--aligned",
-            is_flag=True,
-            help="Each image is one face crop in CelebA's framing. No detector runs, so a face elsewhere stays as it is.",
-        ),
-        click.option(
-            "--sensitivity",
-            type=click.Choice(("normal", "high")),
-            default="normal",
-            help="'high' misses fewer faces, but is slower and covers more things that are no faces.",
+            "--detector",
+            type=click.Path(path_type=Path, exists=True, dir_okay=False),
+            help="The file of the face detector YuNet.  [default: downloaded once from huggingface.co]",
         ),
         file_option(
             "--also-detector",
@@ -74,10 +60,21 @@ def face_options(command: Callable[..., object]) -> Callable[..., object]:
             help="Also search with CenterFace: the file centerface.onnx of the package deface.",
         ),
         click.option(
-            "--detector",
-            type=click.Path(path_type=Path, exists=True, dir_okay=False),
-            help="The file of the face detector YuNet.  [default: downloaded once from huggingface.co]",
+            "--sensitivity",
+            type=click.Choice(("normal", "high")),
+            default="normal",
+            help="'high' misses fewer faces, but is slower and covers more things that are no faces.",
         ),
-    ):
-        command = option(command)
-    return command
+        click.option(
+            "--aligned",
+            is_flag=True,
+            help="Each image is one face crop in CelebA's framing. No detector runs, so a face elsewhere stays as it is.",
+        ),
+        click.option(
+            "--cover",
+            type=click.Choice(("blur", "mosaic", "fill")),
+            default="fill",
+            help="What hides a face that is not replaced. A fill continues the surrounding colours.",
+        ),
+        click.option("--no-replace", is_flag=True, help="Cover every face instead of painting a new one."),
+    )

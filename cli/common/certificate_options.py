@@ -17,7 +17,7 @@ import click
 from ...media.system.command_lines import split_words
 from ...node.settings.data_dir import CHAIN_FILE, KEY_FILE, ROOT_FILE
 from ..errors import UsageError
-from .options import bundle_options, file_option
+from .options import add_options, bundle_options, file_option
 
 if TYPE_CHECKING:
     from ...media.marks.manifest_builder import Origin
@@ -42,29 +42,26 @@ def mark_signer_options(command: Callable[..., object]) -> Callable[..., object]
 
     The command receives their values together, as `mark_signer: MarkSigner`.
     """
-    names = ("certificate", "certificate_key", "sign_command", "time_stamp")
-    command = bundle_options("mark_signer", MarkSigner, *names)(command)
-    for option in (
-        click.option(
-            "--time-stamp",
-            metavar="URL",
-            help="URL of an RFC 3161 authority that time-stamps each manifest.  [default: no time stamp]",
+    return add_options(
+        bundle_options("mark_signer", MarkSigner)(command),
+        file_option(
+            "--certificate",
+            exists=True,
+            help="Certificates in PEM, the signer's first.  [default: those of 'certificate new']",
         ),
+        file_option("--certificate-key", exists=True, help="Private key of the certificate, in PEM."),
         click.option(
             "--sign-command",
             metavar="COMMAND",
             help="Program that signs instead of a key file. It reads bytes on standard input and writes their "
             "signature.",
         ),
-        file_option("--certificate-key", exists=True, help="Private key of the certificate, in PEM."),
-        file_option(
-            "--certificate",
-            exists=True,
-            help="Certificates in PEM, the signer's first.  [default: those of 'certificate new']",
+        click.option(
+            "--time-stamp",
+            metavar="URL",
+            help="URL of an RFC 3161 authority that time-stamps each manifest.  [default: no time stamp]",
         ),
-    ):
-        command = option(command)
-    return command
+    )
 
 
 @contextmanager

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import click
 
-from .options import bundle_options
+from .options import add_options, bundle_options
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -28,18 +28,16 @@ def engine_options(
     """
 
     def add(command: Callable[..., object]) -> Callable[..., object]:
-        command = bundle_options("cluster", EngineOptions, "engine", "workers", "ray_address")(command)
-        for option in (
-            click.option("--ray-address", help="Ray cluster to join. [default: one on this machine]"),
-            click.option("--workers", type=click.IntRange(1), help=workers_help),
+        return add_options(
+            bundle_options("cluster", EngineOptions)(command),
             click.option(
                 "--engine",
                 type=click.Choice(("local", "ray")),
                 default="local",
                 help=f"Compute here, or on the workers of a Ray cluster (extra 'ray').{note}",
             ),
-        ):
-            command = option(command)
-        return command
+            click.option("--workers", type=click.IntRange(1), help=workers_help),
+            click.option("--ray-address", help="Ray cluster to join. [default: one on this machine]"),
+        )
 
     return add

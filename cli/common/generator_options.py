@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from .options import bundle_options, file_option, path_option
+from .options import add_options, bundle_options, file_option, path_option
 from .output import emit, facts, plain, say
 from .progress import progress_bar
 
@@ -77,38 +77,33 @@ checkpoint_images_option = click.option(
 
 def clustering_options(command: Callable[..., object]) -> Callable[..., object]:
     """Add the clustering options, passed to the command as `clustering: ClusteringOptions`."""
-    names = ("clusters", "k_min_cluster_size", "small_clusters", "cluster_backend")
-    command = bundle_options("clustering", _clustering, *names)(command)
-    for option in reversed(
-        (
-            click.option(
-                "--clusters",
-                type=click.IntRange(0),
-                default=125,
-                help="Number of clusters. With 0, the number is chosen from the data.",
-            ),
-            click.option(
-                "--k-min-cluster-size",
-                type=click.IntRange(1),
-                default=1,
-                help="Minimum number of images in a cluster. This does not give k-anonymity.",
-            ),
-            click.option(
-                "--small-clusters",
-                type=click.Choice(("merge", "withhold")),
-                default="merge",
-                help="Whether a cluster that is too small is merged with the nearest one, or its images are withheld.",
-            ),
-            click.option(
-                "--cluster-backend",
-                type=click.Choice(("sklearn", "faiss")),
-                default="sklearn",
-                help="faiss needs the extra 'faiss'.",
-            ),
-        )
-    ):
-        command = option(command)
-    return command
+    return add_options(
+        bundle_options("clustering", _clustering)(command),
+        click.option(
+            "--clusters",
+            type=click.IntRange(0),
+            default=125,
+            help="Number of clusters. With 0, the number is chosen from the data.",
+        ),
+        click.option(
+            "--k-min-cluster-size",
+            type=click.IntRange(1),
+            default=1,
+            help="Minimum number of images in a cluster. This does not give k-anonymity.",
+        ),
+        click.option(
+            "--small-clusters",
+            type=click.Choice(("merge", "withhold")),
+            default="merge",
+            help="Whether a cluster that is too small is merged with the nearest one, or its images are withheld.",
+        ),
+        click.option(
+            "--cluster-backend",
+            type=click.Choice(("sklearn", "faiss")),
+            default="sklearn",
+            help="faiss needs the extra 'faiss'.",
+        ),
+    )
 
 
 def _clustering(

@@ -10,7 +10,7 @@ import click
 
 from ..errors import UsageError
 from .hexadecimal import hash_unless_file
-from .options import bundle_options
+from .options import add_options, bundle_options
 
 if TYPE_CHECKING:
     from ...media.marks.generator_model import Model
@@ -18,16 +18,14 @@ if TYPE_CHECKING:
 
 def model_options(command: Callable[..., object]) -> Callable[..., object]:
     """Add `--model`, `--model-version` and `--model-weights`, passed to the command as `model: Model | None`."""
-    command = bundle_options("model", _model, "model", "model_version", "model_weights")(command)
-    for option in (
+    return add_options(
+        bundle_options("model", _model)(command),
+        click.option("--model", metavar="NAME", help="Name of the model that generated the images."),
+        click.option("--model-version", metavar="TEXT", help="The model's version."),
         click.option(
             "--model-weights", metavar="FILE|HASH", help="The model's weights: their file, or its SHA-256."
         ),
-        click.option("--model-version", metavar="TEXT", help="The model's version."),
-        click.option("--model", metavar="NAME", help="Name of the model that generated the images."),
-    ):
-        command = option(command)
-    return command
+    )
 
 
 def weights_hash(option: str, given: str) -> bytes:

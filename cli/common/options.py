@@ -4,6 +4,7 @@ An option's definition may name an environment variable, such as FACECHAIN_DATA_
 the variable that click derives from the command's name, such as FACECHAIN_KEY_NEW_DATA_DIR.
 """
 
+import inspect
 import os
 from collections.abc import Callable
 from functools import wraps
@@ -38,8 +39,10 @@ def bundle_options(
     """Return a decorator that passes several click options to a command as one object.
 
     The values of `options` become keyword arguments of `kind`, and the command gets the result as its
-    argument `name`. Put the decorator below the click options, directly above the command's function.
+    argument `name`. By default, `options` are all parameters of `kind`. Put the decorator below the click
+    options, directly above the command's function.
     """
+    options = options or tuple(inspect.signature(kind).parameters)
 
     def gather(command: Callable[..., object]) -> Callable[..., object]:
         @wraps(command)
@@ -50,6 +53,13 @@ def bundle_options(
         return run
 
     return gather
+
+
+def add_options(command: Command, *options: Callable[[Any], Any]) -> Command:
+    """Apply the option decorators `options` to a command. Its help page lists them in the given order."""
+    for option in reversed(options):
+        command = option(command)
+    return command
 
 
 def examples(*lines: str) -> str:
@@ -215,13 +225,6 @@ def json_option(command: Command) -> Command:
 
 def signing_options(command: Command) -> Command:
     """Add the options that every command needs to sign a statement and submit it to a node."""
-    for option in (
-        json_option,
-        data_dir_option,
-        wait_options,
-        api_option,
-        passphrase_file_option,
-        key_option,
-    ):
-        command = option(command)
-    return command
+    return add_options(
+        command, key_option, passphrase_file_option, api_option, wait_options, data_dir_option, json_option
+    )

@@ -16,7 +16,7 @@ import click
 from ...media.watermark.trustmark_reader import TrustMarkReader
 from ..errors import CheckFailedError, UsageError
 from .generator_options import device_option
-from .options import bundle_options, path_option
+from .options import add_options, bundle_options, path_option
 from .output import say
 from .watermark_options import trustmark_models_option
 
@@ -44,26 +44,22 @@ class RegenerationOptions:
 
 def regeneration_options(command: Callable[..., object]) -> Callable[..., object]:
     """Add the options for regenerating an image, passed to the command as `means: RegenerationOptions`."""
-    command = bundle_options(
-        "means", RegenerationOptions, "checkpoint", "seed", "device", "trustmark_models"
-    )(command)
-    for option in (
-        trustmark_models_option,
-        device_option,
-        click.option(
-            "--seed",
-            default=None,
-            help="Seed of the batch. You need it for a private batch.  [default: the published one]",
-        ),
+    return add_options(
+        bundle_options("means", RegenerationOptions)(command),
         path_option(
             "--checkpoint",
             exists=True,
             default=None,
             help="The generator that made the image: its file or run folder.  [default: the built-in generator]",
         ),
-    ):
-        command = option(command)
-    return command
+        click.option(
+            "--seed",
+            default=None,
+            help="Seed of the batch. You need it for a private batch.  [default: the published one]",
+        ),
+        device_option,
+        trustmark_models_option,
+    )
 
 
 def regenerates_identically(

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from ...node.client.submitting.statement_signing import Author, known_network
 from ..errors import CommandError
 from .hexadecimal import hash_unless_file
-from .keyring import open_key
+from .keyring import Passphrases, open_key
+from .options import bundle_options, signing_options
 from .output import emit, facts, say
 from .progress import bars
 
@@ -22,7 +24,61 @@ if TYPE_CHECKING:
     from ...node.client.base.responses import StatementStatus
     from ...node.client.submitting.withdrawal_targets import WithdrawalTarget
     from ...node.settings.data_dir import DataDir
-    from .keyring import Passphrases
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Signing:
+    """The options of a command that signs and submits a statement: which key, which node, and how long to wait."""
+
+    key: str
+    passphrase_file: Path | None
+    api: str
+    wait: int
+    timeout: float
+    data_dir: DataDir
+    as_json: bool
+
+    def open_key(self, name: str | None = None) -> LedgerKey:
+        """Load and decrypt the signing key `name`, by default the one that `--key` names."""
+        return open_key(
+            self.data_dir, self.key if name is None else name, Passphrases(file=self.passphrase_file)
+        )
+
+    def author(self) -> Author:
+        """Load the key that `--key` names, ready to sign statements for the network of the data directory."""
+        return Author(key=self.open_key(), network_id=known_network(self.data_dir))
+
+    def ask(self, action: Callable[[NodeApi], Awaitable[T]]) -> T:
+        """Run `action` with a client of the node that `--api` names, and return its result."""
+        from ...node.client.base.api_tokens import ask_node
+
+        return ask_node(self.api, self.data_dir, action)
+
+    def submit(self, what: str, kind: Kind, payload: AnyPayload, *, author: LedgerKey | None = None) -> None:
+        """Sign a statement, submit it to the node, and print its id under the label `what`.
+
+        If the signing key is already decrypted, pass it as `author`.
+        """
+        submit_statement_and_report(
+            what,
+            kind,
+            payload,
+            key=self.key,
+            passphrases=Passphrases(file=self.passphrase_file),
+            data_dir=self.data_dir,
+            api=self.api,
+            wait=self.wait,
+            timeout=self.timeout,
+            as_json=self.as_json,
+            author=author,
+        )
+
+
+def statement_options(command: Callable[..., object]) -> Callable[..., object]:
+    """Add the options for signing and submitting a statement. The command receives them as `signing: Signing`."""
+    return signing_options(bundle_options("signing", Signing)(command))
 
 
 def read_target(text: str) -> WithdrawalTarget:

@@ -41,9 +41,7 @@ class SubmissionTarget:
         return cls(data_dir=data_dir, api=api, passphrases=Passphrases(file=passphrase_file), timeout=timeout)
 
 
-target_options = bundle_options(
-    "target", SubmissionTarget.of, "data_dir", "api", "passphrase_file", "timeout"
-)
+target_options = bundle_options("target", SubmissionTarget.of)
 
 
 def submit_batch_folder(

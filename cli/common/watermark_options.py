@@ -107,8 +107,7 @@ def watermark_options(text: str) -> Callable[[Callable[..., object]], Callable[.
     """
 
     def add(command: Callable[..., object]) -> Callable[..., object]:
-        names = ("watermark", "trustmark_models")
-        command = trustmark_models_option(bundle_options("watermark", WatermarkChoice, *names)(command))
+        command = trustmark_models_option(bundle_options("watermark", WatermarkChoice)(command))
         return click.option(OPTION, type=_WatermarkKind(), metavar=f"[{TRUSTMARK}]", help=text)(command)
 
     return add

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 import click
 
 from ..common.generator_options import device_option, load_faces
-from ..common.options import Command, examples, json_option, path_option
+from ..common.options import Command, add_options, examples, json_option, path_option
 from ..common.output import columns, emit, facts, say
 from ..errors import UsageError
 
@@ -23,12 +23,13 @@ def dp_options(command: Command) -> Command:
 
     The command receives them as three keyword arguments.
     """
-    for option in (
+    return add_options(
+        command,
         click.option(
-            "--dp-unit",
-            type=click.Choice(UNITS),
+            "--dp-epsilon",
+            type=click.FloatRange(0, min_open=True),
             default=None,
-            help="What the guarantee protects: one image, or all images of one person. With 'image', the ε of a person with several images is much larger. [default: image]",
+            help="Train with differential privacy and stop before this ε is exceeded. [default: not private]",
         ),
         click.option(
             "--dp-delta",
@@ -37,14 +38,12 @@ def dp_options(command: Command) -> Command:
             help="δ of the guarantee; below 1 / number of records. [default: 1e-05]",
         ),
         click.option(
-            "--dp-epsilon",
-            type=click.FloatRange(0, min_open=True),
+            "--dp-unit",
+            type=click.Choice(UNITS),
             default=None,
-            help="Train with differential privacy and stop before this ε is exceeded. [default: not private]",
+            help="What the guarantee protects: one image, or all images of one person. With 'image', the ε of a person with several images is much larger. [default: image]",
         ),
-    ):
-        command = option(command)
-    return command
+    )
 
 
 def with_privacy(

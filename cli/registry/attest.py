@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
 from ..common.auditing import run_audit
-from ..common.keyring import Passphrases
-from ..common.options import LongNameOption, examples, signing_options
+from ..common.options import LongNameOption, examples
 from ..common.regeneration import regenerates_identically, regeneration_options
-from ..common.submit_statement import submit_statement_and_report
+from ..common.submit_statement import Signing, statement_options
 from ..errors import CheckFailedError
 
 if TYPE_CHECKING:
-    from ...node.settings.data_dir import DataDir
     from ..common.regeneration import RegenerationOptions
 
 
@@ -36,19 +34,8 @@ if TYPE_CHECKING:
 )
 @click.option("--note", default="", help="A note on how you reproduced it. It is public on the chain.")
 @regeneration_options
-@signing_options
-def attest(
-    *,
-    image: Path,
-    claim: int,
-    note: str,
-    means: RegenerationOptions,
-    key: str,
-    passphrase_file: Path | None,
-    data_dir: DataDir,
-    api: str,
-    **sending: Any,
-) -> None:
+@statement_options
+def attest(*, image: Path, claim: int, note: str, means: RegenerationOptions, signing: Signing) -> None:
     """Generate an image again, and confirm the match on the chain.
 
     The command audits IMAGE to learn its model, seed and index, and generates it from those. You need the
@@ -58,9 +45,9 @@ def attest(
     from ...consensus.enums_and_permissions import Kind
     from ...node.client.auditing.attestation import draft_attestation
 
-    audit = run_audit(str(image), trust_network=None, api=api, data_dir=data_dir)
+    audit = run_audit(str(image), trust_network=None, api=signing.api, data_dir=signing.data_dir)
     provenance, payload = draft_attestation(audit, claim=claim, note=note)
-    if not regenerates_identically(provenance, means, api=api, data_dir=data_dir):
+    if not regenerates_identically(provenance, means, api=signing.api, data_dir=signing.data_dir):
         raise CheckFailedError(
             "generating the image again did not give the registered pixels",
             advice=(
@@ -68,13 +55,4 @@ def attest(
                 "generation stage names"
             ),
         )
-    submit_statement_and_report(
-        "attestation",
-        Kind.ATTESTATION,
-        payload,
-        key=key,
-        passphrases=Passphrases(file=passphrase_file),
-        data_dir=data_dir,
-        api=api,
-        **sending,
-    )
+    signing.submit("attestation", Kind.ATTESTATION, payload)

@@ -2,36 +2,19 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-from typing import TYPE_CHECKING
-
 import click
 
-from ..common.keyring import Passphrases, open_key
-from ..common.options import examples, signing_options
+from ..common.options import examples
 from ..common.output import emit, say
-from ..common.submit_statement import read_target, receipt_json, receipt_lines
-
-if TYPE_CHECKING:
-    from ...node.settings.data_dir import DataDir
+from ..common.submit_statement import Signing, read_target, receipt_json, receipt_lines, statement_options
 
 
 @click.command(
     epilog=examples("facechain erase image.png --key alice --wait 1", "facechain erase 9d3e…01 --key admin"),
 )
 @click.argument("target", metavar="IMAGE|HASH|BATCH")
-@signing_options
-def erase(
-    *,
-    target: str,
-    key: str,
-    passphrase_file: Path | None,
-    data_dir: DataDir,
-    api: str,
-    wait: int,
-    timeout: float,
-    as_json: bool,
-) -> None:
+@statement_options
+def erase(*, target: str, signing: Signing) -> None:
     """Delete the files of registered images from all nodes.
 
     Name one image or a whole batch. This cannot be undone. Nodes delete the file, its thumbnail, its C2PA
@@ -42,22 +25,17 @@ def erase(
     An image that still waits in the outbox of the data directory is never uploaded. It is registered all the
     same, and the erasure request is sent with it.
     """
-    from ...node.client.base.api_tokens import ask_node
     from ...node.client.marking.backlog import queued_images
     from ...node.client.submitting import erasure
     from ...node.client.submitting.outbox import Outbox
-    from ...node.client.submitting.statement_signing import Author, known_network
 
-    wanted, outbox = read_target(target), Outbox.of(data_dir)
-    opened = open_key(data_dir, key, Passphrases(file=passphrase_file))
-    author = Author(key=opened, network_id=known_network(data_dir))
+    wanted, outbox = read_target(target), Outbox.of(signing.data_dir)
+    author = signing.author()
     queued = queued_images(outbox, wanted)
-    done = ask_node(
-        api,
-        data_dir,
+    done = signing.ask(
         lambda client: erasure.erase(
-            client, outbox, author, wanted, wait=wait, timeout_seconds=timeout, queued=queued
-        ),
+            client, outbox, author, wanted, wait=signing.wait, timeout_seconds=signing.timeout, queued=queued
+        )
     )
     for warning in done.warnings:
         say(f"warning: {warning}")
@@ -78,4 +56,4 @@ def erase(
             "The image waits in the outbox, and its file will not be uploaded. The erasure request is sent with "
             "its registration, by a marking client or by `facechain submit --resume`."
         )
-    emit(content, as_json=as_json, lines=lines)
+    emit(content, as_json=signing.as_json, lines=lines)

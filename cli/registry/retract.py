@@ -5,19 +5,17 @@ It can withdraw a batch, one of its images, or a provenance stage (a recorded st
 
 from __future__ import annotations
 
-from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
-from ..common.keyring import Passphrases, ledger_key_info
-from ..common.options import LongNameOption, examples, signing_options
-from ..common.submit_statement import read_target, submit_statement_and_report
+from ..common.keyring import ledger_key_info
+from ..common.options import LongNameOption, examples
+from ..common.submit_statement import Signing, read_target, statement_options
 
 if TYPE_CHECKING:
     from ...consensus.payloads import Retract
     from ...node.client.base.low_level_client import NodeApi
-    from ...node.settings.data_dir import DataDir
 
 
 @click.command(
@@ -35,18 +33,8 @@ if TYPE_CHECKING:
     help="Only image number N of the batch, from 0.  [default: all of it]",
 )
 @click.option("--reason", required=True, help="Reason for the withdrawal. It is public on the chain.")
-@signing_options
-def retract(
-    *,
-    target: str,
-    record: int | None,
-    reason: str,
-    key: str,
-    passphrase_file: Path | None,
-    data_dir: DataDir,
-    api: str,
-    **sending: Any,
-) -> None:
+@statement_options
+def retract(*, target: str, record: int | None, reason: str, signing: Signing) -> None:
     """Withdraw the registration of an image, a batch or a stage.
 
     TARGET is an image file, its hash, or the id of a batch or stage. A stage is a recorded step in making
@@ -55,24 +43,15 @@ def retract(
     delete a file and keep its registration valid, use `facechain erase`.
     """
     from ...consensus.enums_and_permissions import Kind
-    from ...node.client.base.api_tokens import ask_node
     from ...node.client.submitting.outbox import Outbox
     from ...node.client.submitting.retraction import draft_retraction, find_retracted
 
-    wanted, public = read_target(target), ledger_key_info(data_dir, key).public
+    wanted, public = read_target(target), ledger_key_info(signing.data_dir, signing.key).public
 
     async def draft(client: NodeApi) -> Retract:
         named, number = await find_retracted(client, wanted, key=public, record=record)
-        return await draft_retraction(client, Outbox.of(data_dir), named, record=number, reason=reason)
+        return await draft_retraction(
+            client, Outbox.of(signing.data_dir), named, record=number, reason=reason
+        )
 
-    payload = ask_node(api, data_dir, draft)
-    submit_statement_and_report(
-        "withdrawal",
-        Kind.RETRACT,
-        payload,
-        key=key,
-        passphrases=Passphrases(file=passphrase_file),
-        data_dir=data_dir,
-        api=api,
-        **sending,
-    )
+    signing.submit("withdrawal", Kind.RETRACT, signing.ask(draft))
