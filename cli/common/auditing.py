@@ -8,13 +8,11 @@ from typing import TYPE_CHECKING
 
 from ...node.client.auditing.audit import Audit, audit_hash, audit_image
 from ...node.client.auditing.trust_store import TrustStore, trust_store
-from ..errors import UsageError
-from .hexadecimal import hash_unless_file
+from .hexadecimal import hash_or_file
 from .trusted_network import node_client, trusted_network
 
 if TYPE_CHECKING:
     from ...media.watermark.trustmark_reader import TrustMarkReader
-    from ...node.client.base.low_level_client import NodeApi
     from ...node.client.detecting import Detected
     from ...node.settings.data_dir import DataDir
 
@@ -29,25 +27,13 @@ def run_audit(subject: str, *, trust_network: str | None, api: str, data_dir: Da
     from ...node.client.base.api_tokens import ask_node
 
     trusted, keeper = network_and_trust_store(trust_network, data_dir)
-    digest = hash_unless_file(subject)
-    if digest is not None:
-
-        async def by_hash(client: NodeApi) -> Audit:
-            return await audit_hash(client, digest, trusted=trusted, keeper=keeper)
-
-        return ask_node(api, data_dir, by_hash)
-    path = Path(subject)
-    if not path.is_file():
-        raise UsageError(
-            f"{subject!r} is neither an existing file nor a hash of 64 hex digits",
-            advice="check the path or the hash",
+    named = hash_or_file(subject)
+    if isinstance(named, bytes):
+        return ask_node(
+            api, data_dir, lambda client: audit_hash(client, named, trusted=trusted, keeper=keeper)
         )
-    image = open_image(path)
-
-    async def by_image(client: NodeApi) -> Audit:
-        return await audit_image(client, image, trusted=trusted, keeper=keeper)
-
-    return ask_node(api, data_dir, by_image)
+    image = open_image(named)
+    return ask_node(api, data_dir, lambda client: audit_image(client, image, trusted=trusted, keeper=keeper))
 
 
 def detect_each(

@@ -7,8 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ...node.client.decrypting import DecryptionKey, SavedImages, save_images
-from ..errors import UsageError
-from .hexadecimal import hash_unless_file
+from .hexadecimal import hash_or_file
 from .output import facts
 
 if TYPE_CHECKING:
@@ -37,11 +36,5 @@ async def fetch_images(
     client: NodeApi, subject: str, opener: DecryptionKey, folder: Path, *, trusted: bytes | None
 ) -> DecryptedImages:
     """Download, decrypt and save the images that `subject` names: a batch id, an image's hash or an image file."""
-    digest = hash_unless_file(subject)
-    if digest is None and not Path(subject).is_file():
-        raise UsageError(
-            f"{subject!r} is neither an existing file nor a hash of 64 hex digits",
-            advice="check the path or the hash",
-        )
-    saved = await save_images(client, digest or Path(subject), opener, folder, trusted=trusted)
+    saved = await save_images(client, hash_or_file(subject), opener, folder, trusted=trusted)
     return DecryptedImages(**vars(saved))

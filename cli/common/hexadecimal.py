@@ -23,3 +23,14 @@ def hash_unless_file(text: str) -> bytes | None:
     """Parse `text` as 64 hex digits. Return None if it is not a hash, or if a file of that name exists."""
     digest = parse_hash(text)
     return None if digest is None or Path(text).exists() else digest
+
+
+def hash_or_file(text: str) -> bytes | Path:
+    """Parse an argument that is an existing file or a hash of 64 hex digits. Raises UsageError if it is neither."""
+    digest = hash_unless_file(text)
+    if digest is None and not Path(text).is_file():
+        raise UsageError(
+            f"{text!r} is neither an existing file nor a hash of 64 hex digits",
+            advice="check the path or the hash",
+        )
+    return digest or Path(text)

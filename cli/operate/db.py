@@ -59,11 +59,7 @@ def verify(*, level: int, data_dir: DataDir, as_json: bool) -> None:
 def _verified(report: VerifyReport) -> dict[str, object]:
     return {
         "level": int(report.level),
-        "network": report.network.hex(),
-        "height": report.height,
-        "tip": report.tip.hex(),
-        "pruned_below": report.pruned_below,
-        "base_height": report.base_height,
+        **_fields(report, "network", "height", "tip", "pruned_below", "base_height"),
         "checks": [
             {"level": item.level, "what": item.what, "count": item.count, "bytes": item.size_bytes}
             for item in _in_order(report)
@@ -71,6 +67,12 @@ def _verified(report: VerifyReport) -> dict[str, object]:
         "not_checked": report.not_checked,
         "damage": None,
     }
+
+
+def _fields(result: object, *names: str) -> dict[str, object]:
+    """Return the attributes `names` of `result` as a JSON object, with bytes in hex."""
+    values = {name: getattr(result, name) for name in names}
+    return {name: value.hex() if isinstance(value, bytes) else value for name, value in values.items()}
 
 
 def _in_order(report: VerifyReport) -> list[Check]:
@@ -108,21 +110,12 @@ def stats(*, data_dir: DataDir, as_json: bool) -> None:
 
     take_free_id(data_dir.store)
     store_stats = read_stats(data_dir.store)
-    numbers = {
-        "height": store_stats.height,
-        "tip": store_stats.tip.hex(),
-        "bodies": store_stats.bodies,
-        "records": store_stats.records,
-        "runs": store_stats.runs,
-        "pruned_below": store_stats.pruned_below,
-        "base_height": store_stats.base_height,
-        "schema": store_stats.schema,
-        "file_bytes": store_stats.file_bytes,
-        "used_bytes": store_stats.used_bytes,
-        "free_bytes": store_stats.free_bytes,
-        "map_bytes": store_stats.map_bytes,
-        "readers": store_stats.readers,
-    }
+    numbers = _fields(
+        store_stats, "height", "tip", "bodies", "records", "runs", "pruned_below", "base_height"
+    )
+    numbers |= _fields(
+        store_stats, "schema", "file_bytes", "used_bytes", "free_bytes", "map_bytes", "readers"
+    )
     tables = [
         {"name": item.name, "rows": item.rows, "bytes": item.size_bytes, "depth": item.depth}
         for item in store_stats.tables
@@ -227,12 +220,7 @@ def rollback(
     ids = [read_hash("--drop", text) for text in drop]
     with bars() as progress:
         done = roll_back(data_dir.store, to, refuse=refuse, force=force, drop=ids, progress=progress)
-    content = {
-        "height": done.height,
-        "tip": done.tip.hex(),
-        "blocks": done.blocks,
-        "statements": done.statements,
-    }
+    content = _fields(done, "height", "tip", "blocks", "statements")
     dropped = [item.hex() for item in done.dropped]
     lines = [*facts(content.items()), *(f"dropped: {item}" for item in dropped)]
     emit({**content, "dropped": dropped}, as_json=as_json, lines=lines)
@@ -251,12 +239,7 @@ def reindex(*, data_dir: DataDir, as_json: bool) -> None:
 
     with bars() as progress:
         done = rebuild(data_dir.store, progress)
-    content: dict[str, object] = {
-        "height": done.height,
-        "tip": done.tip.hex(),
-        "side_blocks": done.side_blocks,
-        "left_out": done.left_out,
-    }
+    content = _fields(done, "height", "tip", "side_blocks", "left_out")
     lines = [*facts(content.items()), *(f"left out: {item}" for item in done.named)]
     emit({**content, "named": done.named}, as_json=as_json, lines=lines)
 
@@ -287,13 +270,7 @@ def prune(*, keep: int, compact: bool, data_dir: DataDir, as_json: bool) -> None
         say(f"note: the node can then follow reorganisations of at most {keep} blocks")
     with bars() as progress:
         done = drop(data_dir.store, keep, shrink=compact, progress=progress)
-    content = {
-        "height": done.height,
-        "pruned_below": done.pruned_below,
-        "blocks": done.blocks,
-        "dropped_bytes": done.dropped_bytes,
-        "file_bytes": done.file_bytes,
-    }
+    content = _fields(done, "height", "pruned_below", "blocks", "dropped_bytes", "file_bytes")
     emit(content, as_json=as_json, lines=facts(content.items()))
 
 

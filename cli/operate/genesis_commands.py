@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import time
 from collections.abc import Sequence
 from dataclasses import replace
@@ -145,7 +146,7 @@ def init(
     passphrase offline.
     """
     from ...consensus.base.errors import DecodeError
-    from ...node.settings.genesis_file import draft_genesis, write_document
+    from ...node.settings.genesis_file import draft_genesis
     from ...node.settings.network_presets import DEFAULT_VERSION
 
     _check_options(producers, out, dry_run=dry_run)
@@ -166,8 +167,21 @@ def init(
         raise UsageError(error.what, expected=error.expected, got=error.got) from error
     if dry_run or out is None:
         click.echo(document.encode(), nl=False)
-        _warn_of_quorum(document.genesis)
-        return
+    else:
+        _report(_sign_and_write(document, out, admins, data_dir, passphrase_file), as_json=as_json)
+    _warn_of_quorum(document.genesis)
+
+
+def _sign_and_write(
+    document: GenesisDocument,
+    out: Path,
+    admins: Sequence[str],
+    data_dir: DataDir,
+    passphrase_file: Path | None,
+) -> GenesisDocument:
+    """Sign a new genesis with each of `admins` that names a local key file, write it to `out`, and return it."""
+    from ...node.settings.genesis_file import write_document
+
     for local in admins:
         if len(local) != PUBLIC_KEY_DIGITS:
             document = document.signed(open_key(data_dir, local, Passphrases(file=passphrase_file)))
@@ -178,8 +192,7 @@ def init(
     except FileExistsError:
         raise _already_exists(out) from None
     say(f"wrote {out}")
-    _report(document, as_json=as_json)
-    _warn_of_quorum(document.genesis)
+    return document
 
 
 @network.command(epilog=examples("facechain network sign genesis.json --key bob"))
@@ -300,14 +313,8 @@ def _keys(data_dir: DataDir, option: str, texts: Sequence[str]) -> tuple[bytes, 
 
 
 def _report(document: GenesisDocument, *, as_json: bool) -> None:
-    emit(_as_json(document), as_json=as_json, lines=_lines(document))
-
-
-def _as_json(document: GenesisDocument) -> dict[str, Any]:
-    import json
-
-    content: dict[str, Any] = json.loads(document.encode())
-    return {**content, "complete": not document.missing}
+    content = {**json.loads(document.encode()), "complete": not document.missing}
+    emit(content, as_json=as_json, lines=_lines(document))
 
 
 def _lines(document: GenesisDocument) -> list[str]:

@@ -190,13 +190,14 @@ def _call_api(
     content: Mapping[str, object] | None = None,
 ) -> dict[str, Any]:
     from ...node.client.base.api_tokens import ask_node
-    from ...node.client.base.low_level_client import NodeApi
 
-    async def act(client: NodeApi) -> dict[str, Any]:
-        answer: dict[str, Any] = await client.call(method, path, query=query, content=content)
-        return answer
-
-    return ask_node(api, data_dir, act, as_admin=method != "GET")
+    answer: dict[str, Any] = ask_node(
+        api,
+        data_dir,
+        lambda client: client.call(method, path, query=query, content=content),
+        as_admin=method != "GET",
+    )
+    return answer
 
 
 def _seconds(text: str) -> int:

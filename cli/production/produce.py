@@ -113,12 +113,14 @@ class _BatchOptions:
             model_statement=self.model_statement,
         )
 
-    def warnings(self) -> list[str]:
-        """Return a warning if the batch is to stay private but its seed is not random."""
+    def warn_of_seed(self) -> list[str]:
+        """Print a warning if the batch is to stay private but its seed is not random. Return the printed warnings."""
         from ...gan.model.latents import looks_random
 
-        is_guessable = self.seed is not None and not looks_random(self.seed)
-        return [GUESSABLE_SEED] if is_guessable and (self.private or self.encrypt) else []
+        if (self.private or self.encrypt) and self.seed is not None and not looks_random(self.seed):
+            say(f"warning: {GUESSABLE_SEED}")
+            return [GUESSABLE_SEED]
+        return []
 
 
 @click.command(
@@ -210,18 +212,8 @@ class _BatchOptions:
 @micro_batch_option
 @device_option
 @json_option
-@bundle_options(
-    "asked",
-    _BatchOptions,
-    "count",
-    "seed",
-    "micro_batch",
-    "clustering",
-    "private",
-    "encrypt",
-    "model_statement",
-)
-@bundle_options("reference", _FilterOptions, "faces", "filter_kind", "false_match_rate", "holdout_share")
+@bundle_options("asked", _BatchOptions)
+@bundle_options("reference", _FilterOptions)
 @target_options
 @tuned_interpreter()  # tunes the interpreter for torch's and scikit-learn's many objects, and for two threads
 def produce(
@@ -253,9 +245,7 @@ def produce(
     from ...gan.faces.load_generator import open_generator
 
     _check_options(model_statement=asked.model_statement, submit=submit, key=key, data_dir=target.data_dir)
-    options, warnings = asked.options(), asked.warnings()
-    for warning in warnings:
-        say(f"warning: {warning}")
+    options, warnings = asked.options(), asked.warn_of_seed()
     watermarks = watermark.open()
     loaded, stages = open_generator(checkpoint)
     warn_if_unfinished(loaded, checkpoint)
@@ -283,8 +273,6 @@ def produce(
     receipt = None
     if submit and key:
         receipt = submit_batch_folder(out, key=key, target=target, wait=wait, encrypt=asked.encrypt)
-    if watermarks and batch.without_watermark:
-        say(f"{batch.without_watermark} images carry no watermark: their texture is too dense")
     _report(batch, options.seed, receipt, warnings, has_watermarks=bool(watermarks), as_json=as_json)
 
 
@@ -328,6 +316,8 @@ def _report(
     has_watermarks: bool,
     as_json: bool,
 ) -> None:
+    if has_watermarks and batch.without_watermark:
+        say(f"{batch.without_watermark} images carry no watermark: their texture is too dense")
     result: dict[str, object] = {
         "batch": str(batch.path),
         "images": batch.count,

@@ -17,7 +17,7 @@ from ..common.generator_options import (
     show,
     training_holdout_option,
 )
-from ..common.options import LongNameOption, examples, json_option, path_option
+from ..common.options import LongNameOption, bundle_options, examples, json_option, path_option
 from ..common.output import say
 from ..common.progress import progress_bar
 from ..common.stop_signals import exit_code_of, stop_on_signals
@@ -59,6 +59,30 @@ PRESETS = (
 )
 FINE_TUNING_PRESETS = ("ppsa-perceptual", "ppsa-matching", "ppsa-adapt")
 """The fine-tuning presets, which need --from: their learning rate is too low to train from random weights."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class _RecipeOptions:
+    """The options that choose the settings of a new training run: a preset, and the changes to it."""
+
+    preset: str
+    images: int | None
+    seed: int
+    folders_are_people: bool
+    dp_epsilon: float | None
+    dp_delta: float | None
+    dp_unit: str | None
+
+    def config(self) -> "TrainingConfig":
+        from ...gan.data.identities import PeopleRule
+        from ...gan.model.presets import find_preset
+
+        chosen = dataclasses.replace(find_preset(self.preset), seed=self.seed)
+        if self.folders_are_people:
+            chosen = dataclasses.replace(chosen, people=PeopleRule.TABLES_OR_FOLDERS)
+        if self.images is not None:
+            chosen = dataclasses.replace(chosen, total_images=self.images)
+        return with_privacy(chosen, epsilon=self.dp_epsilon, delta=self.dp_delta, unit=self.dp_unit)
 
 
 @click.command(
@@ -128,15 +152,13 @@ FINE_TUNING_PRESETS = ("ppsa-perceptual", "ppsa-matching", "ppsa-adapt")
 @dp_options
 @device_option
 @json_option
+@bundle_options("recipe", _RecipeOptions)
 def train(
     *,
     data: Path | None,
     out: Path | None,
-    preset: str,
-    images: int | None,
-    seed: int,
+    recipe: _RecipeOptions,
     holdout_share: float,
-    folders_are_people: bool,
     checkpoint_images: int,
     resume: bool,
     start: tuple[str, ...],
@@ -144,9 +166,6 @@ def train(
     assignments: tuple[str, ...],
     compiled: bool,
     dry_run: bool,
-    dp_epsilon: float | None,
-    dp_delta: float | None,
-    dp_unit: str | None,
     device: str,
     as_json: bool,
 ) -> int:
@@ -155,12 +174,15 @@ def train(
     Ctrl-C and SIGTERM finish the current step, write a checkpoint and exit with 130. With --resume, the run
     then continues exactly as if it had not been interrupted. Under torchrun, the processes share each batch.
     """
-    weights = _open_start(start)
-    own = _saved_settings(out) if resume and out is not None else None
+    from ...gan.model.config import override
+    from ...gan.training.resumed_settings import read_resumed_settings
+    from ...gan.training.starting_weights import open_start
+
+    weights = open_start(*start) if start else None
+    own = read_resumed_settings(out) if resume and out is not None else None
     if own is None:
-        chosen = _preset(preset, images, seed, folders_are_people=folders_are_people)
-        chosen = with_privacy(chosen, epsilon=dp_epsilon, delta=dp_delta, unit=dp_unit)
-        config = made_private(_override(chosen if weights is None else weights.of(chosen), assignments))
+        chosen = recipe.config()
+        config = made_private(override(chosen if weights is None else weights.of(chosen), assignments))
     else:
         config, holdout_share = own.config, own.holdout_share
         _report_ignored_options(own, weights, assignments)
@@ -222,12 +244,6 @@ def _finish(
     return result.finished
 
 
-def _saved_settings(folder: Path) -> "ResumedSettings | None":
-    from ...gan.training.resumed_settings import read_resumed_settings
-
-    return read_resumed_settings(folder)
-
-
 def _report_ignored_options(
     own: "ResumedSettings", weights: "StartingWeights | None", assignments: tuple[str, ...]
 ) -> None:
@@ -260,33 +276,11 @@ def _facts(run: "TrainingRun", result: "RunResult") -> dict[str, object]:
     }
 
 
-def _preset(preset: str, images: int | None, seed: int, *, folders_are_people: bool) -> "TrainingConfig":
-    from ...gan.data.identities import PeopleRule
-    from ...gan.model.presets import find_preset
-
-    chosen = dataclasses.replace(find_preset(preset), seed=seed)
-    if folders_are_people:
-        chosen = dataclasses.replace(chosen, people=PeopleRule.TABLES_OR_FOLDERS)
-    return chosen if images is None else dataclasses.replace(chosen, total_images=images)
-
-
-def _open_start(names: tuple[str, ...]) -> "StartingWeights | None":
-    from ...gan.training.starting_weights import open_start
-
-    return open_start(*names) if names else None
-
-
 def _check_weights(config: "TrainingConfig") -> None:
     if config.preset in FINE_TUNING_PRESETS and not config.start_sha256:
         raise click.UsageError(
             f"{config.preset} improves a trained generator. Name one: --from RUN, or --from embedded for the built-in one."
         )
-
-
-def _override(config: "TrainingConfig", assignments: tuple[str, ...]) -> "TrainingConfig":
-    from ...gan.model.config import override
-
-    return override(config, assignments)
 
 
 def _print_plan(config: "TrainingConfig") -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -98,33 +99,27 @@ def audit(
     registrations).
     """
     subjects = (subject, *more)
+    audit_all = partial(audit_many, trust_network=trust_network, api=api, data_dir=data_dir, as_json=as_json)
     if out is not None or is_many(subjects):
         if proof is not None or regenerate:
             option = "--regenerate" if regenerate else "--proof"
             raise UsageError(f"{option} works with only one image, and several were given")
-        return audit_many(
-            subjects, out=out, trust_network=trust_network, api=api, data_dir=data_dir, as_json=as_json
-        )
+        return audit_all(subjects, out=out)
     result = run_audit(subject, trust_network=trust_network, api=api, data_dir=data_dir)
     if not result.claims and (images := images_of_batch(result, api=api, data_dir=data_dir)):
         if proof is not None or regenerate:
             raise UsageError(
                 f"--proof and --regenerate work with only one image, and this is a batch of {len(images)}"
             )
-        return audit_many(
-            images, out=None, trust_network=trust_network, api=api, data_dir=data_dir, as_json=as_json
-        )
+        return audit_all(images, out=None)
     if proof is not None:
         write_proof(result, proof, trust_network=trust_network, api=api, data_dir=data_dir)
     content, lines = audit_json(result), audit_lines(result)
     provenance = None if result.primary is None else result.primary.story
     is_same = None
     if regenerate:
-        is_same = (
-            None
-            if provenance is None
-            else regenerates_identically(provenance, means, api=api, data_dir=data_dir)
-        )
+        if provenance is not None:
+            is_same = regenerates_identically(provenance, means, api=api, data_dir=data_dir)
         content["regenerated"] = is_same
         lines.insert(1, f"Generated again: {_RENDERED[is_same]}")
     emit_report(content, as_json=as_json, lines=lines)

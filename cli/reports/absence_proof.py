@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from ...node.client.auditing.audit import Result
-from .audit import verdict_lines
+from .audit import checks_json, verdict_lines
 
 if TYPE_CHECKING:
     from ...consensus.audit.verify_absence import JudgedAbsence
@@ -13,7 +13,6 @@ if TYPE_CHECKING:
 
 def absence_json(found: JudgedAbsence) -> dict[str, Any]:
     """Return a checked proof of absence as the object that --json prints."""
-    failure = found.verdict.failure
     return {
         "result": found.result.value,
         "headline": found.headline,
@@ -22,11 +21,7 @@ def absence_json(found: JudgedAbsence) -> dict[str, Any]:
         "block": found.block_hash.hex(),
         "as_of_ms": found.time_ms,
         "vouched_by": None if found.voucher is None else found.voucher.value,
-        "failed_layer": None if failure is None else failure.name,
-        "layers": [
-            {"name": layer.name, "status": layer.status.value, "detail": layer.detail}
-            for layer in found.verdict.layers
-        ],
+        **checks_json(found.verdict),
     }
 
 

@@ -130,19 +130,26 @@ def _match_json(audit: Audit) -> dict[str, Any] | None:
 
 def claim_json(claim: AuditedRegistration) -> dict[str, Any]:
     """Return the JSON for one registration of the audited image, with the outcome of each check."""
-    failure, judged = claim.verdict.failure, claim.judged
+    judged = claim.judged
     return {
         "judged": None if judged is None else judged.result.value,
         "vouched_by": None if judged is None or judged.voucher is None else judged.voucher.value,
         "as_of_ms": None if judged is None else judged.as_of_ms,
         "verified": claim.verdict.is_verified,
         "recoded": claim.verdict.is_recoded,
-        "failed_layer": None if failure is None else failure.name,
-        "layers": [
-            {"name": layer.name, "status": layer.status.value, "detail": layer.detail}
-            for layer in claim.verdict.layers
-        ],
+        **checks_json(claim.verdict),
         "story": None if claim.story is None else provenance_json(claim.story),
+    }
+
+
+def checks_json(verdict: Verdict) -> dict[str, Any]:
+    """Return the JSON fields that list the checks run on a proof (`layers`), and name the one that failed, if any."""
+    return {
+        "failed_layer": None if verdict.failure is None else verdict.failure.name,
+        "layers": [
+            {"name": check.name, "status": check.status.value, "detail": check.detail}
+            for check in verdict.layers
+        ],
     }
 
 

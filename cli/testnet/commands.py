@@ -17,15 +17,17 @@ from ...media.system.processes import ProcessId
 from ..common.options import LongNameOption, examples, file_option, folder_option, json_option
 from ..common.output import columns, emit, say
 from ..errors import CheckFailedError, CommandError, NotFoundError, UsageError
+from . import status_tables
 from .create import WALLET_KEYS
+from .fork_detection import branches_of
+from .network import TrialNetwork
 from .process import facechain_command, interrupt_on_termination, run_if_killed, uninterrupted
+from .scenario import ScenarioAction, ScenarioStep, check_groups, check_names, read_scenario
 from .state_file import NODE_PREFIX, node_names
 from .topology import DEFAULT_DEGREE, Topology
 
 if TYPE_CHECKING:
-    from .network import TrialNetwork
     from .polled_status import NodeSnapshot
-    from .scenario import ScenarioStep
 
 MAX_NODES: Final = 64
 FOLDER: Final = "facechain-testnet"
@@ -127,9 +129,6 @@ def up(
     When the command ends, for whatever reason, the nodes stop and their files are removed. Use --keep to
     leave them running.
     """
-    from .network import TrialNetwork
-    from .scenario import read_scenario
-
     if miners > nodes:
         raise UsageError(f"--miners {miners} is more than --nodes {nodes}")
     steps = () if scenario is None else read_scenario(scenario, node_names(nodes))
@@ -196,8 +195,6 @@ def _play(
 
 def _run_step(network: TrialNetwork, step: ScenarioStep) -> None:
     """Run one step of a scenario. Raises CheckFailedError if a step that waits times out."""
-    from .scenario import ScenarioAction
-
     if step.deed is ScenarioAction.PARTITION:
         network.partition(step.groups)
     elif step.deed is ScenarioAction.HEAL:
@@ -230,9 +227,6 @@ def partition(*, groups: Sequence[str], root: Path) -> None:
     partition. On loopback, the nodes ban each other. With --namespaces, their packets are dropped and the
     connections time out.
     """
-    from .network import TrialNetwork
-    from .scenario import check_groups, check_names
-
     network = TrialNetwork.open(root)
     known = list(network.record.nodes)
     named = [check_names("partition", group.split(","), known) for group in groups]
@@ -245,8 +239,6 @@ def partition(*, groups: Sequence[str], root: Path) -> None:
 @dir_option
 def heal(*, root: Path) -> None:
     """End a partition: all nodes talk to each other again."""
-    from .network import TrialNetwork
-
     TrialNetwork.open(root).heal()
     say("healed; the nodes reconnect within seconds")
 
@@ -274,8 +266,6 @@ def restart(*, names: Sequence[str], root: Path) -> None:
 
 
 def _open_with_nodes(root: Path, names: Sequence[str]) -> TrialNetwork:
-    from .network import TrialNetwork
-    from .scenario import check_names
 
     network = TrialNetwork.open(root)
     check_names("test network", names, list(network.record.nodes))
@@ -287,8 +277,6 @@ def _open_with_nodes(root: Path, names: Sequence[str]) -> TrialNetwork:
 @json_option
 def status(*, root: Path, as_json: bool) -> None:
     """Print the nodes and their tips. The exit code is 2 if one is not running."""
-    from .network import TrialNetwork
-
     network = TrialNetwork.open(root)
     views = _show(network, as_json=as_json)
     silent = [view.node.name for view in views if view.status is None]
@@ -303,8 +291,6 @@ def status(*, root: Path, as_json: bool) -> None:
 @dir_option
 def down(*, root: Path) -> None:
     """Stop all nodes and remove the network's files."""
-    from .network import TrialNetwork
-
     _take_down(TrialNetwork.open(root))
 
 
@@ -334,8 +320,6 @@ def _take_down_if_owned(root: Path, is_ours: Callable[[ProcessId], bool]) -> Non
     `is_ours` decides that. It is called with the `testnet up` process that is recorded as the network's
     owner.
     """
-    from .network import TrialNetwork
-
     try:
         network = TrialNetwork.open(root)
     except CommandError:  # the folder holds no test network
@@ -367,27 +351,24 @@ def _watch(network: TrialNetwork, refresh: Callable[[], None], report: Callable[
 
 def _show(network: TrialNetwork, *, as_json: bool) -> tuple[NodeSnapshot, ...]:
     """Poll the nodes, print their status and return it. The format is JSON, a terminal table or plain columns."""
-    from . import status_tables as testnet_view
-    from .fork_detection import branches_of
-
     views = network.look()
     branches = branches_of(views)
     if as_json:
-        emit(testnet_view.as_json(network.record, views, branches), as_json=True, lines=())
+        emit(status_tables.as_json(network.record, views, branches), as_json=True, lines=())
     elif sys.stdout.isatty():
         from rich.console import Console
 
         console = Console()
-        everything = len(views) + len(branches) + testnet_view.OTHER_LINES + 1
+        everything = len(views) + len(branches) + status_tables.OTHER_LINES + 1
         console.print(
-            testnet_view.status_tables_for_terminal(
+            status_tables.status_tables_for_terminal(
                 network.record, views, branches, width=console.width, height=everything
             )
         )
     else:
-        for line in columns(testnet_view.HEADINGS, testnet_view.rows(views, branches)):
+        for line in columns(status_tables.HEADINGS, status_tables.rows(views, branches)):
             click.echo(line)
-        say(testnet_view.summary(branches))
+        say(status_tables.summary(branches))
     return views
 
 
@@ -397,15 +378,12 @@ def _live_display(network: TrialNetwork) -> Iterator[tuple[Callable[[], None], C
     from rich.live import Live
     from rich.text import Text
 
-    from .fork_detection import branches_of
-    from .status_tables import status_tables_for_terminal
-
     with Live(auto_refresh=False) as screen:
 
         def redraw() -> None:
             views = network.look()
             size = screen.console.size
-            tables = status_tables_for_terminal(
+            tables = status_tables.status_tables_for_terminal(
                 network.record, views, branches_of(views), width=size.width, height=size.height - 1
             )
             screen.update(tables, refresh=True)
