@@ -1139,6 +1139,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "node.api.handlers.cors": {"share": "set_sharing_headers"},
     "node.api.handlers.detection": {"Checked": "CheckedUpload"},
     "node.api.handlers.near_duplicates": {"NearDuplicates": "VisualSearch"},
+    "node.api.handlers.peer_metrics": {"PREFIX": "node.api.handlers.metric_builders:PREFIX"},
     "node.api.views.batch_listings": {"Wanted": "StageFilter", "found_view": "bulk_lookup_view"},
     "node.api.views.images": {
         "Claim": "LoadedClaim",

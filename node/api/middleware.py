@@ -25,9 +25,8 @@ from .auth.named_tokens import Scope
 from .auth.token_file import carries_token
 from .base.http_caching import not_modified_or
 from .base.image_file_storage import storage_unavailable
-from .base.limits import RETRY_AFTER_SECONDS
 from .base.parameters import check_query_names
-from .base.problems import ApiProblem, problem_of
+from .base.problems import ApiProblem, problem_of, try_again
 from .base.route_types import Access
 from .handlers.context import SECURITY_HEADERS, ApiContext, context_of
 from .handlers.cors import set_sharing_headers
@@ -127,10 +126,7 @@ async def answer(request: web.Request, handler: Handler) -> web.StreamResponse:
             logging.DEBUG if isinstance(error, StorePaused) else logging.ERROR,
             *("%s %s: the store failed: %s", request.method, request.path, error),
         )
-        seconds = str(RETRY_AFTER_SECONDS)
-        response = ApiProblem(
-            503, "store-unavailable", str(error), headers={"Retry-After": seconds}
-        ).response()
+        response = try_again("store-unavailable", str(error)).response()
     except StorageUnavailable as error:
         response = storage_unavailable(error).response()
     except ConsensusError as error:
@@ -155,12 +151,10 @@ async def _run(request: web.Request, handler: Handler, context: ApiContext) -> w
     if request.path == EVENTS_PATH:
         return await handler(request)
     if context.load.requests >= context.config.requests_max:
-        raise ApiProblem(
-            503,
+        raise try_again(
             "busy",
             f"this node is busy: it handles at most {context.config.requests_max} requests at a time; try "
             "again",
-            headers={"Retry-After": str(RETRY_AFTER_SECONDS)},
         )
     context.load.requests += 1
     try:

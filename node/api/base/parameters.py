@@ -45,13 +45,18 @@ def query_uint(
     request: web.Request, name: str, default: int, *, maximum: int = UINT_MAX, minimum: int = 0
 ) -> int:
     """Parse an integer query parameter, or return `default` if it is absent."""
-    text = request.query.get(name)
-    if text is None:
+    value = optional_uint(request, name, maximum=maximum)
+    if value is None:
         return default
-    value = read_uint(text, name, maximum=maximum)
     if value < minimum:
         raise bad_request(name, expected=f"{minimum} to {maximum}", got=value)
     return value
+
+
+def optional_uint(request: web.Request, name: str, *, maximum: int = UINT_MAX) -> int | None:
+    """Parse an integer query parameter, or return None if it is absent."""
+    text = request.query.get(name)
+    return None if text is None else read_uint(text, name, maximum=maximum)
 
 
 def query_flag(request: web.Request, name: str, *, default: bool) -> bool:

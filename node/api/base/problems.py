@@ -15,6 +15,7 @@ from aiohttp import web
 from ....consensus.base.errors import ConsensusError, DecodeError, RuleViolation
 from ....media.pixels.pixel_hashing import ImageRejected
 from ...mempool import MempoolFull, MempoolRefusal, SequenceGap, SequenceTaken
+from .limits import RETRY_AFTER_SECONDS
 
 RULE_STATUS: Final[Mapping[str, int]] = MappingProxyType(
     {
@@ -96,6 +97,19 @@ def bad_request(what: str, *, expected: object, got: object) -> ApiProblem:
 def not_found(code: str, message: str, *, expected: object = None, got: object = None) -> ApiProblem:
     """Return a 404 error whose `code` identifies the kind of resource that is missing."""
     return ApiProblem(404, code, message, expected=expected, got=got)
+
+
+def batch_not_found(batch: bytes) -> ApiProblem:
+    """Return the 404 error for an id that names no image batch on the chain."""
+    message = f"batch {batch.hex()} is not on the chain"
+    return not_found(
+        STATEMENT_NOT_FOUND, message, expected="the id of a confirmed image batch", got=batch.hex()
+    )
+
+
+def try_again(code: str, message: str) -> ApiProblem:
+    """Return a 503 error whose Retry-After header tells the client when to repeat its request."""
+    return ApiProblem(503, code, message, headers={"Retry-After": str(RETRY_AFTER_SECONDS)})
 
 
 def problem_of(error: ConsensusError | MempoolRefusal, *, following: int | None = None) -> ApiProblem:

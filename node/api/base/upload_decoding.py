@@ -14,8 +14,8 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from typing import TypeVar
 
 from ....media.pixels.frames import is_large
-from .limits import RETRY_AFTER_SECONDS, UPLOAD_BYTES_HELD_MAX, UPLOAD_WAIT_SECONDS, UPLOADS_AT_ONCE
-from .problems import ApiProblem
+from .limits import UPLOAD_BYTES_HELD_MAX, UPLOAD_WAIT_SECONDS, UPLOADS_AT_ONCE
+from .problems import ApiProblem, try_again
 
 T = TypeVar("T")
 
@@ -98,4 +98,4 @@ class UploadDecoder:
 
 def _busy(reason: str) -> ApiProblem:
     text = f"this node is busy with other images ({reason}); try again"
-    return ApiProblem(503, "busy", text, headers={"Retry-After": str(RETRY_AFTER_SECONDS)})
+    return try_again("busy", text)

@@ -17,7 +17,7 @@ from ..base.limits import (
     STAGES_PER_PAGE_MAX,
 )
 from ..base.not_registered import search_of
-from ..base.parameters import path_hash, query_uint, read_fields, read_hash, read_uint
+from ..base.parameters import optional_uint, path_hash, query_uint, read_fields, read_hash
 from ..base.problems import bad_request
 from ..views.batch_listings import (
     STEPS,
@@ -28,7 +28,7 @@ from ..views.batch_listings import (
     stages_view,
 )
 from ..views.viewer_grants import grants_view
-from .context import context_of
+from .context import context_of, json_view
 
 CLUSTER_MAX: Final = 65_534
 
@@ -38,18 +38,16 @@ async def get_stages(request: web.Request) -> web.Response:
 
     Such steps ("stages") are, for example, the training data, the model and the filter.
     """
-    step, author, before = (request.query.get(name) for name in ("step", "author", "before"))
+    step, author = request.query.get("step"), request.query.get("author")
     if step not in {None, *STEPS}:
         raise bad_request("step", expected=f"one of {', '.join(STEPS)}", got=str(step)[:80])
     wanted = StageFilter(
         step=step,
         author=None if author is None else read_hash(author, "author"),
-        before=None if before is None else read_uint(before, "before"),
+        before=optional_uint(request, "before"),
         limit=query_uint(request, "limit", STAGES_PER_PAGE, maximum=STAGES_PER_PAGE_MAX, minimum=1),
     )
-    return web.json_response(
-        await context_of(request).reader.view(lambda snapshot: stages_view(snapshot, wanted))
-    )
+    return await json_view(request, lambda snapshot: stages_view(snapshot, wanted))
 
 
 async def get_batch_images(request: web.Request) -> web.Response:
@@ -57,31 +55,25 @@ async def get_batch_images(request: web.Request) -> web.Response:
     batch, context = path_hash(request, "id"), context_of(request)
     first = query_uint(request, "first", 0)
     limit = query_uint(request, "limit", IMAGES_PER_PAGE, maximum=IMAGES_PER_PAGE_MAX, minimum=1)
-    text = request.query.get("cluster")
-    cluster = None if text is None else read_uint(text, "cluster", maximum=CLUSTER_MAX)
-    return web.json_response(
-        await context.reader.view(
-            lambda snapshot: batch_images_view(
-                snapshot, batch, context.objects, first=first, limit=limit, cluster=cluster
-            )
-        )
+    cluster = optional_uint(request, "cluster", maximum=CLUSTER_MAX)
+    return await json_view(
+        request,
+        lambda snapshot: batch_images_view(
+            snapshot, batch, context.objects, first=first, limit=limit, cluster=cluster
+        ),
     )
 
 
 async def get_batch_clusters(request: web.Request) -> web.Response:
     """Handle `GET /v1/batches/{id}/clusters`: count a batch's images in each cluster (group of similar images)."""
     batch = path_hash(request, "id")
-    return web.json_response(
-        await context_of(request).reader.view(lambda snapshot: clusters_view(snapshot, batch))
-    )
+    return await json_view(request, lambda snapshot: clusters_view(snapshot, batch))
 
 
 async def get_batch_grants(request: web.Request) -> web.Response:
     """Handle `GET /v1/batches/{id}/grants`: list the viewers who were granted a private batch's key."""
     batch = path_hash(request, "id")
-    return web.json_response(
-        await context_of(request).reader.view(lambda snapshot: grants_view(snapshot, batch))
-    )
+    return await json_view(request, lambda snapshot: grants_view(snapshot, batch))
 
 
 async def post_look_ups(request: web.Request) -> web.Response:
@@ -93,6 +85,4 @@ async def post_look_ups(request: web.Request) -> web.Response:
         raise bad_request("hashes", expected=f"a list of 1 to {HASHES_LOOKED_UP_MAX}", got=got)
     digests = [read_hash(text if isinstance(text, str) else "", "hashes") for text in hashes]
     search = search_of(context.node)
-    return web.json_response(
-        await context.reader.view(lambda snapshot: bulk_lookup_view(snapshot, digests, search))
-    )
+    return await json_view(request, lambda snapshot: bulk_lookup_view(snapshot, digests, search))

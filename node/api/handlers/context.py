@@ -229,3 +229,8 @@ CONTEXT: web.AppKey[ApiContext] = web.AppKey("context", ApiContext)
 def context_of(request: web.Request) -> ApiContext:
     """Return the shared context of the server that is handling `request`."""
     return request.app[CONTEXT]
+
+
+async def json_view(request: web.Request, compute: Callable[[ChainSnapshot], object]) -> web.Response:
+    """Call `compute` with a snapshot of the chain in a reader thread, and return its result as a JSON response."""
+    return web.json_response(await context_of(request).reader.view(compute))

@@ -131,6 +131,16 @@ async def check_upload(
     return CheckedUpload(upload=upload, detection=detection)
 
 
+async def images_with_watermark(context: ApiContext, code: bytes) -> list[Candidate]:
+    """Return the registered images that an 8-byte watermark code refers to, except those in pruned blocks."""
+    named = await context.reader.view(lambda snapshot: watermark_view(snapshot, code))
+    return [
+        Candidate(pixel_hash=bytes.fromhex(item["pixel_hash"]), file_hash=bytes.fromhex(item["file_hash"]))
+        for item in named["claims"]
+        if not item["pruned"]
+    ]
+
+
 def judge_hashes(snapshot: ChainSnapshot, subject: Subject, asked: Search | None) -> Judgement:
     """Look up an image on the chain by its exact hashes, and return the audit verdict on its registrations.
 
@@ -174,14 +184,7 @@ class NodeRegistry:
         return await self.context.uploads.work(self.image.read_watermark)
 
     async def named_by(self, code: bytes) -> list[Candidate]:
-        named = await self.context.reader.view(lambda snapshot: watermark_view(snapshot, code))
-        return [
-            Candidate(
-                pixel_hash=bytes.fromhex(item["pixel_hash"]), file_hash=bytes.fromhex(item["file_hash"])
-            )
-            for item in named["claims"]
-            if not item["pruned"]
-        ]
+        return await images_with_watermark(self.context, code)
 
     async def search_visually(self) -> VisualSearch:
         if self.image.pixels is None:

@@ -16,9 +16,9 @@ from aiohttp import web
 from ...chain.reorg_watch import ReorgAlarm
 from ...sync.equivocation import Equivocation
 from ..base.events import Event, StoreChanged, Subscription, TipChanged, TooManyListeners
-from ..base.limits import EVENT_KEEPALIVE_SECONDS, RETRY_AFTER_SECONDS
+from ..base.limits import EVENT_KEEPALIVE_SECONDS
 from ..base.parameters import read_hash
-from ..base.problems import ApiProblem
+from ..base.problems import try_again
 from ..views.equivocations import equivocation_view
 from ..views.node_status import alarm_view
 from .context import SECURITY_HEADERS, ApiContext, context_of
@@ -67,11 +67,8 @@ async def get_events(request: web.Request) -> web.StreamResponse:
         with context.node.events.subscribe() as subscription:
             return await _stream(request, context, subscription, wanted)
     except TooManyListeners:
-        raise ApiProblem(
-            503,
-            "too-many-listeners",
-            "this node has too many open event streams; poll instead, or try again",
-            headers={"Retry-After": str(RETRY_AFTER_SECONDS)},
+        raise try_again(
+            "too-many-listeners", "this node has too many open event streams; poll instead, or try again"
         ) from None
 
 

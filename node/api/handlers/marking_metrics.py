@@ -7,10 +7,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+from prometheus_client.core import CounterMetricFamily, Metric
 
 from ..base.marking_interface import MarkingStatus
 from ..base.problems import ApiProblem
+from .metric_builders import counter, gauge, labelled
 
 _REASONS: Final = (
     "backlog-full",
@@ -46,30 +47,30 @@ class MarkingMetrics:
         self._marked += 1
 
     def collect(self) -> Iterator[Metric]:
-        yield CounterMetricFamily("facechain_marking_images", "Images marked over HTTP", value=self._marked)
-        failures = CounterMetricFamily(
-            "facechain_marking_failures", "Images that were not marked, by error code", labels=("reason",)
+        status, failures = self.status, dict(sorted(self._failures.items()))
+        yield counter("marking_images", "Images marked over HTTP", self._marked)
+        yield labelled(
+            CounterMetricFamily,
+            "marking_failures",
+            "Images that were not marked, by error code",
+            "reason",
+            failures,
         )
-        for reason, count in sorted(self._failures.items()):
-            failures.add_metric((reason,), count)
-        yield failures
-        status = self.status
-        for name, about, value in (
-            ("backlog_images", "Marked images whose registration is not confirmed yet", status.backlog),
-            (
-                "backlog_age_seconds",
-                "Seconds for which the oldest of them has waited",
-                status.backlog_age_seconds,
-            ),
-            (
-                "certificate_expiry_seconds",
-                "End of the signing certificate, Unix seconds",
-                status.certificate_expiry,
-            ),
-        ):
-            yield GaugeMetricFamily(f"facechain_marking_{name}", about, value=value)
-        yield GaugeMetricFamily(
-            "facechain_detector_certificate_expiry_seconds",
+        yield gauge(
+            "marking_backlog_images", "Marked images whose registration is not confirmed yet", status.backlog
+        )
+        yield gauge(
+            "marking_backlog_age_seconds",
+            "Seconds for which the oldest of them has waited",
+            status.backlog_age_seconds,
+        )
+        yield gauge(
+            "marking_certificate_expiry_seconds",
+            "End of the signing certificate, Unix seconds",
+            status.certificate_expiry,
+        )
+        yield gauge(
+            "detector_certificate_expiry_seconds",
             "End of the certificate that signs detection results, Unix seconds",
-            value=status.detector_certificate_expiry,
+            status.detector_certificate_expiry,
         )

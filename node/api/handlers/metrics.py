@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from prometheus_client import CollectorRegistry, Counter, Histogram, generate_latest
-from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+from prometheus_client.core import Metric
 
 from ...sync.relay_counts import COUNTS
 from ..base.image_file_storage import ObjectFolder
@@ -16,9 +16,9 @@ from ..base.node_interface import NodePort
 from ..views.blocks import JsonObject
 from ..views.node_status import live_status, uploads_view
 from .marking_metrics import MarkingMetrics
+from .metric_builders import PREFIX, counter, gauge
 from .peer_metrics import equivocation_families, peer_families
 
-PREFIX = "facechain"
 GAUGES = (
     ("height", "Height of the active tip"),
     ("best_header_height", "Height of the header with most work"),
@@ -57,48 +57,40 @@ class _NodeCollector:
     def collect(self) -> Iterator[Metric]:
         status = live_status(self._node)
         for name, about in GAUGES:
-            yield GaugeMetricFamily(f"{PREFIX}_{name}", about, value=float(status[name]))
-        yield GaugeMetricFamily(
-            f"{PREFIX}_tip_time_seconds",
-            "Time of the tip's header, Unix seconds",
-            value=status["tip_time_ms"] / 1_000,
+            yield gauge(name, about, status[name])
+        yield gauge(
+            "tip_time_seconds", "Time of the tip's header, Unix seconds", status["tip_time_ms"] / 1_000
         )
         mempool = status["mempool"]
-        yield GaugeMetricFamily(
-            f"{PREFIX}_mempool_statements", "Statements in the mempool", value=float(mempool["statements"])
-        )
-        yield GaugeMetricFamily(
-            f"{PREFIX}_mempool_bytes", "Bytes of statements in the mempool", value=float(mempool["bytes"])
-        )
-        yield GaugeMetricFamily(
-            f"{PREFIX}_event_listeners", "Open event streams", value=float(len(self._node.events))
-        )
-        yield GaugeMetricFamily(
-            f"{PREFIX}_store_failing",
+        yield gauge("mempool_statements", "Statements in the mempool", mempool["statements"])
+        yield gauge("mempool_bytes", "Bytes of statements in the mempool", mempool["bytes"])
+        yield gauge("event_listeners", "Open event streams", len(self._node.events))
+        yield gauge(
+            "store_failing",
             "1 while the node cannot write to its store, as on a full disk",
-            value=float(status["store"]["state"] != "ok"),
+            status["store"]["state"] != "ok",
         )
-        yield GaugeMetricFamily(
-            f"{PREFIX}_clock_wrong",
+        yield gauge(
+            "clock_wrong",
             "1 while this machine's clock, or that of a producer, seems wrong; the status says more",
-            value=float(status["clock"]["state"] != "ok"),
+            status["clock"]["state"] != "ok",
         )
         upgrade = status["upgrade"]
-        yield GaugeMetricFamily(
-            f"{PREFIX}_upgrade_height",
+        yield gauge(
+            "upgrade_height",
             "Height of the block from which another protocol version is scheduled, 0 for none",
-            value=float(upgrade["activation_height"] if upgrade else 0),
+            upgrade["activation_height"] if upgrade else 0,
         )
-        yield GaugeMetricFamily(
-            f"{PREFIX}_upgrade_unknown",
+        yield gauge(
+            "upgrade_unknown",
             "1 while a protocol version is scheduled that this node does not know: it will stop before that height",
-            value=float(upgrade is not None and not upgrade["known"]),
+            upgrade is not None and not upgrade["known"],
         )
         sync = status["sync"]
         for name, about in SYNC_GAUGES:
-            yield GaugeMetricFamily(f"{PREFIX}_sync_{name}", about, value=float(sync[name]))
+            yield gauge(f"sync_{name}", about, sync[name])
         for name, about in COUNTS:
-            yield CounterMetricFamily(f"{PREFIX}_relay_{name}", about, value=float(status["relay"][name]))
+            yield counter(f"relay_{name}", about, status["relay"][name])
         yield from _reorganisations(status["reorganisations"])
         yield from equivocation_families(status["equivocations"])
         yield from peer_families(self._node.peer_control)
@@ -107,18 +99,12 @@ class _NodeCollector:
 
 def _stored_images(objects: ObjectFolder | None) -> Iterator[Metric]:
     if objects is not None:
-        yield GaugeMetricFamily(
-            f"{PREFIX}_object_bytes", "Bytes of stored images", value=float(objects.size_bytes)
-        )
-        yield GaugeMetricFamily(f"{PREFIX}_objects", "Stored images", value=float(objects.count))
-        yield GaugeMetricFamily(
-            f"{PREFIX}_objects_fetched",
-            "Stored images that were fetched from peers",
-            value=float(objects.fetched_count),
-        )
+        yield gauge("object_bytes", "Bytes of stored images", objects.size_bytes)
+        yield gauge("objects", "Stored images", objects.count)
+        yield gauge("objects_fetched", "Stored images that were fetched from peers", objects.fetched_count)
     if uploads := uploads_view(objects):
         for name, about in UPLOAD_GAUGES:
-            yield GaugeMetricFamily(f"{PREFIX}_uploads_{name}", about, value=float(uploads[name]))
+            yield gauge(f"uploads_{name}", about, uploads[name])
 
 
 def _reorganisations(counts: JsonObject) -> Iterator[Metric]:
@@ -127,21 +113,16 @@ def _reorganisations(counts: JsonObject) -> Iterator[Metric]:
     They include the forks with more work that the node did not follow, because they were too deep or would
     have undone a final block.
     """
-    for name, about, number in (
-        ("reorganisations", "Reorganisations of the active chain", "reorganisations"),
-        ("reorganisation_blocks", "Blocks that left the active chain", "blocks"),
-        ("deep_reorganisations", "Reorganisations of at least deep_reorg blocks", "deep"),
-        (
-            "refused_forks",
-            "Chains with more work below the checkpoint or deeper than max_reorg",
-            "refused_forks",
-        ),
-    ):
-        yield CounterMetricFamily(f"{PREFIX}_{name}", about, value=float(counts[number]))
-    yield GaugeMetricFamily(
-        f"{PREFIX}_reorganisation_deepest_blocks",
-        "Most blocks that left the active chain at once",
-        value=float(counts["deepest"]),
+    yield counter("reorganisations", "Reorganisations of the active chain", counts["reorganisations"])
+    yield counter("reorganisation_blocks", "Blocks that left the active chain", counts["blocks"])
+    yield counter("deep_reorganisations", "Reorganisations of at least deep_reorg blocks", counts["deep"])
+    yield counter(
+        "refused_forks",
+        "Chains with more work below the checkpoint or deeper than max_reorg",
+        counts["refused_forks"],
+    )
+    yield gauge(
+        "reorganisation_deepest_blocks", "Most blocks that left the active chain at once", counts["deepest"]
     )
 
 

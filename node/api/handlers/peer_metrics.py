@@ -6,7 +6,6 @@ The values are read on the event loop each time Prometheus asks for them.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
@@ -15,8 +14,7 @@ from ...peers.peer_send_queue import INBOUND
 from ...peers.rules.outbound import DialKind
 from ...sync.equivocation import EquivocationKind
 from ..views.blocks import JsonObject
-
-PREFIX: Final = "facechain"
+from .metric_builders import counter, gauge, labelled
 
 
 def peer_families(peers: PeerAdmin) -> Iterator[Metric]:
@@ -25,45 +23,29 @@ def peer_families(peers: PeerAdmin) -> Iterator[Metric]:
     They also count "feelers", the short connections with which the node tests whether an address works.
     """
     known, worked = peers.address_counts
-    addresses = GaugeMetricFamily(f"{PREFIX}_addresses", "Addresses in the address book", labels=("table",))
-    addresses.add_metric(("new",), float(known - worked))
-    addresses.add_metric(("tried",), float(worked))
-    yield addresses
-    connections = GaugeMetricFamily(f"{PREFIX}_connections", "Connections, by kind", labels=("kind",))
+    tables = {"new": known - worked, "tried": worked}
+    yield labelled(GaugeMetricFamily, "addresses", "Addresses in the address book", "table", tables)
+
     present = peers.connections()
-    for kind in (INBOUND, *(str(item) for item in DialKind)):
-        connections.add_metric((kind,), float(present[kind]))
-    yield connections
-    in_force = GaugeMetricFamily(f"{PREFIX}_bans_in_force", "Bans by who made them", labels=("by",))
+    kinds = {kind: present[kind] for kind in (INBOUND, *map(str, DialKind))}
+    yield labelled(GaugeMetricFamily, "connections", "Connections, by kind", "kind", kinds)
+
     bans = list(peers.bans().values())
     operators = sum(ban.by_operator for ban in bans)
-    in_force.add_metric(("operator",), float(operators))
-    in_force.add_metric(("node",), float(len(bans) - operators))
-    yield in_force
-    yield from _counters(peers)
+    makers = {"operator": operators, "node": len(bans) - operators}
+    yield labelled(GaugeMetricFamily, "bans_in_force", "Bans by who made them", "by", makers)
 
-
-def _counters(peers: PeerAdmin) -> Iterator[Metric]:
     counts = peers.counts
     for name, about, by_reason in (
         ("bans", "Bans made, by reason", counts.bans),
         ("peer_offences", "Offences of peers, by reason", counts.offences),
     ):
-        family = CounterMetricFamily(f"{PREFIX}_{name}", about, labels=("reason",))
-        for reason, number in sorted(by_reason.items()):
-            family.add_metric((reason,), float(number))
-        yield family
-    yield CounterMetricFamily(
-        f"{PREFIX}_evictions",
-        "Inbound connections that were closed to admit another",
-        value=float(counts.evictions),
+        yield labelled(CounterMetricFamily, name, about, "reason", dict(sorted(by_reason.items())))
+    yield counter("evictions", "Inbound connections that were closed to admit another", counts.evictions)
+    outcomes = {"worked": counts.feelers_worked, "failed": counts.feelers_failed}
+    yield labelled(
+        CounterMetricFamily, "feelers", "Short connections to test an address", "outcome", outcomes
     )
-    feelers = CounterMetricFamily(
-        f"{PREFIX}_feelers", "Short connections to test an address", labels=("outcome",)
-    )
-    feelers.add_metric(("worked",), float(counts.feelers_worked))
-    feelers.add_metric(("failed",), float(counts.feelers_failed))
-    yield feelers
 
 
 def equivocation_families(counts: JsonObject) -> Iterator[Metric]:
@@ -71,14 +53,10 @@ def equivocation_families(counts: JsonObject) -> Iterator[Metric]:
 
     They count how often a key signed two conflicting blocks or statements, and how many keys did so.
     """
-    family = CounterMetricFamily(
-        f"{PREFIX}_equivocations",
-        "Equivocations: positions for which a key signed two blocks or statements",
-        labels=("kind",),
-    )
-    for kind, name in ((EquivocationKind.BLOCK, "blocks"), (EquivocationKind.STATEMENT, "statements")):
-        family.add_metric((str(kind),), float(counts[name]))
-    yield family
-    yield GaugeMetricFamily(
-        f"{PREFIX}_equivocating_keys", "Keys that have equivocated", value=float(counts["keys"])
-    )
+    about = "Equivocations: positions for which a key signed two blocks or statements"
+    kinds = {
+        str(EquivocationKind.BLOCK): counts["blocks"],
+        str(EquivocationKind.STATEMENT): counts["statements"],
+    }
+    yield labelled(CounterMetricFamily, "equivocations", about, "kind", kinds)
+    yield gauge("equivocating_keys", "Keys that have equivocated", counts["keys"])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Final
 
 from aiohttp import web
@@ -108,15 +109,10 @@ def _prove_all(snapshot: ChainSnapshot, files: ProofFiles, digests: list[bytes])
     for digest in digests:
         places = snapshot.chain.claims_of_pixels(digest, limit=CLAIMS_PROVEN_MAX)
         places = places or snapshot.chain.claims_of_file(digest, limit=CLAIMS_PROVEN_MAX)
-        proofs: list[bytes] | None = []
-        try:
-            proofs = (
-                [files.prove(snapshot.chain, place, linked=False) for place in places]
-                if bytes_left > 0
-                else None
-            )
-        except EvidenceUnavailable:
-            proofs = None
+        proofs = None
+        if bytes_left > 0:
+            with suppress(EvidenceUnavailable):
+                proofs = [files.prove(snapshot.chain, place, linked=False) for place in places]
         bytes_left -= sum(map(len, proofs or ()))
         results.append(proofs)
     return results

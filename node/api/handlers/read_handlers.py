@@ -31,11 +31,18 @@ from ..base.limits import (
     LOOKS_ASKED_MAX,
     LOOKS_FOUND_DEFAULT,
     LOOKS_FOUND_MAX,
-    RETRY_AFTER_SECONDS,
 )
 from ..base.not_registered import search_of
-from ..base.parameters import path_hash, query_flag, query_uint, read_hash, read_uint, wants_bytes
-from ..base.problems import ApiProblem, bad_request, not_found
+from ..base.parameters import (
+    optional_uint,
+    path_hash,
+    query_flag,
+    query_uint,
+    read_hash,
+    read_uint,
+    wants_bytes,
+)
+from ..base.problems import ApiProblem, bad_request, not_found, try_again
 from ..views.accounts import account_view, proposals_view, roles_view
 from ..views.blocks import block_view, blocks_view
 from ..views.cached_image_lookup import image_json
@@ -47,7 +54,7 @@ from ..views.provenance import provenance_view
 from ..views.statements import statement_bytes, statement_view
 from ..views.upgrades import upgrades_view
 from ..views.watermarks import watermark_view
-from .context import ApiContext, context_of
+from .context import ApiContext, context_of, json_view
 
 OCTETS: Final = "application/octet-stream"
 _DIGITS: Final = re.compile(r"[0-9]{1,19}")
@@ -87,50 +94,42 @@ async def get_account(request: web.Request) -> web.Response:
     """Handle `GET /v1/accounts/{key}`: return a key's roles and next sequence number."""
     key = path_hash(request, "key")
     context = context_of(request)
-    return web.json_response(
-        await context.reader.view(
-            lambda snapshot: account_view(snapshot, key, pooled_sequence=context.next_sequence(key, snapshot))
-        )
+    return await json_view(
+        request,
+        lambda snapshot: account_view(snapshot, key, pooled_sequence=context.next_sequence(key, snapshot)),
     )
 
 
 async def get_roles(request: web.Request) -> web.Response:
     """Handle `GET /v1/roles`: list the current and former holders of each role."""
-    text = request.query.get("height")
-    height = None if text is None else read_uint(text, "height")
-    return web.json_response(
-        await context_of(request).reader.view(lambda snapshot: roles_view(snapshot, height))
-    )
+    height = optional_uint(request, "height")
+    return await json_view(request, lambda snapshot: roles_view(snapshot, height))
 
 
 async def get_proposals(request: web.Request) -> web.Response:
     """Handle `GET /v1/proposals`: list the proposals to change a key's role, and the administrators who approved."""
-    return web.json_response(await context_of(request).reader.view(proposals_view))
+    return await json_view(request, proposals_view)
 
 
 async def get_checkpoint(request: web.Request) -> web.Response:
     """Handle `GET /v1/checkpoint`: return the highest block that administrators have signed as final, or `null`."""
-    return web.json_response(await context_of(request).reader.view(stored_status))
+    return await json_view(request, stored_status)
 
 
 async def get_checkpoints(request: web.Request) -> web.Response:
     """Handle `GET /v1/checkpoints`: list the blocks that administrators have signed, with or without a quorum."""
-    text = request.query.get("first")
-    first = None if text is None else read_uint(text, "first")
+    first = optional_uint(request, "first")
     names = request.query.get("at", "").split(",")
     if len(names) > ENDORSED_BLOCKS_MAX:
         raise bad_request("at", expected=f"at most {ENDORSED_BLOCKS_MAX} heights", got=len(names))
     at = [read_uint(name, "at") for name in names if name]
-    return web.json_response(
-        await context_of(request).reader.view(lambda snapshot: checkpoints_view(snapshot, first, at))
-    )
+    return await json_view(request, lambda snapshot: checkpoints_view(snapshot, first, at))
 
 
 async def get_upgrade(request: web.Request) -> web.Response:
     """Handle `GET /v1/upgrade`: list the active, supported, scheduled and requested protocol versions."""
-    context = context_of(request)
-    versions = context.node.chain.versions
-    return web.json_response(await context.reader.view(lambda snapshot: upgrades_view(snapshot, versions)))
+    versions = context_of(request).node.chain.versions
+    return await json_view(request, lambda snapshot: upgrades_view(snapshot, versions))
 
 
 async def get_equivocations(request: web.Request) -> web.Response:
@@ -140,14 +139,9 @@ async def get_equivocations(request: web.Request) -> web.Response:
 
 async def get_blocks(request: web.Request) -> web.Response:
     """Handle `GET /v1/blocks`: return a page of block summaries, newest first."""
-    text = request.query.get("before")
-    before = None if text is None else read_uint(text, "before")
+    before = optional_uint(request, "before")
     limit = query_uint(request, "limit", BLOCKS_PER_PAGE, maximum=BLOCKS_PER_PAGE_MAX, minimum=1)
-    return web.json_response(
-        await context_of(request).reader.view(
-            lambda snapshot: blocks_view(snapshot, before=before, limit=limit)
-        )
-    )
+    return await json_view(request, lambda snapshot: blocks_view(snapshot, before=before, limit=limit))
 
 
 def read_block_name(text: str) -> int | bytes:
@@ -158,7 +152,7 @@ def read_block_name(text: str) -> int | bytes:
 async def get_block(request: web.Request) -> web.Response:
     """Handle `GET /v1/blocks/{block}`: return one block by height or hash."""
     at = read_block_name(request.match_info["block"])
-    return web.json_response(await context_of(request).reader.view(lambda snapshot: block_view(snapshot, at)))
+    return await json_view(request, lambda snapshot: block_view(snapshot, at))
 
 
 async def get_header(request: web.Request) -> web.Response:
@@ -248,21 +242,16 @@ async def get_looks(request: web.Request) -> web.Response:
         raise bad_request("also", expected=f"at most {LOOKS_ASKED_MAX - 1} hashes", got=len(names))
     nearer = query_uint(request, "also_distance", distance, maximum=LOOK_BITS)
     also = [HashQuery(look=read_hash(name, "also"), max_distance=nearer) for name in names]
-    return web.json_response(
-        await context_of(request).reader.view(
-            lambda snapshot: visual_matches_view(
-                snapshot, look, max_distance=distance, limit=limit, also=also
-            )
-        )
+    return await json_view(
+        request,
+        lambda snapshot: visual_matches_view(snapshot, look, max_distance=distance, limit=limit, also=also),
     )
 
 
 async def get_watermark(request: web.Request) -> web.Response:
     """Handle `GET /v1/watermarks/{code}`: return the registrations that a watermark code refers to."""
     code = read_hash(request.match_info["code"], "code", CODE_BYTES)
-    return web.json_response(
-        await context_of(request).reader.view(lambda snapshot: watermark_view(snapshot, code))
-    )
+    return await json_view(request, lambda snapshot: watermark_view(snapshot, code))
 
 
 async def get_evidence(request: web.Request) -> web.Response:
@@ -310,8 +299,7 @@ async def get_absence(request: web.Request) -> web.Response:
             return context.absence.prove(snapshot.chain, context.node.chain.trees, digest)
         except AbsenceUnprovable as error:
             if error.code == "busy":
-                headers = {"Retry-After": str(RETRY_AFTER_SECONDS)}
-                raise ApiProblem(503, error.code, error.message, headers=headers) from error
+                raise try_again(error.code, error.message) from error
             raise ApiProblem(409, error.code, error.message, got=digest.hex()) from error
 
     response = _octets(await context.reader.view(build))
@@ -326,9 +314,7 @@ async def get_trail(request: web.Request) -> web.Response:
     image batch or such a step.
     """
     statement_id = path_hash(request, "id")
-    return web.json_response(
-        await context_of(request).reader.view(lambda snapshot: provenance_view(snapshot, statement_id))
-    )
+    return await json_view(request, lambda snapshot: provenance_view(snapshot, statement_id))
 
 
 async def get_object(request: web.Request) -> web.Response:
@@ -368,12 +354,10 @@ async def get_health(request: web.Request) -> web.Response:
     height = await context.reader.view(lambda snapshot: snapshot.height)
     trouble = context.node.store_trouble()
     if trouble is not None:
-        raise ApiProblem(
-            503,
+        raise try_again(
             "store-unavailable",
             f"the chain can be read to height {height}, but the node cannot write to its store: "
             f"{trouble.reason}",
-            headers={"Retry-After": str(RETRY_AFTER_SECONDS)},
         )
     clock = context.node.clock_trouble()
     if clock is not None:

@@ -11,10 +11,10 @@ from typing import Final
 from aiohttp import web
 
 from ....media.pixels.pixel_hashing import MEDIA_TYPES
-from ..base.limits import REGISTRATIONS_MAX, RETRY_AFTER_SECONDS
+from ..base.limits import REGISTRATIONS_MAX
 from ..base.marking_interface import Sender
 from ..base.parameters import check_media_type, read_body
-from ..base.problems import ApiProblem
+from ..base.problems import ApiProblem, try_again
 from .context import context_of
 
 ARCHIVE: Final = "application/zip"
@@ -33,11 +33,9 @@ async def post_images(request: web.Request) -> web.Response:
     if register is None:
         raise _no_signer()
     if context.load.registrations >= REGISTRATIONS_MAX:
-        raise ApiProblem(
-            503,
+        raise try_again(
             "busy",
             f"this node is busy: it registers at most {REGISTRATIONS_MAX} batches at a time; try again",
-            headers={"Retry-After": str(RETRY_AFTER_SECONDS)},
         )
     context.load.registrations += 1
     try:

@@ -33,14 +33,12 @@ from ..base.limits import (
     MANIFESTS_SECONDS,
     MATCHES_DEFAULT,
     MATCHES_MAX,
-    RETRY_AFTER_SECONDS,
 )
 from ..base.parameters import query_uint, read_body, read_fields
-from ..base.problems import ApiProblem, bad_request, not_found
-from ..views.watermarks import watermark_view
+from ..base.problems import ApiProblem, bad_request, not_found, try_again
 from .bulk_uploads import held_objects
 from .context import ApiContext, context_of
-from .detection import NodeRegistry
+from .detection import NodeRegistry, images_with_watermark
 from .soft_binding_values import ALGORITHMS, check_algorithm, read_iscc, read_trustmark
 
 MANIFEST: Final = "application/c2pa"
@@ -154,10 +152,7 @@ async def _index(context: ApiContext) -> ManifestIndex:
             while not await context.reader.run(index.catch_up):
                 pass
     except TimeoutError:
-        headers = {"Retry-After": str(RETRY_AFTER_SECONDS)}
-        raise ApiProblem(
-            503, "busy", "this node is still indexing manifests; try again", headers=headers
-        ) from None
+        raise try_again("busy", "this node is still indexing manifests; try again") from None
     return index
 
 
@@ -169,21 +164,8 @@ async def _with_binding(context: ApiContext, algorithm: object, value: object) -
     if algorithm == FINGERPRINT:
         return await _with_fingerprint(context, read_iscc(value))
     code = read_trustmark(value)
-    return [] if code is None else await _with_watermark(context, code)
-
-
-async def _with_watermark(context: ApiContext, code: bytes) -> list[Match]:
-    """Return the registered images that an 8-byte watermark code refers to."""
-    named = await context.reader.view(lambda snapshot: watermark_view(snapshot, code))
-    return [
-        Match(
-            file_hash=bytes.fromhex(item["file_hash"]),
-            score=100,
-            pixel_hash=bytes.fromhex(item["pixel_hash"]),
-        )
-        for item in named["claims"]
-        if not item["pruned"]
-    ]
+    named = [] if code is None else await images_with_watermark(context, code)
+    return [Match(file_hash=item.file_hash, score=100, pixel_hash=item.pixel_hash) for item in named]
 
 
 async def _with_fingerprint(context: ApiContext, units: Iterable[bytes]) -> list[Match]:

@@ -148,13 +148,9 @@ async def _submit(context: ApiContext, items: Sequence[Item]) -> list[dict[str, 
         id(statement): _result(context, answer, following)
         for statement, answer in zip(offered, answers, strict=True)
     }
-    results: list[dict[str, Any] | ApiProblem] = []
-    for item in items:
-        if isinstance(item, ApiProblem):
-            results.append(item)
-        else:
-            results.append(mined[item.id] if item.id in mined else by_item[id(item)])
-    return results
+    return [
+        item if isinstance(item, ApiProblem) else mined.get(item.id) or by_item[id(item)] for item in items
+    ]
 
 
 def _mined_receipts(
@@ -204,13 +200,11 @@ async def put_object(request: web.Request) -> web.Response:
     """
     digest = path_hash(request, "hash")
     context, objects = context_of(request), held_objects(request)
-    if (
-        request.content_length or 0
-    ) > MAX_HTTP_BODY_BYTES:  # smaller bodies are read first, to keep the connection usable
-        objects.check_size(request.content_length or 0)
-    limit = max(
-        objects.max_file_bytes + 1, MAX_HTTP_BODY_BYTES
-    )  # aiohttp refuses a body of exactly its limit
+    announced = request.content_length or 0
+    if announced > MAX_HTTP_BODY_BYTES:  # smaller bodies are read first, to keep the connection usable
+        objects.check_size(announced)
+    # aiohttp refuses a body of exactly its limit.
+    limit = max(objects.max_file_bytes + 1, MAX_HTTP_BODY_BYTES)
     seconds = context.config.read_body_seconds * limit / MAX_HTTP_BODY_BYTES
     data = await read_body(request.clone(client_max_size=limit), seconds)
     waiting = waiting_batches(context)

@@ -23,7 +23,7 @@ from ...proofs.revocation_status import RevocationReader
 from ...store.schema import Table
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.image_file_storage import ObjectFolder
-from ..base.problems import STATEMENT_NOT_FOUND, ApiProblem, not_found
+from ..base.problems import ApiProblem, batch_not_found, not_found
 from .blocks import JsonObject
 from .images import image_view
 from .statements import batch_view, stage_view
@@ -204,12 +204,7 @@ def _open(snapshot: ChainSnapshot, batch: bytes) -> tuple[Place, CachedBatch]:
     """Return a batch's position on the chain and its decoded records, or raise `ApiProblem` 404."""
     entry, place = snapshot.state.stage(batch), snapshot.chain.place_of(batch)
     if entry is None or place is None or entry.kind is not Kind.IMAGE_BATCH:
-        raise not_found(
-            STATEMENT_NOT_FOUND,
-            f"batch {batch.hex()} is not on the chain",
-            expected="the id of a confirmed image batch",
-            got=batch.hex(),
-        )
+        raise batch_not_found(batch)
     opened = snapshot.batches.open(snapshot.chain, place)
     if opened is None:
         raise not_found(

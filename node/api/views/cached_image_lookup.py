@@ -30,9 +30,8 @@ def image_json(
     opened = _unreferenced_batch(snapshot, places)
     if opened is None or opened.told is None:
         view = image_view(snapshot, digest, search, file_only=file_only)
-        opened = _unreferenced_batch(
-            snapshot, places
-        )  # `image_view` has cached the batch, unless it is too large
+        # `image_view` has cached the batch, unless it is too large.
+        opened = _unreferenced_batch(snapshot, places)
         if opened is None:
             return json.dumps(view)
         opened.told = _without_record(view)

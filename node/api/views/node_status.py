@@ -25,19 +25,9 @@ def genesis_view(genesis: Genesis) -> JsonObject:
 
 def peer_view(peer: PeerInfo) -> JsonObject:
     """Return the JSON for one connected peer."""
-    return {
+    return asdict(peer) | {
         "node_key": peer.node_key.hex(),
-        "address": peer.address,
-        "inbound": peer.inbound,
-        "kind": peer.kind,
-        "height": peer.height,
-        "user_agent": peer.user_agent,
         "connected_seconds": round(peer.connected_seconds, 3),
-        "bytes_received": peer.bytes_received,
-        "bytes_sent": peer.bytes_sent,
-        "ping_ms": peer.ping_ms,
-        "announces_with_leaves": peer.announces_with_leaves,
-        "pruned_below": peer.pruned_below,
     }
 
 

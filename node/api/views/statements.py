@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, Final
+from typing import Final
 
 from ....consensus.audit.key_names import name_in
 from ....consensus.audit.privacy_claims import epsilon_warning
@@ -207,7 +207,7 @@ def payload_view(payload: AnyPayload, tip_height: int = 0) -> JsonObject:
     `tip_height` is the current chain height. It matters only if the statement grants temporary access to
     encrypted images, to report whether that access has ended.
     """
-    view: Any
+    view: JsonObject
     match payload:
         case ImageBatch():
             view = {
@@ -245,4 +245,4 @@ def payload_view(payload: AnyPayload, tip_height: int = 0) -> JsonObject:
             view = {"note": payload.note}
         case ProtocolUpgrade():
             view = {"version": payload.version, "activation_height": payload.activation_height}
-    return dict(view)
+    return view

@@ -8,7 +8,7 @@ from ....consensus.enums_and_permissions import Kind
 from ....consensus.payloads import ViewGrant
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.limits import GRANTS_MAX
-from ..base.problems import STATEMENT_NOT_FOUND, not_found
+from ..base.problems import batch_not_found
 from .blocks import JsonObject
 
 
@@ -23,12 +23,7 @@ def grants_view(snapshot: ChainSnapshot, batch: bytes) -> JsonObject:
     """
     entry = snapshot.state.stage(batch)
     if entry is None or entry.kind is not Kind.IMAGE_BATCH:
-        raise not_found(
-            STATEMENT_NOT_FOUND,
-            f"batch {batch.hex()} is not on the chain",
-            expected="the id of a confirmed image batch",
-            got=batch.hex(),
-        )
+        raise batch_not_found(batch)
     grants = []
     for place in deque(snapshot.chain.naming(batch, Kind.VIEW_GRANT), maxlen=GRANTS_MAX):
         statement = snapshot.chain.statement_at(place)
