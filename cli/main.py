@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CommandEntry:
-    """A subcommand's section and summary on the help page, and its import path as `module:attribute`."""
+    """One subcommand of `facechain`: its section and summary on the help page, and where its function is defined."""
 
     section: str
     target: str

@@ -134,7 +134,7 @@ def witness(
 
 
 async def _witness(api: str, author: Author, data_dir: DataDir, **how: Any) -> None:
-    """Sign checkpoints automatically until SIGINT or SIGTERM arrives."""
+    """Follow the chain of the node at `api` and sign checkpoints with `author`'s key, until SIGINT or SIGTERM."""
     from ...node.client.base.api_tokens import api_token
     from ...node.client.base.low_level_client import NodeApi
     from ...node.client.witnessing.witness import Witness

@@ -1,4 +1,4 @@
-"""`facechain anonymize`: copies of photographs in which every face is replaced."""
+"""`facechain anonymize` writes copies of photographs in which every face is replaced with a synthetic one."""
 
 from __future__ import annotations
 
@@ -222,7 +222,7 @@ def _release(
 
 
 def _print(report: AnonymizationReport, *, as_json: bool) -> None:
-    """Print which files were written. If any photograph failed, then raise the error of the first one."""
+    """Print the results and warnings of anonymising photographs. If any failed, raise the first one's error."""
     from ...media.anonymization.contact_sheet import LIMITS
 
     content = {

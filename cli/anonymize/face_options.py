@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FaceOptions:
-    """The values of the options that choose the face detector and the cover."""
+    """The values of the options that choose how faces are found, and how faces that are not replaced are hidden."""
 
     detector: Path | None
     also_detector: Path | None
@@ -46,7 +46,7 @@ class FaceOptions:
 
 
 def face_options(command: Callable[..., object]) -> Callable[..., object]:
-    """Add the options that choose the face detector and the cover. The command receives them as `faces: FaceOptions`."""
+    """Add the options for finding faces and for hiding unreplaced ones. The command gets them as `faces: FaceOptions`."""
     return add_options(
         bundle_options("faces", FaceOptions)(command),
         click.option(

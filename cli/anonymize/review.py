@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 
 def review_options(command: Command) -> Command:
-    """Add `--review` and `--decisions`."""
+    """Add `--review` and `--decisions`, the options with which a person corrects anonymised photographs."""
     command = file_option(
         "--decisions",
         exists=True,
@@ -75,10 +75,10 @@ def run_and_review(
 def _review_folder(
     data_dir: DataDir, out: Path | str, decisions: Path | None, *, is_needed: bool, is_wanted: bool
 ) -> ReviewFolder | None:
-    """Create and return the private folder, in the data directory, that stores the review of the results in `out`.
+    """Return the private folder that stores a person's corrections to the anonymised photographs in `out`.
 
-    With `is_needed`, a folder that cannot be created is an error; otherwise the result is then None. If
-    neither `is_needed` nor `is_wanted` is set, only an existing folder is returned.
+    The folder is in the data directory. It is created if `is_needed` or `is_wanted` is set; otherwise only an
+    existing one is returned. If it cannot be used, that is an error with `is_needed`, and gives None without.
     """
     from ...media.anonymization.review.review_folder import ReviewFolder, review_folder_for
     from ...media.errors import ConfigError
@@ -97,7 +97,7 @@ def _review_folder(
 
 
 def _review(run: FolderRun, report: AnonymizationReport) -> AnonymizationReport:
-    """Serve the review page until the person finishes or the command is stopped. Return the updated `report`."""
+    """Serve the page for correcting anonymised photographs until the user is done. Return `report`, updated."""
     import asyncio
 
     from ...media.anonymization.review_session import ReviewSession

@@ -48,7 +48,7 @@ class ReviewServer:
     def __init__(self, session: ReviewSession) -> None:
         self.session = session
         self.finished = asyncio.Event()
-        """Set when the person ends the review."""
+        """An event that is set when the user has finished checking the photographs, so that the server can stop."""
         self._origin, self._token = "", secrets.token_urlsafe(32)
 
     @property
@@ -73,7 +73,7 @@ class ReviewServer:
 
     @asynccontextmanager
     async def listening(self) -> AsyncIterator[None]:
-        """Serve the review page on a free port during a `with` block. On exit, wait for any result being rewritten."""
+        """Serve the review page on a free port during an `async with` block. On exit, wait for open requests."""
         app, photograph = web.Application(middlewares=[self._guard]), r"/{token}/photographs/{number:\d{1,9}}"
         app.router.add_get("/{token}/photographs", self._overview)
         app.router.add_get(photograph, self._view)

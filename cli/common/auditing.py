@@ -56,9 +56,9 @@ def detect_each(
 
 
 def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, ...]:
-    """List the images of a batch, for when the user asked to audit a batch's id instead of an image.
+    """Return the pixel hashes, in hex, of the images in a batch, if the user audited a batch's id instead of an image.
 
-    Returns their pixel hashes in hex, or () if the subject of the audit `found` is not a batch.
+    `found` is the result of that audit. If it was not about a batch, the tuple is empty.
     """
     from ...node.client.auditing.batch_contents import pixel_hashes
     from ...node.client.base.api_tokens import ask_node

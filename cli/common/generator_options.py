@@ -76,7 +76,7 @@ checkpoint_images_option = click.option(
 
 
 def clustering_options(command: Callable[..., object]) -> Callable[..., object]:
-    """Add the clustering options, passed to the command as `clustering: ClusteringOptions`."""
+    """Add the options for sorting faces into clusters. The command receives them as `clustering: ClusteringOptions`."""
     return add_options(
         bundle_options("clustering", _clustering)(command),
         click.option(
@@ -121,7 +121,7 @@ def _clustering(
 
 
 def batch_seed(given: str | None) -> bytes:
-    """Return the 32-byte seed of a batch: parsed from `--seed`, or random if the option was not given."""
+    """Return the 32-byte seed from which images are generated: parsed from `--seed`, or random if that was not given."""
     import secrets
 
     from ...gan.model.latents import parse_seed
@@ -132,10 +132,10 @@ def batch_seed(given: str | None) -> bytes:
 def load_faces(
     path: Path, resolution: int | None, *, people: "PeopleRule | None" = None, quiet: bool = False
 ) -> "FaceSet":
-    """Load a data set of faces. Unless `quiet`, show a progress bar and report which images were skipped.
+    """Load a data set of face images. Unless `quiet`, show a progress bar and report which images were skipped.
 
-    `people` is a training run's rule for deciding who is in each image. If that rule says that each folder is
-    one person, it replaces the guess from folder names.
+    By default, the loader guesses whether each subfolder holds the images of one person. If `people` is
+    `TABLES_OR_FOLDERS`, it takes that for granted.
     """
     from ...gan.data.datasets import open_dataset
     from ...gan.data.identities import PeopleRule

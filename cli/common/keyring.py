@@ -80,7 +80,10 @@ def key_path(data_dir: DataDir, key: str) -> Path:
 
 
 def open_key(data_dir: DataDir, key: str, passphrases: Passphrases) -> LedgerKey:
-    """Load and decrypt the signing key with the given name or path. Raises KeystoreError or TooOpen."""
+    """Load and decrypt the signing key with the given name or path.
+
+    Raises KeystoreError if the key cannot be loaded, and UnsafePermissions if other users can read its file.
+    """
     from ...consensus.base.signing import LedgerKey
     from ...node.keys.keystore import read_key_file
 
@@ -88,7 +91,10 @@ def open_key(data_dir: DataDir, key: str, passphrases: Passphrases) -> LedgerKey
 
 
 def ledger_key_info(data_dir: DataDir, key: str) -> KeyInfo:
-    """Read a signing key's public information, without its passphrase. Raises KeyRefused for other kinds of key."""
+    """Return the name, path and public key of a key that signs for the ledger, without asking for its passphrase.
+
+    Raises KeyRefused if the file holds another kind of key, such as a node's.
+    """
     from ...node.keys.keystore import KeyKind, KeyRefused, inspect_key_file
 
     info = inspect_key_file(key_path(data_dir, key))

@@ -95,7 +95,7 @@ def data_dir_option(command: Command) -> Command:
 
 
 def maintained_data_dir_option(command: Command) -> Command:
-    """Add `--data-dir` as `data_dir_option` does, but let root run the whole command as the directory's owner."""
+    """Add the option `--data-dir` to a maintenance command. If root runs it, it runs as the directory's owner instead."""
     return _data_dir_option(command, switch=True)
 
 

@@ -59,7 +59,7 @@ def notes_at_end() -> Callable[[str], None]:
 
 
 def say_left_out(left_out: "LeftOut") -> None:
-    """Report on stderr which files of a folder or archive were skipped."""
+    """Report on stderr which files of a folder or archive were skipped in the search for images."""
     from ...media.files.image_finder import join_names
 
     if left_out.others:

@@ -35,9 +35,9 @@ class RegenerationOptions:
     """
 
     checkpoint: Path | None
-    """The generator's file or run folder, or None for the built-in generator."""
+    """The file or training folder of the model that generated the image, or None for the built-in model."""
     seed: str | None
-    """The batch's seed, or None to fetch the published seed from the node."""
+    """The random seed from which the image was generated. If None, the published seed is fetched from the node."""
     device: str
     trustmark_models: Path | None
 

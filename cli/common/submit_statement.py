@@ -82,7 +82,7 @@ def statement_options(command: Callable[..., object]) -> Callable[..., object]:
 
 
 def read_target(text: str) -> WithdrawalTarget:
-    """Parse an argument that is a statement id, an image's hash or the path of an image."""
+    """Parse the argument that says what to withdraw or erase: a statement's id, an image's hash or an image's path."""
     from ...node.client.auditing import bulk_inputs
 
     return bulk_inputs.read_target(hash_unless_file(text) or Path(text))
@@ -118,7 +118,11 @@ def report_receipt(
     data_dir: DataDir,
     as_json: bool,
 ) -> None:
-    """Print a statement's receipt. For an administrator's proposal or vote, also print how many approvals it has."""
+    """Print the id and status of a statement that was just submitted.
+
+    If it is an administrator's proposal or vote, also print how many of the required approvals the decision
+    has.
+    """
     from ...node.client.base.api_tokens import ask_node
 
     try:

@@ -197,7 +197,7 @@ class SubmissionReporter:
             self._on_receipt(receipt)
 
     def finish(self, receipt: SubmissionReceipt) -> SubmissionReceipt:
-        """Report a delivered batch, including any problems with its upload, and return its receipt."""
+        """Print the warnings about a submitted batch, pass its receipt to the callback, and return the receipt."""
         for warning in receipt.warnings:
             self._warn(warning)
         self._on_receipt(receipt)

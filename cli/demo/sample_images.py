@@ -43,7 +43,7 @@ class DemoBatch:
 
 
 class ChainClient(NodeApi):
-    """A `NodeApi` that reads a whole batch back from the chain."""
+    """A client of a node's HTTP API that can also download the whole batch in which an image is registered."""
 
     async def registered(self, pixel_hash: bytes) -> DemoBatch:
         """Return the batch that registers the image with this pixel hash. Raises NotFoundError if there is none."""

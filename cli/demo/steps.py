@@ -42,17 +42,17 @@ AGREE_SECONDS: Final = 60.0
 MINE_SECONDS: Final = 60.0
 CATCH_UP_SECONDS: Final = 60.0
 AUDITS_MAX: Final = 20
-"""The most attempts to audit one image while the result is inconclusive."""
+"""How many times the demo repeats the audit of an image, at most, while the result is "cannot tell"."""
 HASH_DIGITS: Final = 16
 CANNOT_TELL: Final = "cannot-tell"
 NOT_RUN: Final = "not-run"
 EXIT_CODES: Final = {"verified": ExitCode.OK, "not-found": ExitCode.NOT_FOUND, "altered": ExitCode.FAILED}
-"""The exit code that `facechain audit` must return for each `result` in its JSON."""
+"""Maps each `result` that `facechain audit --json` can print to the exit code that the demo expects with it."""
 
 
 @dataclass(slots=True, kw_only=True)
 class DemoOutcome:
-    """The demo's observations so far. The fields are the keys of its JSON summary."""
+    """The results that the demo has observed so far, such as the number of nodes. They are printed as JSON at the end."""
 
     nodes: int = 0
     same_tip: bool = False

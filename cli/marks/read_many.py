@@ -22,7 +22,7 @@ UNREADABLE: Final = "unreadable"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReadResult:
-    """The result of `facechain read` for one image: its exit code, JSON content and text lines."""
+    """The result of `facechain read` for one image: its exit code, and the marks that were found, as JSON and as text."""
 
     exit_code: ExitCode
     content: dict[str, Any]

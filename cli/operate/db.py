@@ -76,7 +76,7 @@ def _fields(result: object, *names: str) -> dict[str, object]:
 
 
 def _in_order(report: VerifyReport) -> list[Check]:
-    """Return the checks of `db verify` in the order for printing: by the `--level` that enables each, lowest first."""
+    """Return the checks that `facechain db verify` ran, sorted by their level of thoroughness, lowest first."""
     return sorted(report.checks, key=lambda item: item.level)
 
 
@@ -149,7 +149,7 @@ def backup(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
 
 
 def _emit_copy(content: dict[str, object], done: Backup, *, others: str, as_json: bool) -> None:
-    """Print the result of a backup or restore. `others` is the JSON key that lists what was not copied."""
+    """Print what a backup or a restore copied. The items that it did not copy are listed under the JSON key `others`."""
     rows = [
         *content.items(),
         *(

@@ -247,7 +247,7 @@ def show(file: Path, *, as_json: bool) -> None:
 
 
 def _warn_of_quorum(genesis: Genesis) -> None:
-    """Warn if every administrator is needed for a decision, so that the network cannot outlive one lost key."""
+    """Warn if a new network's decisions need all administrators, because one lost key would block them forever."""
     count = len(genesis.administrators)
     if genesis.params.quorum >= count:
         say(
@@ -305,7 +305,10 @@ def _field(name: str) -> str:
 
 
 def _keys(data_dir: DataDir, option: str, texts: Sequence[str]) -> tuple[bytes, ...]:
-    """Resolve key arguments to sorted public keys. Raises UsageError if a key is named twice."""
+    """Return the sorted public keys for `texts`, which are keys in hex, key names or key files.
+
+    Raises UsageError, naming the command-line option `option`, if a key appears twice.
+    """
     keys = tuple(sorted(public_key(data_dir, text) for text in texts))
     if len(set(keys)) != len(keys):
         raise UsageError(f"{option} names the same key twice", advice="name each key once")

@@ -65,7 +65,7 @@ def list_command(*, data_dir: DataDir, as_json: bool) -> None:
 
 
 def _file_hashes(image: str, api: str, data_dir: DataDir) -> set[bytes]:
-    """Ask the node for the file hashes of all registrations of `image`, which is a path or a hash."""
+    """Ask the node for the hashes of all registered files that show `image`, which is an image's path or hash."""
     from ...node.client.auditing.image_reading import open_image
     from ...node.client.base.api_tokens import ask_node
     from ..common.hexadecimal import hash_unless_file, read_hash

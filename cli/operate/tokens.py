@@ -98,7 +98,10 @@ def drop(*, name: str, data_dir: DataDir) -> None:
 
 @contextmanager
 def _tokens(data_dir: DataDir) -> Iterator[Tokens]:
-    """Yield the named tokens of a data directory. In the block, root has the rights of the directory's owner."""
+    """Yield the named API tokens that are stored in a data directory.
+
+    If root runs the command, it acts as the directory's owner inside the `with` block.
+    """
     from ...node.api.auth.named_tokens import Tokens
     from ...node.settings.service_user import acting_for_owner
 

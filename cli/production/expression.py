@@ -156,9 +156,10 @@ def train(
 
 
 def _resolve(preset: str, *, seed: int, **given: float | None) -> "ExpressionConfig":
-    """Return the classifier's built-in training settings named `preset`, with the user's options applied.
+    """Return the training settings for the expression classifier: the preset named `preset`, with the user's changes.
 
-    `seed` always replaces the preset's value. An option in `given` does so unless it is None.
+    `seed` always replaces the preset's seed. Each value in `given` replaces the setting of that name, unless
+    it is None.
     """
     from ...gan.expression.config import find_preset
 

@@ -203,9 +203,9 @@ def _row(attack: "Attack") -> tuple[str, ...]:
 
 
 def _guarantee_row(report: "PrivacyReport") -> list[tuple[str, ...]]:
-    """Return a row for the table of attacks that shows the best that any attack could do under differential privacy.
+    """Return a table row with the highest success rates that differential privacy allows any attack on the generator.
 
-    The list is empty if the generator was trained without such a guarantee.
+    The row is returned in a list, which is empty if the generator was trained without differential privacy.
     """
     cells = [f"at most {share:.2%}" for share in report.bounds.values()]
     name = f"any attack, by ε and δ per {report.guarantee.get('dp_unit')}"

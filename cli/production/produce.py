@@ -358,7 +358,11 @@ def _check_options(
 def _release_filter(
     reference: _FilterOptions, loaded: "LoadedGenerator", warnings: list[str]
 ) -> "ReleaseFilter | None":
-    """Build the release filter, if there are reference faces. Print its warnings, and add them to `warnings`."""
+    """Build the filter that rejects generated faces which resemble a real training face.
+
+    Returns None if the user gave no training faces. Any warning about the filter is printed and appended to
+    `warnings`.
+    """
     if reference.faces is None:
         say(
             "no --reference is given, so the faces are not compared with real people: the batch will name no "
@@ -385,9 +389,9 @@ def _release_filter(
 def _ray_work(
     loaded: "LoadedGenerator", options: "ProduceOptions", store: "ImageStore", reference: _FilterOptions
 ) -> "RayWork":
-    """Describe the batch to be generated, for the worker processes of a Ray cluster.
+    """Return the job description that the workers of a Ray cluster need to generate a batch of images.
 
-    The description has only paths and settings. Each worker loads the generator and the real faces itself.
+    It has only paths and settings. Each worker loads the generator and the real faces itself.
     """
     from ...gan.batch.build_release_filter import open_reference_filter
     from ...gan.batch.ray_engine import RayWork

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 DEFAULT_WATTS = 100.0
 MINING_BLOCKS_MAX = 10_000
-"""The limit of --mining-blocks. Mining this many takes about five minutes on one core."""
+"""The largest value of `--mining-blocks`, the number of blocks mined as a benchmark: about five minutes on one core."""
 CHUNK = 2**20
 """The most nonces that the mining benchmark tries in one call of its search function."""
 SEARCHER = "facechain.node.mining.search on one core"

@@ -45,7 +45,7 @@ SETTINGS = (
     "dp_delta",
     "dp_unit",
 )
-"""The options that affect the trained weights. A resumed run keeps its original values for them."""
+"""The command-line options that affect the trained weights. With `--resume`, their saved values are used instead."""
 
 PRESETS = (
     "ppsa-plus",
@@ -229,7 +229,10 @@ def _group(out: Path, device: str) -> "Iterator[ProcessGroup]":
 def _finish(
     run: "TrainingRun", faces: "FaceSet", checkpoint_images: int, evaluate: int, *, as_json: bool
 ) -> bool:
-    """Run the training, and return False if it was interrupted. Of several processes, only rank 0 prints."""
+    """Train the generator, print the results, and return False if training was interrupted.
+
+    In distributed training, only the first process prints.
+    """
     announced = _announce(run, faces) if run.group.leads else ()
     result = _run(run, checkpoint_images)
     run.close()
@@ -247,7 +250,10 @@ def _finish(
 def _report_ignored_options(
     own: "ResumedSettings", weights: "StartingWeights | None", assignments: tuple[str, ...]
 ) -> None:
-    """Report which of the given options a resumed run ignores in favour of its saved settings. Only rank 0 prints."""
+    """Tell the user which command-line options have no effect, because the resumed training keeps its saved settings.
+
+    In distributed training, only the first process prints this.
+    """
     if int(os.environ.get("RANK", "0")):
         return
     context = click.get_current_context()

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from ..common.regeneration import RegenerationOptions
 
 __all__ = ("audit", "run_audit", "trusted_network", "verify")
-"""All names but `audit` are re-exported because release 0.1.0 defined them in this module."""
+"""This module's exported names. All but `audit` are defined elsewhere, and stay importable here for old programs."""
 
 _RENDERED: Final = {
     True: "exactly the registered pixels",

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 STANDARD_INPUT: Final = "-"
 LIST_BYTES_MAX: Final = 2**27
-"""The largest list that is accepted on standard input. It has room for two million hashes."""
+"""The size limit of a list of images to audit that is read from standard input. It allows two million hashes."""
 
 
 def is_many(subjects: Sequence[str]) -> bool:

@@ -85,7 +85,11 @@ def _summary(group: OutboxBatch) -> dict[str, Any]:
 
 
 def _marking_rows(backlog: Backlog) -> list[dict[str, Any]]:
-    """Return the rows of `outbox list` for one key's marked images: one for the unsent, one for the unconfirmed."""
+    """Return the rows of `facechain outbox list` for images that were marked as AI-generated and await registration.
+
+    `backlog` counts those of one signing key. There is one row for the images that are not sent yet, and one
+    for those that are sent but unconfirmed. Empty rows are left out.
+    """
     key = backlog.key.hex()
     row = {
         "id": key,

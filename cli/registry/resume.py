@@ -1,4 +1,4 @@
-"""Carries out `facechain submit --resume`: sends the unfinished batches and the marked images in the outbox."""
+"""Implements `facechain submit --resume`, which sends the registrations that are still waiting on this machine."""
 
 from __future__ import annotations
 
@@ -23,9 +23,10 @@ if TYPE_CHECKING:
 
 
 def resume_all(target: SubmissionTarget, *, wait: int, key: str | None, as_json: bool) -> None:
-    """Finish every interrupted submission in the outbox, and send the images that marking clients left there.
+    """Send all registrations that are still waiting in the data directory to the node.
 
-    If one fails, the rest are still tried, and then the first error is raised.
+    These are batches whose submission was interrupted, and images that a program marked as AI-generated and
+    queued for registration. If one fails, the rest are still tried, and then the first error is raised.
     """
     from ...node.client.base.api_tokens import ask_node
     from ...node.client.marking.backlog import backlogs
@@ -81,10 +82,11 @@ async def _send_marked(
     *,
     wait: int,
 ) -> dict[str, Any]:
-    """Send the marked images that wait under one key. Return their number and the public key as JSON.
+    """Register the images that a program marked as AI-generated and queued for the signing key `backlog.key`.
 
-    They are signed by that key, or by its successor after a key rotation. The private key comes from `--key`
-    or else from the data directory, and is opened only if something must be signed.
+    If that key has been replaced by a newer one, the newer key signs. The private key comes from `--key` or
+    else from the data directory, and is decrypted only if something must be signed. Returns the public key
+    and the number of images, as JSON.
     """
     from ...node.client.marking.backlog import deliver_backlog
     from ...node.client.marking.queue_delivery import QueueKey

@@ -45,7 +45,7 @@ __all__ = (
     "submit_batch_folder",
     "target_options",
 )
-"""These names are re-exported because release 0.1.0 defined them in this module."""
+"""This module's exported names. All but `submit` are defined elsewhere, and stay importable here for old programs."""
 
 
 @click.command(

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def absence_json(found: JudgedAbsence) -> dict[str, Any]:
-    """Return a checked proof of absence as the object that --json prints."""
+    """Return the result of checking a proof that an image is not registered, as the object that --json prints."""
     return {
         "result": found.result.value,
         "headline": found.headline,

@@ -31,10 +31,7 @@ _TRAINING_DETAILS_MAX: Final = 3
 """The text output lists a model's training settings only if there are at most this many."""
 NONE: Final = "none"
 NONE_SHOWN: Final = "none shown"
-"""Printed instead of "none" for a list that is empty, but that the node has not proved to be complete.
-
-This applies to the lists of an image's withdrawals and attestations (signed statements about the image).
-"""
+"""The text printed when a node lists no withdrawals or confirmations of an image, but has not proved that none exist."""
 
 HEADLINES: Final = {
     Result.VERIFIED: "claimed synthetic: registered, verified",
@@ -42,7 +39,7 @@ HEADLINES: Final = {
     Result.NOT_FOUND: "not registered on this network",
     Result.FAILED: "the evidence is not valid",
 }
-"""The one-line summary for each audit result. It is used only if the audit has no summary of its own."""
+"""The default one-line summary for each result of an audit, used when the audit has no more detailed one."""
 
 _VERIFIED: Final = re.compile(
     f"(?P<claim>claimed (?P<partly>partly )?synthetic|{REPLACED_FACES})(?P<reproduced> and reproduced [^:]+)?: registered, verified"
@@ -409,10 +406,10 @@ def _provenance_rows(story: Provenance, *, trust: str) -> Iterator[tuple[str, ob
 
 
 def _stand_ins_line(stage: Stage) -> str:
-    """Return a phrase that says where the generated portraits that replaced real faces came from.
+    """Return a phrase that says where the generated portraits that replaced real faces in a photograph came from.
 
-    `stage` is the statement that records the anonymisation. If the portraits are registered, its inputs name
-    their batches. The chain has checked that those batches exist.
+    `stage` is the signed record of the anonymisation. If the portraits are registered, its `inputs` are the
+    ids of their batches, whose existence the chain has checked.
     """
     if not stage.inputs:
         return "from stand-in portraits that the author declared synthetic"

@@ -22,10 +22,16 @@ JSON_SUFFIXES: Final = frozenset({".jsonl", ".ndjson"})
 
 
 class AuditFile:
-    """An open `audit --out` file. `rows` holds the results of this run and of earlier ones."""
+    """The open CSV or JSON Lines file to which `facechain audit --out` appends one result per image.
+
+    `rows` holds all results in the file, including those of earlier runs.
+    """
 
     def __init__(self, path: Path, file: BinaryIO) -> None:
-        """Read the results of earlier runs, and truncate an incomplete last line."""
+        """Load the audit results that `file` already contains, and prepare it for appending more.
+
+        If an earlier run was killed in the middle of a line, that line is removed.
+        """
         self._file = file
         self._is_csv = path.suffix.lower() == CSV_SUFFIX
         self._earlier = read_audit_file(path, file, is_csv=self._is_csv)

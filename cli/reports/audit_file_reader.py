@@ -97,7 +97,7 @@ class _Lines:
         return self._kept + 1, self._pending[0].removeprefix(_BYTE_ORDER_MARK)
 
     def keep(self) -> None:
-        """Mark all lines read so far as successfully parsed."""
+        """Mark all lines read so far as valid, so that they stay in the file when new results are appended."""
         for line in self._pending:
             self._earlier.kept_bytes += len(line.encode(self._earlier.encoding, self._errors))
             end = line[len(line.rstrip("\r\n")) :]

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 UNREADABLE: Final = "unreadable"
 UNPROVEN: Final = "unproven"
-"""The result for an image whose audit ended with an error, other than an unreadable file."""
+"""The label in the `result` column for an image that could be read, but whose audit ended with an error."""
 
 COLUMNS: Final = (
     *("subject", "result", "exit_code", "headline", "pixel_hash", "file_hash", "network", "author", "batch"),
@@ -37,9 +37,9 @@ _SEVERITY: Final = {
     ExitCode.FAILED: 5,
 }
 _INCONCLUSIVE_SEVERITY: Final = 3
-"""The severity of an inconclusive audit, and of any other exit code that has no severity of its own.
+"""The rank of the exit code "inconclusive" among the exit codes of audits, and of any code without a rank.
 
-A command that audits many images exits with the code whose severity is highest.
+A command that audits many images exits with the code that ranks highest.
 """
 
 
@@ -138,7 +138,7 @@ def summary(rows: Iterable[ResultRow]) -> dict[str, Any]:
 
 
 def summary_line(content: dict[str, Any]) -> str:
-    """Format the result of `summary` as one line of text."""
+    """Format the counts of audit results as one line, such as "3 audited: 2 verified, 1 not-found"."""
     counts = ", ".join(f"{count} {result}" for result, count in content["results"].items())
     return f"{content['audited']} audited: {counts or 'none'}"
 

@@ -26,7 +26,11 @@ class RoleProofReport(JudgedRole):
 
     @property
     def exit_code(self) -> ExitCode:
-        """The exit code: 0 if the key had the role, 1 if not, and 8 if the proof's chain cannot be confirmed as real."""
+        """The command's exit code: 0 if the key had the role, and 1 if it did not.
+
+        It is 8 if the user has no trusted data with which to confirm that the proof comes from the real
+        chain.
+        """
         if not self.vouched:
             return ExitCode.UNVOUCHED
         return ExitCode.OK if self.held else ExitCode.NOT_FOUND

@@ -155,7 +155,10 @@ def up(
 
 
 def _run(network: TrialNetwork, steps: Sequence[ScenarioStep], *, keep: bool, as_json: bool) -> None:
-    """Start the nodes and play the scenario. Unless `keep` is set, wait for Ctrl-C and then take the network down."""
+    """Start a test network's nodes, and apply the scripted faults in `steps`.
+
+    Unless `keep` is set, then wait for Ctrl-C, stop the nodes and delete their files.
+    """
     live = sys.stdout.isatty() and not as_json and not keep
     say(f"starting {_nodes(network)} in {network.record.root}")
     network.start_all()
@@ -183,7 +186,7 @@ def _play(
     refresh: Callable[[], None],
     report: Callable[[str], None],
 ) -> None:
-    """Run each step of a scenario after its delay, refreshing the network's status while waiting."""
+    """Apply a list of scripted faults to a test network, each after its delay. Refresh the status display meanwhile."""
     for step in steps:
         due = time.monotonic() + step.after_seconds
         while (left := due - time.monotonic()) > 0:
@@ -194,7 +197,10 @@ def _play(
 
 
 def _run_step(network: TrialNetwork, step: ScenarioStep) -> None:
-    """Run one step of a scenario. Raises CheckFailedError if a step that waits times out."""
+    """Apply one scripted action to a test network, such as killing a node.
+
+    The action may also be to wait until the nodes agree. CheckFailedError is raised if that times out.
+    """
     if step.deed is ScenarioAction.PARTITION:
         network.partition(step.groups)
     elif step.deed is ScenarioAction.HEAL:
@@ -315,10 +321,9 @@ def _nodes(network: TrialNetwork) -> str:
 
 
 def _take_down_if_owned(root: Path, is_ours: Callable[[ProcessId], bool]) -> None:
-    """Stop and delete the test network in `root`, but only if the right process started it.
+    """Stop and delete the test network in `root` if `is_ours` returns True for the process that started it.
 
-    `is_ours` decides that. It is called with the `testnet up` process that is recorded as the network's
-    owner.
+    Nothing happens if the folder has no test network, or if the network was left running with `--keep`.
     """
     try:
         network = TrialNetwork.open(root)

@@ -33,7 +33,7 @@ CERTIFICATE_NAME: Final = "facechain test network"
 CERTIFICATE_DAYS: Final = 365
 
 OWN_LINKS_ONLY: Final = "max_outbound = 0\n"
-"""The config.toml of a node that connects only to its configured peers."""
+"""The contents of config.toml for a node that must connect only to its configured peers, and seek no others."""
 
 
 def create_testnet(

@@ -66,12 +66,15 @@ class SharedTip:
     nodes: tuple[str, ...]
 
     def as_branch(self) -> Branch:
-        """Return a branch that ends in this tip."""
+        """Return a `Branch` (one of a test network's competing chains) whose newest block is this one."""
         return Branch(height=self.height, tip=self.hash, nodes=dict.fromkeys(self.nodes, 0))
 
 
 def branches_of(views: Sequence[NodeSnapshot]) -> tuple[Branch, ...]:
-    """Group the responding nodes into branches. The first is the main branch, which has the most work."""
+    """Group the nodes of a test network by the chain that they follow. The chain with the most work comes first.
+
+    Nodes that did not answer are left out.
+    """
     tips = _tips(views)
     if len(tips) < 2:
         return tuple(tip.as_branch() for tip in tips)
@@ -144,7 +147,7 @@ async def _with_fork_point(branch: Branch, main: Branch, clients: Sequence[NodeA
 
 
 class Agreement:
-    """Detects that nodes have converged: all have the block that was the best tip at the first poll.
+    """Detects when the nodes of a test network agree: all have the block that was the best tip when the wait began.
 
     Waiting for identical tips would not work. If blocks are mined faster than they spread, as on a ring of
     twenty nodes, the tips may never be equal at the same instant.

@@ -91,7 +91,7 @@ def create_hosts(record: NetworkRecord) -> Iterator[NetworkRecord]:
 
 
 def _clear_leftovers() -> None:
-    """Remove the namespaces of test networks that no longer exist. Those still in use are only reported."""
+    """Delete network namespaces that earlier test networks left behind. If processes still run in one, only report it."""
     for number in numbers_in_use():
         lan = Lan(number=number)
         owner = lan.owner

@@ -39,7 +39,7 @@ POLL_SECONDS: Final = 0.05
 POLL_SECONDS_MAX: Final = 0.25
 """The longest pause between status polls. Pauses grow while waiting, because each poll costs the nodes CPU time."""
 STATUS_SECONDS: Final = 5.0
-"""A node that does not answer within this time is shown without a tip."""
+"""How long to wait for a test node's status. A slower node is shown as not answering."""
 LOG_LINES: Final = 4
 LOG_TAIL_BYTES: Final = 8_192
 ANY_PORT: Final = f"{LOOPBACK}:0"
@@ -132,7 +132,10 @@ class TrialNetwork:
             self._update(witness=ProcessId.of(child.pid))
 
     def start(self, names: Sequence[str]) -> None:
-        """Start the named nodes in parallel, wait until their ports are open, and apply any current partition."""
+        """Start the named nodes in parallel, and wait until their ports are open.
+
+        If the network is currently split into groups, the started nodes are cut off from the other groups.
+        """
         for name in names:
             if self.node(name).peer is None:
                 peer, api = self._site.places(name)
@@ -278,7 +281,10 @@ class TrialNetwork:
             await asyncio.sleep(min(POLL_SECONDS_MAX, max(POLL_SECONDS, waited / 10)))
 
     def wait_connected(self) -> tuple[NodeSnapshot, ...]:
-        """Wait until every node has a peer, and has the block that was the best tip at the first poll."""
+        """Wait until the test network is connected: every node has a peer, and all nodes have one common recent block.
+
+        That block is the best tip of any node when the wait begins.
+        """
         agreement, is_single_node = Agreement(), len(self.nodes) == 1
 
         async def are_connected(views: Sequence[NodeSnapshot]) -> bool:
@@ -289,7 +295,7 @@ class TrialNetwork:
         )
 
     def wait_agreed(self, *, seconds: float) -> tuple[NodeSnapshot, ...]:
-        """Wait until every running node has the block that was the best tip at the first poll."""
+        """Wait until all running nodes have one common recent block: the best tip of any node when the wait begins."""
         agreement = Agreement()
 
         async def agree(views: Sequence[NodeSnapshot]) -> bool:

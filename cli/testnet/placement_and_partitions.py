@@ -18,13 +18,16 @@ from .state_file import NetworkRecord, NodeRecord
 
 LOOPBACK: Final = "127.0.0.1"
 PARTITIONED: Final = "testnet partition"
-"""The reason recorded with the bans that split a test network into groups. Bans with other reasons are left alone."""
+"""The reason given for the bans with which test nodes are cut off from each other to simulate a network split.
+
+When the split ends, only the bans with this reason are lifted.
+"""
 ANSWER_SECONDS: Final = 5.0
 """How long to wait for a node's API when changing its bans. A node that times out is skipped."""
 
 
 class Site(Protocol):
-    """The environment in which a test network's nodes run: loopback addresses or network namespaces."""
+    """The interface for the place where a test network's nodes run: on loopback addresses, or in network namespaces."""
 
     def places(self, name: str) -> tuple[str, str | None]:
         """Return the two addresses (HOST:PORT) on which a new node is to listen: one for peers, and one for its API.
@@ -87,7 +90,7 @@ class Loopback:
         asyncio.run(_set_all_bans([(record.nodes[name], beyond[name], tokens[name]) for name in names]))
 
     def remove(self) -> None:
-        """Do nothing, since loopback needs no system resources."""
+        """Do nothing, because a test network on loopback addresses leaves no system resources to clean up."""
 
 
 async def _set_all_bans(beyond: Iterable[tuple[NodeRecord, set[str], str]]) -> None:

@@ -63,11 +63,11 @@ All are required, except the time limit `within`.
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ScenarioStep:
-    """One step of a scenario: an action, its delay and the nodes that it applies to."""
+    """One scripted action on a test network, such as killing a node, with its delay and the nodes that it applies to."""
 
     deed: ScenarioAction
     after_seconds: float = 0.0
-    """The delay between the end of the previous step and this one."""
+    """Seconds to wait after the previous step of the fault scenario has ended, before this step starts."""
     nodes: tuple[str, ...] = ()
     groups: tuple[tuple[str, ...], ...] = ()
     within_seconds: float = DEFAULT_WITHIN_SECONDS
@@ -78,7 +78,10 @@ class ScenarioStep:
 
 
 def read_scenario(path: Path, known: Sequence[str]) -> tuple[ScenarioStep, ...]:
-    """Parse a scenario file for a network with the node names `known`. Raises UsageError if it is invalid."""
+    """Parse a TOML file that lists faults to apply to a test network, whose nodes have the names `known`.
+
+    Raises UsageError if the file is invalid.
+    """
     try:
         with path.open("rb") as file:
             text = file.read(MAX_FILE_BYTES + 1)

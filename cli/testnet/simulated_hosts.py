@@ -123,7 +123,7 @@ class Host:
         self._filter([f"-A {CHAIN} {rule}" for rule in rules])
 
     def let_in(self) -> None:
-        """Remove the filter rules that `shut_out` added."""
+        """Let this simulated host talk to all other hosts again, by removing the firewall rules that block them."""
         self._filter([])
 
     def prepare(self) -> None:
@@ -141,7 +141,11 @@ class Host:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Lan:
-    """A simulated LAN: a bridge and its hosts, identified by a number. `claim` creates one and `remove` deletes it."""
+    """A virtual local network that connects simulated hosts (Linux network namespaces) through a bridge.
+
+    Its `number` determines its subnet and the names of its namespaces. `Lan.claim()` creates one, and
+    `remove()` deletes it.
+    """
 
     number: int
 

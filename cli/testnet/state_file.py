@@ -34,7 +34,7 @@ _TYPES: Final = MappingProxyType(
         **dict.fromkeys(("peer", "api"), (str, NoneType)),
     }
 )
-"""The allowed types of a node's fields in testnet.json."""
+"""Maps each simple field of a node's entry in testnet.json to the Python types that its value may have."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -88,13 +88,16 @@ class NodeRecord:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NetworkRecord:
-    """The contents of testnet.json: a test network's id, its nodes by name, and its current partition."""
+    """The saved state of a test network, as stored in testnet.json: its id, its nodes, and how it is split, if at all."""
 
     root: Path
     network_id: bytes
     nodes: Mapping[str, NodeRecord]
     groups: tuple[tuple[str, ...], ...] = ()
-    """The groups of node names in the current partition. Empty if the network is not partitioned."""
+    """The groups into which the test network is split, as node names. The groups cannot reach each other.
+
+    Empty if the network is not split.
+    """
     lan: int | None = None
     """The number of the simulated LAN when the nodes run in network namespaces, or None on loopback."""
     owner: ProcessId | None = None
@@ -106,7 +109,7 @@ class NetworkRecord:
     """The process that signs votes to make blocks final, with the administrator's key. None if none was started."""
 
     def beyond(self, name: str) -> tuple[str, ...]:
-        """Return the names of the nodes that the current partition separates from the node `name`."""
+        """Return the names of the nodes that the node `name` cannot reach while the test network is split into groups."""
         return tuple(other for group in self.groups if name not in group for other in group)
 
     @property

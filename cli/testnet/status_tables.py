@@ -39,11 +39,14 @@ ROWS_MIN: Final = 3
 """The smallest number of node rows that are shown, however short the terminal is."""
 MINER_MARK: Final = "*"
 OTHER_LINES: Final = 4
-"""The lines of the display that are not table rows: two headings, a blank line and the summary."""
+"""The number of terminal lines that the status display needs besides its table rows: headings, a gap and the summary."""
 
 
 def branch_names(branches: Sequence[Branch]) -> dict[str, str]:
-    """Map each node's name to its branch, `main` or `fork N`, followed by ` -K` if it is K blocks behind."""
+    """Map each node's name to a label for the chain that it follows, such as "main" or "fork 1".
+
+    A node that lags behind its chain's tip gets the number of missing blocks appended, as in "main -2".
+    """
     return {
         node: f"{_name(place)} -{behind}" if behind else _name(place)
         for place, branch in enumerate(branches)
@@ -102,7 +105,7 @@ def status_tables_for_terminal(
     width: int,
     height: int,
 ) -> RenderableType:
-    """Return the branch table, the node table and a summary, fitted to a terminal of the given size."""
+    """Return a test network's status for a terminal of the given size: its competing chains, its nodes and a summary."""
     from rich.console import Group
     from rich.text import Text
 

@@ -53,7 +53,10 @@ LENIENT_PATHS: Final = frozenset(
         *("/v1/objects", "/v1/objects/{hash}", "/v1/objects/missing"),
     }
 )
-"""The writing routes that only warn of an unknown query parameter, because release 0.2.0 ignored it there."""
+"""Paths of the routes that write, but ignore an unknown query parameter with a warning instead of rejecting it.
+
+Release 0.2.0 ignored unknown parameters on these routes, and its clients must keep working.
+"""
 WARNING_HEADER: Final = "Facechain-Warning"
 IGNORED_CHARACTERS_MAX: Final = 200
 OPEN_PATHS: Final = frozenset({"/healthz"})
@@ -89,14 +92,20 @@ def _route_name(request: web.Request) -> str:
 
 
 def _check_parameters(request: web.Request) -> list[str]:
-    """Check the query parameters of a request that writes, and return the names of those that are ignored."""
+    """Check the query parameters of a request that changes something, and return the names of unknown ones to ignore.
+
+    Most routes ignore none: they raise `ApiProblem` 400 for an unknown parameter.
+    """
     path = _route_name(request)
     known = WRITE_PARAMETERS.get((request.method, path))
     return [] if known is None else check_query_names(request, known, lenient=path in LENIENT_PATHS)
 
 
 def _warn_of_ignored(response: web.StreamResponse, names: list[str]) -> None:
-    """Name ignored query parameters in a header, and under `warnings` if the body is a JSON object."""
+    """Warn the client that the query parameters `names` were ignored.
+
+    The warning goes into a response header and, if the body is a JSON object, into its field `warnings`.
+    """
     listed = ", ".join(quote(name, errors="replace") for name in names)[:IGNORED_CHARACTERS_MAX]
     response.headers[WARNING_HEADER] = warning = f"unknown query parameters were ignored: {listed}"
     if isinstance(response, web.Response) and response.content_type == "application/json" and response.text:

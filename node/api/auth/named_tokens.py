@@ -33,7 +33,11 @@ NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 SUFFIX: Final = ".json"
 FORMAT: Final = "facechain-token-1"
 RECORD_BYTES_MAX: Final = 2**15
-"""Largest file of a named token. It has room for the longest signing command of a key file, in hex."""
+"""Size limit of the file that stores one API token.
+
+The file may include an encrypted command line that signs for the token's holder. The limit allows for the
+longest such command, in hex.
+"""
 
 
 class Scope(StrEnum):
@@ -42,9 +46,13 @@ class Scope(StrEnum):
     READ = "read"
     """Allows reading, on a node that requires a token for reads."""
     SUBMIT = "submit"
-    """Allows reading and writing, like the token in the file `api-token`."""
+    """The scope of an API token that may both read and write, like the node's main token."""
     ADMIN = "admin"
-    """Allows only the admin routes, like the token in the file `admin-token`, and from the same addresses."""
+    """The scope of an API token that may only call the admin routes, which add, remove and ban peers.
+
+    As with the node's main admin token, requests must come from this machine or from an address that the
+    operator allows.
+    """
 
 
 _SUFFICIENT_SCOPES: Final = {
@@ -71,7 +79,7 @@ class NamedToken:
 
 
 class Tokens:
-    """The named API tokens stored in a folder. Without a folder, there are none."""
+    """The API tokens that the operator has created by name, each stored as one file in a folder."""
 
     def __init__(self, folder: Path | None = None) -> None:
         """Keep named API tokens in `folder`, which need not exist yet. With None, there are no named tokens."""

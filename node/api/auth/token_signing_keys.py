@@ -20,7 +20,10 @@ from ...keys.command_key import CommandPrivateKey
 PURPOSE: Final = b"facechain/token-signer/v1"
 KEY_BYTES: Final = 32
 NONCE: Final = bytes(12)
-"""A fixed nonce is safe here, because each token is random and encrypts exactly one key, once."""
+"""The all-zero nonce with which a signing key is encrypted under an API token.
+
+A fixed nonce is safe here, because each token is random and encrypts exactly one key, once.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

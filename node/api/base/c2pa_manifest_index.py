@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 FILE_NAME: Final = "manifests-2"
 EARLIER_FILE_NAME: Final = "manifests"
-"""The name that this index's file had in release 0.2.0. Such a file is deleted when found."""
+"""The file name that the index of C2PA manifests had in release 0.2.0. Such a file is obsolete, and is deleted."""
 PARTS: Final = ("", "fetched")
 """The subfolders of the image folder to scan: the folder itself for uploads, and `fetched` for files from peers.
 
@@ -63,7 +63,10 @@ class ManifestIndex:
     """Finds stored images by their C2PA manifest's label or ISCC fingerprint. It is thread-safe."""
 
     def __init__(self, root: Path, remote: BucketFiles | None = None) -> None:
-        """`root` is the image folder, and `remote` the S3 bucket if there is one. The index is loaded on first use."""
+        """Create an index of the images in the folder `root`, and in the S3 bucket `remote` if there is one.
+
+        The index file is loaded on first use.
+        """
         self._root = root
         self._remote = remote
         self._seen_remote: dict[int, int] = {}

@@ -176,7 +176,7 @@ class SnapshotReader:
             raise RowDamaged("a row of the store", error.diagnostics()) from error
 
     async def run(self, work: Callable[[], T]) -> T:
-        """Run blocking work, such as reading files, in a reader thread."""
+        """Run a blocking function, such as one that reads files, in the API's thread pool, and return its result."""
         return await asyncio.get_running_loop().run_in_executor(self._executor, work)
 
     async def transfer(self, work: Callable[[], T]) -> T:

@@ -72,11 +72,11 @@ class ReceiptChanged:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreChanged:
-    """Event published when the store starts failing or recovers."""
+    """Event published when the node becomes unable to write to its database, or able to again."""
 
     ok: bool
     reason: str | None
-    """Why the store is failing, or None if it has recovered."""
+    """Why the node cannot write to its database, or None if it can again."""
 
 
 Event = TipChanged | ReceiptChanged | StoreChanged | ReorgAlarm | Equivocation
@@ -141,7 +141,7 @@ class EventHub:
             self._listeners.discard(subscription)
 
     def close(self) -> None:
-        """End every subscription; done once at shutdown."""
+        """End all event subscriptions, including any that are opened later. The node calls this when it shuts down."""
         self._closed = True
         for subscription in self._listeners:
             subscription.end()

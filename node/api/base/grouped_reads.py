@@ -32,9 +32,11 @@ class GroupedReads(Generic[Q, A]):
     """
 
     def __init__(self, executor: Executor, read: Callable[[Sequence[Q]], Sequence[A | Exception]]) -> None:
-        """Run the grouped database reads through the function `read`, in `executor` unless they prove fast.
+        """Set up the batching of database queries.
 
-        `read` takes a list of queries. It returns a result or an exception for each query, in the same order.
+        `read` runs one batch: it takes a list of queries, and returns a result or an exception for each, in
+        the same order. It is called in `executor`, or directly on the event loop once it has proved to be
+        fast.
         """
         self._executor = executor
         self._read = read

@@ -91,11 +91,11 @@ class ObjectFolder:
         self._writing_bytes = 0
         self._is_warned = self._is_refusing = False
         self.promises = 0
-        """A counter that rises whenever a client may have been told that one of its files is already stored here.
+        """Counts the times that a client may have been told "this node already has your file".
 
-        That client will not upload the file again, so the file must not be deleted as unused. A clean-up
-        notes the counter before it picks the files to delete, and `remove` deletes nothing if the counter has
-        changed since.
+        Such a client will not upload the file again, so the file must not be deleted as unused. The clean-up
+        of unused files therefore notes this counter before it chooses files, and deletes nothing if the
+        counter has changed since.
         """
 
     @classmethod
@@ -180,9 +180,9 @@ class ObjectFolder:
     def remove(self, digests: Collection[bytes], *, promises: int) -> int:
         """Delete the uploaded files with these hashes, and return how many were deleted.
 
-        The argument `promises` guards against a race with uploading clients. Pass the value that the counter
-        `self.promises` had when the files were chosen. If the counter has changed, a client may have been
-        told that one of the files is stored, so nothing is deleted.
+        `promises` is the value that the counter `self.promises` had when the caller chose the files. That
+        counter rises whenever a client may have been told that its file is already stored, and so need not be
+        uploaded. If it has risen, nothing is deleted, because the client may rely on one of these files.
         """
         with self._lock:
             if promises != self.promises:

@@ -46,7 +46,10 @@ LOOKS_FOUND_DEFAULT: Final = 5
 LOOKS_FOUND_MAX: Final = 50
 LOOK_BITS: Final = 256
 LOOKS_ASKED_MAX: Final = 32
-"""Maximum number of perceptual hashes in one search: enough for an image's mirrored, rotated and trimmed forms."""
+"""Maximum number of perceptual hashes in one search for similar images.
+
+A client sends several for one image: those of its mirrored, rotated and trimmed versions.
+"""
 LOOKS_SCANNED_MAX: Final = 2_000_000
 """No longer used; kept so that code which imports it still works.
 
@@ -67,7 +70,7 @@ of 3,000 different faces from one generator, the nearest pair differed in 50 bit
 MANIFESTS_PER_STEP: Final = 1_024
 """Maximum number of new image files scanned for C2PA manifests in one indexing step."""
 MANIFESTS_SECONDS: Final = 10.0
-"""Longest time that a request waits for new image files to be scanned for C2PA manifests."""
+"""Longest time that a search for C2PA manifests waits while newly stored image files are being indexed."""
 
 UPLOADS_AT_ONCE: Final = 2
 """Maximum number of uploaded images that are decoded and examined at one time."""

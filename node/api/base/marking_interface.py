@@ -26,12 +26,12 @@ class Sender:
     key: LedgerKey
     api: str
     token: str
-    """The node's own API token, not the one in the request."""
+    """The node's main API token (not the client's), with which the node submits the registration to its own API."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MarkChoices:
-    """The options of one `POST /v1/marked-images` request."""
+    """The options that a client chose for having an image marked as AI-generated, through `POST /v1/marked-images`."""
 
     model: Model
     publish: bool
@@ -43,7 +43,7 @@ class MarkChoices:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MarkingStatus:
-    """The state of a node's marking service, as its metrics report it."""
+    """The metrics of the service that marks images as AI-generated: its backlog and its certificates' expiry."""
 
     backlog: int | None = 0
     """The number of marked images whose registration is not confirmed yet; None if their queue cannot be read."""
@@ -94,13 +94,14 @@ class MarkingPort(Protocol):
         """
 
     async def resume(self, api: str, token: str, references: References | None) -> None:
-        """Start to submit the registrations that were still queued when the node last stopped.
+        """Start to submit the image registrations that were still queued when the node last stopped.
 
-        `api` and `token` give access to the node's own HTTP API. `references` is where it keeps thumbnails.
+        `api` and `token` give access to the node's own HTTP API. `references` stores the small copies of
+        images with which the node later recognises edited versions.
         """
 
     async def status(self) -> MarkingStatus:
-        """Return the size and age of the backlog, and when the signing certificate expires."""
+        """Return how many marked images await registration and since when, and when the certificates expire."""
 
     async def close(self) -> None:
         """Submit the registrations that are still queued, and discard the clients' signing keys.

@@ -64,7 +64,7 @@ class PeerInfo:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RuntimeStatus:
-    """The node's version, sync progress and mining status. The API adds the facts about chain and mempool."""
+    """The part of a node's status that only the running process knows: its version, sync progress and mining speed."""
 
     version: str
     node_key: bytes
@@ -81,9 +81,10 @@ class RuntimeStatus:
     """Number of blocks by which the local tip is behind the best known chain."""
     bodies_missing: int = 0
     headers_checked: int = 0
-    """Height up to which a peer's block headers have been checked without being stored yet, or 0 if there are none.
+    """Progress of the first pass over a peer's block headers, as the height reached, or 0 if no such pass is running.
 
-    A chain's headers are stored only after the chain has proved to have enough work.
+    In this pass, the node checks that the peer's chain has enough proof of work. It stores the headers only
+    afterwards.
     """
     mining: bool
     sole_producer: bool = False
@@ -105,7 +106,7 @@ class StoreTrouble:
 
 
 class NodePort(Protocol):
-    """A running node, as the API sees it. All members are used on the event loop's thread."""
+    """The interface through which the HTTP API reaches the running node. Use it only on the event loop's thread."""
 
     @property
     def chain(self) -> ChainState:

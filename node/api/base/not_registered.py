@@ -42,10 +42,9 @@ def search_of(node: NodePort) -> Search:
 
 
 def search_in(snapshot: ChainSnapshot, search: Search | None) -> Search | None:
-    """Return a copy of `search` that has the height and time of the newest block in `snapshot`.
+    """Return `search`, which describes how up to date this node is, with the height and time of the tip of `snapshot`.
 
-    `search` describes how up to date this node is, and is reported when an image is not found. Returns None
-    if `search` is None.
+    The description accompanies an answer of "image not found". Returns None if `search` is None.
     """
     return (
         None

@@ -15,7 +15,11 @@ from .problems import ApiProblem, bad_request
 HASH_BYTES = 32
 UINT_MAX = 2**63 - 1
 PRIVACY_PARAMETERS = frozenset({"private", "unpublished", "encrypt", "publish"})
-"""Query parameters that a route which writes never ignores, because ignoring one could publish an image."""
+"""Query parameters that control whether an uploaded image becomes public.
+
+If a route that writes does not support one of them, it rejects the request. Ignoring the parameter could
+publish an image against the client's wish.
+"""
 
 
 def read_hash(text: str, what: str, size: int = HASH_BYTES) -> bytes:

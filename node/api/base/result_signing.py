@@ -1,4 +1,4 @@
-"""Signs the answers of a node's detector, with the node's own key or with a certificate that its operator names."""
+"""Signs the results of a node's checks for AI-generated images, with the node's key or the operator's certificate."""
 
 from __future__ import annotations
 
@@ -32,22 +32,29 @@ _log = logging.getLogger(__name__)
 
 @dataclass(slots=True, kw_only=True)
 class ResultSigner:
-    """Signs detection results. Without arguments it makes a key that lasts as long as the object."""
+    """Signs the node's answers to "is this image AI-generated?", so that others can verify who gave them.
+
+    If no `key` is given, a temporary one is generated.
+    """
 
     key: NodeKey = field(default_factory=lambda: NodeKey(Ed25519PrivateKey.generate()))
     url: str | None = None
-    """The detector's public address. It is never taken from a request, in which a visitor could name any."""
+    """The public URL of this node's detection service, which signed results name.
+
+    It comes from the settings and never from a request, because a visitor could put any host name there.
+    """
     _files: CertificateFiles | None = field(default=None, init=False, repr=False)
     _lock: threading.Lock = field(default_factory=threading.Lock, init=False, repr=False)
     _certified: CertifiedKey | None = field(default=None, init=False, repr=False)
 
     @classmethod
     def open(cls, config: NodeConfig, key: NodeKey) -> Self:
-        """Return the signer that a node's settings describe. An expired certificate does not stop the node.
+        """Create the signer of detection results from a node's settings. It uses their certificate if they name one.
+
+        If that certificate has expired, the node's own `key` signs instead, so that the node still starts.
 
         Raises:
-            CertificateError, UnsafePermissions, OSError: the settings name a certificate that cannot sign
-                for another reason.
+            CertificateError, UnsafePermissions, OSError: the certificate is unusable for another reason.
         """
         chain, secret = config.detector_certificate, config.detector_certificate_key
         if (chain is None) != (secret is None):
@@ -64,7 +71,10 @@ class ResultSigner:
     def sign(
         self, detection: Detection, file_hash: bytes, *, software: str, network_id: bytes, height: int
     ) -> dict[str, Any]:
-        """Return the verdict on the file with the SHA-256 `file_hash` as a signed JSON object. This may block."""
+        """Sign `detection`, the result of checking the file with the SHA-256 `file_hash`, and return it as JSON.
+
+        The call may read certificate files, so run it in a thread.
+        """
         now = dt.datetime.now(dt.UTC)
         detector = Detector(
             node_key=self.key.public, url=self.url, software=software, network_id=network_id, height=height
@@ -72,7 +82,10 @@ class ResultSigner:
         return sign_result(detection, file_hash, detector=detector, time=now, signer=self._current(now))
 
     def _current(self, now: dt.datetime) -> NodeKey | CertifiedKey:
-        """Return the key to sign with. Renewed files take effect at once; after an expiry, the node key signs."""
+        """Return the key that signs detection results: that of the operator's certificate if valid, else the node's.
+
+        If the certificate's files have been replaced, they are loaded again first.
+        """
         with self._lock:
             if self._files is not None and (renewed := self._files.read_if_renewed()) is not None:
                 self._certified = _certified_key(*renewed)

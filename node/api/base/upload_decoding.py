@@ -47,7 +47,10 @@ class UploadDecoder:
             yield
 
     async def work(self, compute: Callable[[], T]) -> T:
-        """Run `compute` in a decoding thread. The caller must hold a decoding slot, obtained from :meth:`turn`."""
+        """Run `compute` in one of the threads that decode uploaded images, and return its result.
+
+        Call this only inside `async with self.turn(...)`, which limits how many images are in memory.
+        """
         return await asyncio.get_running_loop().run_in_executor(self._executor, compute)
 
     async def run(self, data: bytes, compute: Callable[[bytes], T]) -> T:

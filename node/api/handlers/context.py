@@ -80,7 +80,7 @@ class ApiConfig:
     origins: frozenset[str] = frozenset()
     """Origins whose web pages may read responses (CORS). `*` allows all."""
     admin: AdminAccess = field(default_factory=AdminAccess)
-    """Access to the admin routes that add, remove and ban peers. By default, there is no admin token."""
+    """Who may call the admin routes, which add, remove and ban peers: the required token and the allowed addresses."""
     register: Registrar | None = None
     """The function that registers images sent to `POST /v1/images`. If None, that route rejects all requests."""
     marking: MarkingPort | None = None
@@ -148,7 +148,7 @@ class ApiContext:
     """An index for finding the node's stored images by their C2PA manifests."""
     load: Load = field(default_factory=Load)
     searching: asyncio.Lock = field(default_factory=asyncio.Lock)
-    """No longer used; kept for compatibility. This lock once limited concurrent searches for watermarks."""
+    """An unused lock, kept so that code written for earlier releases still works."""
     uploads: UploadDecoder = field(default_factory=UploadDecoder)
     keeping: asyncio.Lock = field(default_factory=asyncio.Lock)
     """Lock that lets only one bulk upload of image files be stored at a time.
@@ -159,7 +159,7 @@ class ApiContext:
     proofs: ProofFiles = field(default_factory=ProofFiles)
     absence: AbsenceProver = field(default_factory=AbsenceProver)
     streams: set[Subscription] = field(default_factory=set)
-    """The subscriptions of the open server-sent event streams."""
+    """The event subscriptions of the clients that are currently connected to `GET /v1/events`."""
 
     @property
     def references(self) -> References | None:
@@ -206,7 +206,7 @@ class ApiContext:
         return self.node.pool.next_sequence(author, tip)
 
     def pooled_batches(self, *, public: bool = True) -> list[bytes]:
-        """Return the encoded payloads of the mempool's public image batches, or of its private ones."""
+        """Return the encoded image batches in the mempool: the public ones, or the private ones if `public` is False."""
         pool = self.node.pool
         statements = (pool.get(leaf) for leaf in pool.leaves())
         return [

@@ -25,11 +25,18 @@ _REASONS: Final = (
     "unauthorized-author",
     "watermark-impossible",
 )
-"""The error codes that are exported from the start, so that an alert sees their first occurrence as an increase."""
+"""Error codes for which the counter of failed marking requests is exported from the start, with the value 0.
+
+Prometheus then sees the first failure as an increase, and can raise an alert.
+"""
 
 
 class MarkingMetrics:
-    """A Prometheus collector that counts one server's marking requests. Set `status` before each scrape."""
+    """A Prometheus collector for the requests to mark images as AI-generated.
+
+    It counts successes and failures itself. The caller must update the attribute `status`, which has the
+    backlog, before each scrape.
+    """
 
     def __init__(self) -> None:
         self.status = MarkingStatus()
@@ -38,7 +45,10 @@ class MarkingMetrics:
 
     @contextmanager
     def counting(self) -> Iterator[None]:
-        """Count the `with` block as one marked image, or as a failure under the code of its `ApiProblem`."""
+        """Count one request to mark an image: as a success if the `with` block ends normally, else by error code.
+
+        Only `ApiProblem` errors are counted.
+        """
         try:
             yield
         except ApiProblem as problem:

@@ -60,11 +60,11 @@ async def compare_registered(
 
 
 def _nominate(snapshot: ChainSnapshot, readings: Sequence[QueryHash]) -> tuple[list[Candidate], int]:
-    """Find the registered images that look most like an upload, and the oldest that look like it, for a comparison.
+    """Select registered images that may be the original of an uploaded image, so that their pixels can be compared.
 
-    `readings` are the perceptual hashes of the upload and of its mirrored, rotated and trimmed forms. Returns
-    the candidates and the number of registered hashes searched. Images whose records this node has pruned are
-    left out.
+    `readings` are the perceptual hashes of the upload and of its mirrored, rotated and trimmed versions.
+    Among the images with a similar hash, both the closest and the oldest are selected, except those that this
+    node has pruned. Returns these candidates and the number of registered hashes searched.
     """
     wanted = [HashQuery(look=item.look, max_distance=item.match_distance) for item in readings]
     nearest, scanned, _ = search_perceptual_hashes(snapshot, wanted, limit=NOMINATED_MAX)

@@ -186,7 +186,7 @@ async def _with_fingerprint(context: ApiContext, units: Iterable[bytes]) -> list
 
 
 async def _originals(context: ApiContext, data: bytes) -> list[Match]:
-    """Find the registered originals of the uploaded image file `data`. The one that the detector names is first.
+    """Find the registered images that the uploaded file `data` equals or is an edited copy of, best match first.
 
     Call this only inside `UploadDecoder.turn`, which limits how many images are in memory.
     """
@@ -229,9 +229,9 @@ async def _matches_response(
 ) -> web.Response:
     """Return the JSON response to a search for C2PA manifests, given the images that the search found.
 
-    It lists the label (unique name) of each image's manifest once: those of the pixel hash `first`, and then
-    the most similar images first. Images that are not registered, not stored here, or without a manifest are
-    left out.
+    The response lists the label (unique name) of each image's manifest once, most similar image first. Images
+    with the pixel hash `first` precede all others. Images that are not registered, not stored here, or
+    without a manifest are left out.
     """
     objects = context.objects
     ordered = sorted(found, key=lambda match: (match.pixel_hash != first, -match.score))

@@ -156,7 +156,7 @@ async def _submit(context: ApiContext, items: Sequence[Item]) -> list[dict[str, 
 def _mined_receipts(
     snapshot: ChainSnapshot, context: ApiContext, statements: Sequence[Statement]
 ) -> dict[bytes, dict[str, Any]]:
-    """Return the receipts of those statements that are already on the chain, by statement id."""
+    """Find which of `statements` are already in a block. Map the id of each to its status as JSON."""
     receipts = {}
     for statement in statements:
         place = snapshot.chain.place_of(statement.id)

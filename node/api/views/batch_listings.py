@@ -100,9 +100,9 @@ def _entries(snapshot: ChainSnapshot, wanted: StageFilter) -> Iterator[Entry]:
 
 
 def _newest(entries: Iterable[Entry], limit: int) -> tuple[list[Entry], bool]:
-    """Return the newest `limit` items of `entries`, and True if no item was left out.
+    """Return the `limit` entries from the newest blocks, and whether these are all of `entries`.
 
-    The result may exceed `limit`, because it never ends in the middle of a block. Older entries are discarded
+    Entries of one block are never separated, so the result may exceed `limit`. Older entries are discarded
     during the scan, so that memory stays bounded.
     """
     kept: list[Entry] = []

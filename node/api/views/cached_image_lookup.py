@@ -41,10 +41,11 @@ def image_json(
 
 
 def _unreferenced_batch(snapshot: ChainSnapshot, places: tuple[RecordPlace, ...]) -> CachedBatch | None:
-    """Return the cached batch that contains an image, if the image's JSON can be built from the batch's cached text.
+    """Return the cached batch in which an image is registered, or None if the image needs a response of its own.
 
-    `places` are the image's registrations. The result is None if there are several, if the batch is not
-    cached, or if another statement (such as a withdrawal) refers to this particular image.
+    Images of one batch normally share most of the JSON text that describes them. `places` are the image's
+    registrations. The result is None if there are several, if the batch is not cached, or if another
+    statement (such as a withdrawal) refers to this particular image.
     """
     opened = snapshot.batches.at_hand(snapshot.chain, places[0].place) if len(places) == 1 else None
     return None if opened is None or places[0].record in opened.named else opened

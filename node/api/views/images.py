@@ -270,9 +270,10 @@ def visual_matches_view(
 def older_matches(
     snapshot: ChainSnapshot, wanted: Sequence[HashQuery], nearest: Sequence[HashMatch], *, limit: int
 ) -> list[HashMatch]:
-    """Return those of the `limit` oldest matches of a perceptual hash search that are not among its `nearest` results.
+    """Return the oldest registered images that match a perceptual hash search, except those already in `nearest`.
 
-    Without them, many later copies of an image could hide its first registration.
+    `nearest` holds the most similar matches. If many later copies of an image fill that list, its first
+    registration would otherwise be missed. At most `limit` matches are returned.
     """
     if len(nearest) < limit:
         return []

@@ -32,7 +32,10 @@ def peer_view(peer: PeerInfo) -> JsonObject:
 
 
 def live_status(node: NodePort) -> JsonObject:
-    """Return the fields of the node status that need no store read. Call this on the event loop's thread."""
+    """Return the fields of a node's status that are kept in memory, such as its height and number of peers, as JSON.
+
+    Call this on the event loop's thread.
+    """
     status, tree = node.status(), node.chain.tree
     return {
         "network_id": node.chain.network_id.hex(),
