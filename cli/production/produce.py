@@ -188,7 +188,7 @@ class _BatchOptions:
 @click.option(
     "--private",
     is_flag=True,
-    help="Keep the seed and the perceptual hashes off the chain, and upload no images. Do not choose a --seed: whoever guesses it can generate the images.",
+    help="Keep the seed and the perceptual hashes off the chain, and upload no images. Do not choose a --seed: anyone who guesses it can generate the images.",
 )
 @click.option(
     "--encrypt",
