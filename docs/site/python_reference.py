@@ -54,6 +54,7 @@ def _class(kind: type) -> Iterator[str]:
         if base.__name__ in bases or not base.__module__.startswith("facechain."):
             break
         members = _members(_members(_parsed(base.__module__))[base.__name__][0]) | members
+    members |= {name: _blocking(kind, name) for name, (node, _) in members.items() if _is_blocking(node)}
     title = f"class {kind.__name__}"
     if "__init__" in members:
         title = _signature(title, members["__init__"][0])
@@ -67,6 +68,18 @@ def _class(kind: type) -> Iterator[str]:
     for name, (node, text) in methods.items():
         if text or not node.decorator_list:  # leaves out the class methods that parse a node's answers
             yield f"\n#### `{kind.__name__}.{name}`\n\n{_function(node, text)}"
+
+
+def _is_blocking(node: ast.stmt) -> bool:
+    return isinstance(node, ast.Assign) and ast.unparse(node.value).startswith("blocking(")
+
+
+def _blocking(kind: type, name: str) -> tuple[ast.stmt, str]:
+    """Return the signature and summary of a method that `blocking` made from an asynchronous client's method."""
+    original = getattr(kind, name)  # has the module and the qualified name of the asynchronous method
+    owner = original.__qualname__.partition(".")[0]
+    node, text = _members(_members(_parsed(original.__module__))[owner][0])[name]
+    return ast.FunctionDef(**vars(node)), f"{text.splitlines()[0]} See `{owner}.{name}`."
 
 
 def _is_method(node: ast.stmt) -> bool:

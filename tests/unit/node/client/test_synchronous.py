@@ -2,14 +2,23 @@
 
 import asyncio
 import gc
+import inspect
 import os
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from facechain.node.client import NodeApi, NodeClient, ReceiptEvent, UnreachableError, UsageError
+from facechain.node.client import (
+    AsyncNodeClient,
+    NodeApi,
+    NodeClient,
+    ReceiptEvent,
+    UnreachableError,
+    UsageError,
+)
 from support.api_thread import ApiThread
 from support.chain import STRANGER, SUBMITTER
 from support.pictures import make_picture
@@ -24,6 +33,13 @@ def client_of(node: ApiThread) -> NodeClient:
 
 def client_threads() -> int:
     return sum(thread.name == "facechain-client" for thread in threading.enumerate())
+
+
+def test_a_blocking_method_looks_like_the_asynchronous_one_but_is_no_coroutine() -> None:
+    assert inspect.signature(NodeClient().submit) == inspect.signature(AsyncNodeClient().submit)
+    assert NodeClient.submit.__doc__ == AsyncNodeClient.submit.__doc__
+    assert not inspect.iscoroutinefunction(inspect.unwrap(NodeClient.submit))
+    assert not isinstance(Mock(spec=NodeClient).submit, AsyncMock)
 
 
 def test_a_script_registers_finds_and_traces(keeper: ApiThread) -> None:

@@ -1,0 +1,64 @@
+"""Builds a blocking client from an asynchronous one, which then runs on an event loop in a background thread."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine
+from contextlib import AbstractAsyncContextManager
+from functools import wraps
+from inspect import signature
+from typing import Any, ClassVar, Concatenate, Generic, Self, TypeVar
+
+from .asyncio_bridge import ArgumentsP, LoopThread, ResultT
+
+ClientT = TypeVar("ClientT", bound=AbstractAsyncContextManager[object])
+
+
+class BlockingClient(Generic[ClientT]):
+    """Base class of the blocking clients. It keeps an asynchronous client open in a background thread."""
+
+    _USAGE: ClassVar[str]
+    """A `with` statement that opens this client, for the error that says that the client is not open."""
+
+    def __init__(self, client: ClientT) -> None:
+        self._client = client
+        self._thread: LoopThread | None = None
+
+    def open(self) -> Self:
+        """Start the client's background thread. Use this where `with` is impractical, as across notebook cells."""
+        if self._thread is None:
+            self._thread = LoopThread(self._client)
+        return self
+
+    def close(self) -> None:
+        """Close all connections to the node, and end the client's background thread."""
+        thread, self._thread = self._thread, None
+        if thread is not None:
+            thread.close()
+
+    def __enter__(self) -> Self:
+        return self.open()
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _run(self, work: Coroutine[Any, Any, ResultT]) -> ResultT:
+        thread = self._thread
+        if thread is None:
+            work.close()
+            raise RuntimeError(f"the client is not open; use `{self._USAGE}`, or call `open()`")
+        return thread.run(work)
+
+
+def blocking(
+    method: Callable[Concatenate[ClientT, ArgumentsP], Coroutine[Any, Any, ResultT]],
+) -> Callable[Concatenate[BlockingClient[ClientT], ArgumentsP], ResultT]:
+    """Turn a method of an asynchronous client into one of a `BlockingClient`, with the same signature and docstring."""
+
+    @wraps(method)
+    def run(self: BlockingClient[ClientT], /, *args: ArgumentsP.args, **kwargs: ArgumentsP.kwargs) -> ResultT:
+        return self._run(method(self._client, *args, **kwargs))
+
+    # With `__wrapped__`, `Mock(spec=...)` would take the result for a coroutine function.
+    del run.__wrapped__
+    vars(run)["__signature__"] = signature(method)
+    return run
