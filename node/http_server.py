@@ -9,7 +9,6 @@ import asyncio
 import contextlib
 import socket
 from functools import partial
-from types import TracebackType
 from typing import Final, Self, cast
 
 from aiohttp import web
@@ -127,7 +126,7 @@ def _own_url(listening: socket.socket) -> str:
     """Return the URL at which this machine reaches a listening socket, which may be bound to all addresses."""
     host, port = listening.getsockname()[:2]
     host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)  # noqa: S104 - nothing is bound here
-    return f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
+    return f"http://{host_and_port(host, port)}"
 
 
 class ApiServer:
@@ -152,8 +151,7 @@ class ApiServer:
     @property
     def url(self) -> str:
         """The server's base URL, such as http://127.0.0.1:7441."""
-        host = f"[{self._config.host}]" if ":" in self._config.host else self._config.host
-        return f"http://{host}:{self.port}"
+        return f"http://{host_and_port(self._config.host, self.port)}"
 
     async def __aenter__(self) -> Self:
         """Start listening, and start the background tasks.
@@ -223,9 +221,7 @@ class ApiServer:
                 f"the API cannot listen on {host_and_port(host, port)}: {error.strerror}; choose another --api"
             ) from error
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         if self._runner is None or self._context is None or self._site is None:
             return
         if self._config.marking is not None:

@@ -16,6 +16,7 @@ import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 from dataclasses import dataclass
+from functools import partial
 from io import BytesIO
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NoReturn
@@ -153,23 +154,17 @@ class MarkingClients:
             return await in_thread(self._status)
 
     def _status(self) -> MarkingStatus:
-        expiry, detector_expiry = self._certificate.check(), self._detector_certificate.check()
+        status = partial(
+            MarkingStatus,
+            certificate_expiry=self._certificate.check(),
+            detector_certificate_expiry=self._detector_certificate.check(),
+        )
         try:
             queues = [(queue.count(), queue.oldest_ms()) for _, queue in open_queues(self._config.data_dir)]
         except (OSError, ClientError):
-            return MarkingStatus(
-                backlog=None,
-                backlog_age_seconds=None,
-                certificate_expiry=expiry,
-                detector_certificate_expiry=detector_expiry,
-            )
+            return status(backlog=None, backlog_age_seconds=None)
         ages = (time.time() - oldest / 1_000 for _, oldest in queues if oldest is not None)
-        return MarkingStatus(
-            backlog=sum(count for count, _ in queues),
-            backlog_age_seconds=max((0.0, *ages)),
-            certificate_expiry=expiry,
-            detector_certificate_expiry=detector_expiry,
-        )
+        return status(backlog=sum(count for count, _ in queues), backlog_age_seconds=max((0.0, *ages)))
 
     async def _watch_certificate(self) -> None:
         """Check the node's signing certificates every minute, and log if one is unusable or expires soon."""

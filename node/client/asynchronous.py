@@ -101,7 +101,6 @@ class AsyncNodeClient:
         self._exit_stack = AsyncExitStack()
         self._api: NodeApi | None = None
         self._trusted: bytes | None = None
-        self._cached_outbox: Outbox | None = None
         self._scratch: Path | None = None
 
     async def __aenter__(self) -> Self:
@@ -112,7 +111,7 @@ class AsyncNodeClient:
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        self._api = self._cached_outbox = self._scratch = None
+        self._api = self._scratch = None
         await self._exit_stack.aclose()
 
     @property
@@ -361,12 +360,7 @@ class AsyncNodeClient:
 
     def _outbox(self) -> Outbox:
         """Return the folder (outbox) that saves submitted batches. Without a data directory, it is a temporary one."""
-        if self._cached_outbox is None:
-            if self._data_dir is not None:
-                self._cached_outbox = Outbox.of(self._data_dir)
-            else:
-                self._cached_outbox = Outbox(self._temporary_folder() / "outbox")
-        return self._cached_outbox
+        return Outbox.of(self._data_dir or DataDir(root=self._temporary_folder()))
 
     async def wait(
         self, receipt: SubmissionReceipt, *, confirmations: int = 1, timeout_seconds: float = WAIT_SECONDS

@@ -11,6 +11,7 @@ import asyncio
 from collections.abc import AsyncGenerator, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
@@ -220,18 +221,17 @@ def _decrypt_and_check(number: int, record: Record, sealed: bytes, key: bytes) -
     from ...media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
     from ..keys.image_encryption import EncryptedFileInvalid, decrypt_image
 
-    fault = None
+    failed = partial(DecryptedImage, number=number, record=record, data=None)
     if sha256(sealed) != record.file_hash:
-        fault = f"the node's file is not the registered one, {record.file_hash.hex()}"
-    else:
-        try:
-            data = decrypt_image(sealed, key)
-            if pixel_hash(decode_image(data)) != record.pixel_hash:
-                fault = f"the decrypted pixels are not the registered ones, {record.pixel_hash.hex()}"
-        except (EncryptedFileInvalid, ImageRejected) as error:
-            fault = str(error)
-    if fault is not None:
-        return DecryptedImage(number=number, record=record, data=None, fault=fault)
+        return failed(fault=f"the node's file is not the registered one, {record.file_hash.hex()}")
+    try:
+        data = decrypt_image(sealed, key)
+        if pixel_hash(decode_image(data)) != record.pixel_hash:
+            return failed(
+                fault=f"the decrypted pixels are not the registered ones, {record.pixel_hash.hex()}"
+            )
+    except (EncryptedFileInvalid, ImageRejected) as error:
+        return failed(fault=str(error))
     found = format_of(data)
     suffix = "" if found is None else min(found.suffixes)
     return DecryptedImage(number=number, record=record, data=data, suffix=suffix)

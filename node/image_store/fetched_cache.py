@@ -7,7 +7,6 @@ so make them in an executor.
 
 from __future__ import annotations
 
-import math
 import os
 import shutil
 from collections import Counter
@@ -62,8 +61,7 @@ class FetchedImages:
 
     def digests(self) -> Iterator[bytes]:
         """Yield the hashes of all cached files."""
-        for first in range(256):
-            yield from self._files.written_before(math.inf, first=first)
+        return self._files.digests()
 
     def count_files(self) -> None:
         """Scan the folder to initialise the file count, total size and oldest time."""

@@ -8,6 +8,7 @@ an executor.
 
 from __future__ import annotations
 
+import math
 import os
 from collections.abc import Collection, Iterator
 from contextlib import suppress
@@ -108,6 +109,11 @@ class HashedFiles:
                     if len(item.name) == NAME_CHARACTERS and item.stat().st_ctime < time_s:
                         found.append(bytes.fromhex(item.name))
         return found
+
+    def digests(self) -> Iterator[bytes]:
+        """Yield the hashes of all stored files."""
+        for first in range(256):
+            yield from self.written_before(math.inf, first=first)
 
     def write(self, digest: bytes, data: bytes, *, time_s: int | None = None) -> None:
         """Write a file atomically but without fsync, with the modification time `time_s` (Unix seconds) if given."""

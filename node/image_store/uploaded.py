@@ -7,10 +7,9 @@ executor.
 
 from __future__ import annotations
 
-import math
 import os
 import threading
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
@@ -72,11 +71,6 @@ class UploadedFiles(HashedFiles):
         if self.remote is not None:
             found.update(digest for digest in digests if digest in self.remote)
         return found
-
-    def digests(self) -> Iterator[bytes]:
-        """Yield the hashes of all files, without using the network."""
-        for first in range(256):
-            yield from self.written_before(math.inf, first=first)
 
     def size_of(self, digest: bytes) -> int | None:
         """Return the size in bytes of the uploaded file with the hash `digest`; None if the node does not have it."""

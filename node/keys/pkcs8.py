@@ -136,9 +136,8 @@ def _encrypt(plain: bytes, passphrase: bytes) -> bytes:
     padder = padding.PKCS7(algorithms.AES.block_size).padder()
     ciphertext = encryptor.update(padder.update(plain) + padder.finalize()) + encryptor.finalize()
     costs = (_integer(cost) for cost in (SCRYPT_N, SCRYPT_R, SCRYPT_P, CIPHER_KEY_BYTES))
-    kdf = _der(
-        _SEQUENCE, _der(_OBJECT, _SCRYPT), _der(_SEQUENCE, _der(_OCTETS, salt), *costs)
-    )  # RFC 7914, section 7
+    # RFC 7914, section 7
+    kdf = _der(_SEQUENCE, _der(_OBJECT, _SCRYPT), _der(_SEQUENCE, _der(_OCTETS, salt), *costs))
     cipher = _der(_SEQUENCE, _der(_OBJECT, _AES_256_CBC), _der(_OCTETS, vector))
     scheme = _der(_SEQUENCE, _der(_OBJECT, _PBES2), _der(_SEQUENCE, kdf, cipher))
     return _der(_SEQUENCE, scheme, _der(_OCTETS, ciphertext))

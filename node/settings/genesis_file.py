@@ -6,6 +6,7 @@ complete genesis is always validated by `check_genesis`.
 """
 
 import json
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
@@ -289,13 +290,8 @@ def _retarget(value: object) -> Retarget:
 
 
 def _bits(value: object) -> int:
-    try:
-        if isinstance(value, str) and len(value) == 10 and value.startswith("0x"):
-            bits = bytes.fromhex(value[2:])
-            if len(bits) == BITS_BYTES:
-                return int.from_bytes(bits, "big")
-    except ValueError:
-        pass
+    if isinstance(value, str) and re.fullmatch(f"0x[0-9a-fA-F]{{{2 * BITS_BYTES}}}", value):
+        return int(value, 16)
     raise DecodeError("pow_limit_bits", expected="compact bits such as 0x1f010000", got=_short(value))
 
 
@@ -370,13 +366,8 @@ def _uint(value: object, name: str) -> int:
 
 
 def _hex(value: object, name: str, size: int) -> bytes:
-    try:
-        if isinstance(value, str) and len(value) == 2 * size:
-            found = bytes.fromhex(value)  # fromhex skips whitespace
-            if len(found) == size:
-                return found
-    except ValueError:
-        pass
+    if isinstance(value, str) and re.fullmatch(f"[0-9a-fA-F]{{{2 * size}}}", value):
+        return bytes.fromhex(value)
     raise DecodeError(name, expected=f"{2 * size} hex digits", got=_short(value))
 
 

@@ -77,8 +77,8 @@ async def audit_each(
             while group:
                 judged = await in_thread(_judge_some, group, trusted, keeper)
                 group = group[len(judged) :]
-                for name, found, ready in judged:
-                    yield await _audit_one(client, name, found, ready, trusted=trusted, keeper=keeper)
+                for item in judged:
+                    yield await _audit_one(client, item, trusted=trusted, keeper=keeper)
     finally:
         ahead.cancel()
         await asyncio.wait([ahead])
@@ -89,14 +89,9 @@ async def audit_each(
 
 
 async def _audit_one(
-    client: NodeApi,
-    name: str,
-    found: LoadedInput,
-    ready: PrefetchedEvidence | None,
-    *,
-    trusted: bytes | None,
-    keeper: TrustStore | None,
+    client: NodeApi, item: PrefetchedInput, *, trusted: bytes | None, keeper: TrustStore | None
 ) -> Audited:
+    name, found, ready = item
     if isinstance(found, ClientError):
         return Audited(name=name, audit=None, error=found)
     try:

@@ -51,8 +51,7 @@ def each_input(
         if isinstance(item, str):
             yield AuditInput(name=item.strip().lower(), read=partial(read_digest, item))
         elif isinstance(item, bytes):
-            name = f"image {number}"
-            yield AuditInput(name=name, read=partial(ImageFile, item))
+            yield AuditInput(name=f"image {number}", read=partial(ImageFile, item))
         elif is_folder_or_archive(item):
             for image in each_image([item], on_left_out=on_left_out, error=BatchRejected):
                 # Saved results of earlier runs contain the path as given, so it is not normalised.

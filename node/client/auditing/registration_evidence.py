@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from ..base.asyncio_bridge import in_thread
@@ -135,11 +136,12 @@ async def judge_claims(
     if isinstance(ready, JudgedClaims):
         return ready
     claims, missing = await _fetch(client, digest, client.evidence, ready)
-    own = await in_thread(_kept, claims, keeper) or TrustAnchors(network_id=trusted)
+    own = await in_thread(_saved_anchors, claims, keeper) or TrustAnchors(network_id=trusted)
     for _ in range(TIP_TRIES if claims and keeper is not None else 0):
         if _covers(own, claims):
             break
-        own = await _follow(client, digest, claims, keeper) or own
+        if keeper is not None and (genesis := _genesis_for(keeper, claims)) is not None:
+            own = await keeper.follow(client, digest, genesis)
         if own.headers is None or _covers(own, claims):
             break
         claims, missing = await _fetch(client, digest, client.evidence)
@@ -149,14 +151,11 @@ async def judge_claims(
         claims, missing = await _fetch(client, digest, client.evidence)
         search = None if claims else replace(asked, unproven=missing)
     about = subject or _subject(digest, claims)
-    found = await in_thread(
-        judge, tuple(claims.values()), about, own, distance=distance, change=change, search=search
-    )
+    verify = partial(judge, distance=distance, change=change, search=search)
+    found = await in_thread(verify, tuple(claims.values()), about, own)
     if found.result is Result.UNVOUCHED and trusted is not None:
         linked, _ = await _fetch(client, digest, client.linked_evidence)
-        again = await in_thread(
-            judge, tuple(linked.values()), about, own, distance=distance, change=change, search=search
-        )
+        again = await in_thread(verify, tuple(linked.values()), about, own)
         if linked and again.result is not Result.UNVOUCHED:
             found, claims = again, linked
     if keeper is not None and found.primary is not None and found.primary.seen != own.seen:
@@ -197,24 +196,13 @@ async def _fetch(
     return found, missing
 
 
-def _kept(claims: Claims, keeper: TrustStore | None) -> TrustAnchors | None:
+def _saved_anchors(claims: Claims, keeper: TrustStore | None) -> TrustAnchors | None:
     """Load the headers and checkpoint that earlier audits saved, against which the proofs in `claims` are checked.
 
     Return None if there is no trust store (`keeper`), or if the proofs belong to another network.
     """
     genesis = _genesis_for(keeper, claims)
     return None if keeper is None or genesis is None else keeper.own(genesis)
-
-
-async def _follow(
-    client: NodeApi, digest: bytes, claims: Claims, keeper: TrustStore | None
-) -> TrustAnchors | None:
-    """Add the node's new headers to the auditor's trust store (`keeper`), and return what the store now trusts.
-
-    Return None if there is no trust store, or if the proofs in `claims` belong to another network.
-    """
-    genesis = _genesis_for(keeper, claims)
-    return None if keeper is None or genesis is None else await keeper.follow(client, digest, genesis)
 
 
 def _genesis_for(keeper: TrustStore | None, claims: Claims) -> Genesis | None:

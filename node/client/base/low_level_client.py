@@ -6,7 +6,8 @@ Responses are parsed but not verified. Audits use them only to locate evidence, 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
@@ -49,16 +50,13 @@ class NodeApi(NodeSession):
 
     async def params(self) -> Params:
         """Return the network's parameters."""
-        from ....consensus.base.errors import DecodeError
         from ...settings.genesis_file import params_from_json
 
         answer = await self.get("/v1/params")
         if isinstance(answer, dict) and isinstance(answer.get("pow_limit_bits"), int):
             answer["pow_limit_bits"] = f"{answer['pow_limit_bits']:#010x}"
-        try:
+        with _decoding("params"):
             return params_from_json(answer)
-        except DecodeError as error:
-            raise AnswerError(f"params: {error.what}", expected=str(error.expected), got=error.got) from error
 
     async def account(self, public: bytes) -> Account:
         """Return the roles of the public key `public`, and the sequence number that its next statement must carry."""
@@ -114,8 +112,7 @@ class NodeApi(NodeSession):
 
     async def statement_bytes(self, statement_id: bytes) -> bytes:
         """Return an encoded statement, unverified. Raise NotFoundError if the node does not have it."""
-        content: bytes = await self._request("GET", f"/v1/statements/{statement_id.hex()}", octets=True)
-        return content
+        return await self._download(f"/v1/statements/{statement_id.hex()}")
 
     async def encryption_key(self, public: bytes) -> bytes | None:
         """Return the public encryption key of a viewer, a user who may be given access to private images.
@@ -168,16 +165,10 @@ class NodeApi(NodeSession):
 
     async def genesis(self) -> Genesis:
         """Download the genesis, the signed document that defines the network, and verify its signatures."""
-        from ....consensus.base.errors import DecodeError
         from ....consensus.params import Genesis
 
-        content = await self._request("GET", "/v1/genesis", octets=True)
-        try:
-            return Genesis.decode(content)
-        except DecodeError as error:
-            raise AnswerError(
-                f"genesis: {error.what}", expected=str(error.expected), got=error.got
-            ) from error
+        with _decoding("genesis"):
+            return Genesis.decode(await self._download("/v1/genesis"))
 
     async def batches_by_root(self, author: bytes, root: bytes) -> tuple[bytes, ...]:
         """Return the ids of the batches in which `author` has already submitted exactly this list of images.
@@ -201,9 +192,8 @@ class NodeApi(NodeSession):
         Only file hashes are searched, whereas the method `registrations` also searches pixel hashes.
         """
         found = map(Registration.of, await self._claims(file_hash, {"file_only": "true"}))
-        return tuple(
-            item for item in found if item.file_hash in {file_hash, None}
-        )  # older nodes ignore the parameter
+        # Older nodes ignore the parameter `file_only`.
+        return tuple(item for item in found if item.file_hash in {file_hash, None})
 
     async def _claims(self, digest: bytes, query: dict[str, str] | None = None) -> list[Fields]:
         try:
@@ -256,7 +246,7 @@ class NodeApi(NodeSession):
 
         An image can be registered several times. `claim` selects the registration; 0 is the oldest.
         """
-        return await self._evidence(digest, {"claim": str(claim)})
+        return await self._download(f"/v1/evidence/{digest.hex()}", {"claim": str(claim)})
 
     async def all_evidence(self, digests: Sequence[bytes]) -> tuple[tuple[bytes, ...] | None, ...]:
         """Fetch the proof files of up to 64 image hashes in one request, one file for each registration.
@@ -265,7 +255,6 @@ class NodeApi(NodeSession):
         separately. With a node of release 0.1.0, every entry is None.
         """
         from ....consensus.base.encoding import as_bytes, as_list, unpack
-        from ....consensus.base.errors import DecodeError
 
         try:
             content = await self._request(
@@ -273,16 +262,12 @@ class NodeApi(NodeSession):
             )
         except (NotFoundError, RefusedError):
             return (None,) * len(digests)
-        try:
+        with _decoding("evidence"):
             found = as_list(unpack(content, max_bytes=MAX_ANSWER_BYTES), "evidence", max_items=len(digests))
             proofs = [None if item is None else as_list(item, "proofs", max_items=16) for item in found]
             return tuple(
                 None if item is None else tuple(as_bytes(proof, "proof") for proof in item) for item in proofs
             )
-        except DecodeError as error:
-            raise AnswerError(
-                f"evidence: {error.what}", expected=str(error.expected), got=error.got
-            ) from error
 
     async def linked_evidence(self, digest: bytes, claim: int) -> bytes:
         """Download a proof that the image with the hash `digest` is registered, based on the newest final block.
@@ -294,16 +279,12 @@ class NodeApi(NodeSession):
         """
         from ....consensus.audit.proof_file_format import VERSION
 
-        return await self._evidence(digest, {"claim": str(claim), "version": str(VERSION)})
-
-    async def _evidence(self, digest: bytes, query: dict[str, str]) -> bytes:
-        content: bytes = await self._request("GET", f"/v1/evidence/{digest.hex()}", query=query, octets=True)
-        return content
+        query = {"claim": str(claim), "version": str(VERSION)}
+        return await self._download(f"/v1/evidence/{digest.hex()}", query)
 
     async def absence(self, pixel_hash: bytes) -> bytes:
         """Return a proof file that a pixel hash is not registered. Raise RefusedError if no such proof exists."""
-        content: bytes = await self._request("GET", f"/v1/absence/{pixel_hash.hex()}", octets=True)
-        return content
+        return await self._download(f"/v1/absence/{pixel_hash.hex()}")
 
     async def looks(self, look: bytes, *, max_distance: int, limit: int) -> tuple[PerceptualMatch, ...]:
         """Return the registered images whose perceptual hash is within `max_distance` bits of `look`."""
@@ -348,10 +329,9 @@ class NodeApi(NodeSession):
     async def image_object(self, digest: bytes) -> bytes | None:
         """Download an image file by its file hash. Return None if the node does not have it."""
         try:
-            content: bytes = await self._request("GET", f"/v1/objects/{digest.hex()}", octets=True)
+            return await self._download(f"/v1/objects/{digest.hex()}")
         except NotFoundError:
             return None
-        return content
 
     async def manifests_of(self, picture: bytes) -> tuple[str, ...]:
         """Upload an image, and return the C2PA manifest ids of the registered images that it matches, best first."""
@@ -364,9 +344,7 @@ class NodeApi(NodeSession):
 
     async def detection_answer(self, picture: bytes) -> dict[str, Any]:
         """Upload an image to the node's detector, and return its JSON answer, which includes the signed result."""
-        answer = await self._request(
-            "POST", "/v1/detect", body=picture, content_type="application/octet-stream"
-        )
+        answer = await self._request("POST", "/v1/detect", body=picture, content_type=OCTETS)
         return dict(Fields.of("detection", answer).content)
 
     async def manifest(self, name: str) -> bytes:
@@ -374,8 +352,7 @@ class NodeApi(NodeSession):
 
         `name` is the id of the image's newest manifest. Raise NotFoundError if the node does not have it.
         """
-        content: bytes = await self._request("GET", f"/v1/manifests/{quote(name, safe=':')}", octets=True)
-        return content
+        return await self._download(f"/v1/manifests/{quote(name, safe=':')}")
 
     async def put_object(self, digest: bytes, data: bytes) -> None:
         """Upload one image file of a public batch. `digest` is its file hash."""
@@ -432,8 +409,7 @@ class NodeApi(NodeSession):
 
     async def role_proof(self, role: str, key: bytes) -> bytes:
         """Download a proof of the block heights at which `key` held a role, such as producer. It is unverified."""
-        content: bytes = await self._request("GET", f"/v1/proofs/roles/{role}/{key.hex()}", octets=True)
-        return content
+        return await self._download(f"/v1/proofs/roles/{role}/{key.hex()}")
 
     async def header_proofs(self, first: int, limit: int) -> bytes:
         """Download up to `limit` block headers from the height `first` on, for a light client.
@@ -441,10 +417,23 @@ class NodeApi(NodeSession):
         Each header comes with the proofs needed to validate it, and is preceded by its length.
         """
         query = {"first": str(first), "limit": str(limit)}
-        content: bytes = await self._request("GET", "/v1/proofs/headers", query=query, octets=True)
-        return content
+        return await self._download("/v1/proofs/headers", query)
 
     async def sealed_header(self, block_hash: bytes) -> bytes:
         """Return the 224-byte signed header of a block."""
-        content: bytes = await self._request("GET", f"/v1/headers/{block_hash.hex()}", octets=True)
+        return await self._download(f"/v1/headers/{block_hash.hex()}")
+
+    async def _download(self, path: str, query: Mapping[str, str] | None = None) -> bytes:
+        content: bytes = await self._request("GET", path, query=query, octets=True)
         return content
+
+
+@contextmanager
+def _decoding(what: str) -> Iterator[None]:
+    """Convert a DecodeError to an AnswerError, which says that the node's response `what` is malformed."""
+    from ....consensus.base.errors import DecodeError
+
+    try:
+        yield
+    except DecodeError as error:
+        raise AnswerError(f"{what}: {error.what}", expected=str(error.expected), got=error.got) from error

@@ -6,16 +6,20 @@ fields are ignored.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, Final, Self
+from typing import Any, Final, Self, TypeVar
 
 from ....consensus.base.exit_codes import truncate
 from .errors import CheckFailedError
 
 HASH_BYTES: Final = 32
 SHOWN_CHARACTERS: Final = 60
+
+_Value = TypeVar("_Value")
+_HASH: Final = re.compile(f"[0-9a-fA-F]{{{2 * HASH_BYTES}}}")
 
 
 class AnswerError(CheckFailedError):
@@ -62,7 +66,7 @@ class Fields:
             raise AnswerError(what, expected="a JSON object", got=value)
         return cls(what, value)
 
-    def _get(self, name: str, expected: str, kind: type) -> Any:
+    def _get(self, name: str, expected: str, kind: type[_Value]) -> _Value:
         value = self.content.get(name)
         if not isinstance(value, kind) or (kind is int and isinstance(value, bool)):
             raise AnswerError(f"{self.what}: {name}", expected=expected, got=value)
@@ -73,19 +77,17 @@ class Fields:
         return self.content.get(name) is None
 
     def text(self, name: str) -> str:
-        value: str = self._get(name, "a string", str)
-        return value
+        return self._get(name, "a string", str)
 
     def optional_text(self, name: str) -> str | None:
         return None if self.is_null(name) else self.text(name)
 
     def flag(self, name: str) -> bool:
-        value: bool = self._get(name, "true or false", bool)
-        return value
+        return self._get(name, "true or false", bool)
 
     def number(self, name: str) -> int:
         """Return the field as a non-negative integer."""
-        value: int = self._get(name, "a whole number", int)
+        value = self._get(name, "a whole number", int)
         if value < 0:
             raise AnswerError(f"{self.what}: {name}", expected="a whole number", got=value)
         return value
@@ -113,8 +115,7 @@ class Fields:
         return found
 
     def items(self, name: str) -> list[Any]:
-        value: list[Any] = self._get(name, "a list", list)
-        return value
+        return self._get(name, "a list", list)
 
     def objects(self, name: str) -> list[Fields]:
         return [Fields.of(f"{self.what}: {name}", item) for item in self.items(name)]
@@ -124,13 +125,8 @@ class Fields:
 
 
 def _hash(value: object, what: str) -> bytes:
-    try:
-        if isinstance(value, str) and len(value) == 2 * HASH_BYTES:
-            found = bytes.fromhex(value)  # fromhex skips whitespace
-            if len(found) == HASH_BYTES:
-                return found
-    except ValueError:
-        pass
+    if isinstance(value, str) and _HASH.fullmatch(value):
+        return bytes.fromhex(value)
     raise AnswerError(what, expected=f"{2 * HASH_BYTES} hex digits", got=value)
 
 

@@ -60,6 +60,5 @@ def read_encrypted_files(
     sealed = (encrypt_image(data, key) for _, data in read_objects(folder))
     named = ((sha256(data), data) for data in sealed)
     found = (item for item in named if wanted is None or item[0] in wanted)
-    return islice(
-        found, None if wanted is None else len(wanted)
-    )  # stop reading once all wanted files are found
+    # Stop reading once all wanted files are found.
+    return islice(found, None if wanted is None else len(wanted))

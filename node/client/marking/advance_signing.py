@@ -11,16 +11,15 @@ refuses the statements, and the images must be signed again.
 
 from __future__ import annotations
 
-import time
 from itertools import count, groupby
 from typing import TYPE_CHECKING, Final
 
+from ....consensus.enums_and_permissions import Kind
 from ..base.asyncio_bridge import in_thread
-from ..base.errors import NotFoundError
-from ..base.responses import Receipt
 from ..batch.provenance_stages import MODEL_LABEL
 from ..submitting.outbox import Outbox
 from ..submitting.parts_and_receipts import part_header, split
+from ..submitting.statement_signing import sign_now, status_if_held
 from .batch_drafts import draft_of, keep_in_outbox
 from .queue import RUN_NUMBERS, BatchKey, ImageQueue, PendingBatch
 
@@ -68,9 +67,7 @@ class AdvanceSigner:
             parts = await in_thread(split, draft, records, looks, self._genesis.params)
             for part in parts:
                 header = part_header(draft, parts, part, {MODEL_LABEL: model})
-                signed[f"part-{part.index:04d}"] = await in_thread(
-                    self._sign, part.payload, next(sequences), header
-                )
+                signed[f"part-{part.index:04d}"] = await self._sign(part.payload, next(sequences), header)
             rows += [(batch.id, last, len(images), slot, item.encode()) for slot, item in signed.items()]
         await in_thread(self._save, rows)
 
@@ -82,12 +79,11 @@ class AdvanceSigner:
         """
         from ....consensus.records import NO_CLUSTER, Record
 
-        with self._queue.transaction(writes=False) as db:
-            rows = db.execute(
-                f"SELECT {_SAME_BATCH}, id, pixel_hash, file_hash, number, look FROM images "  # noqa: S608 - a constant
-                "WHERE statement IS NULL AND ifnull(batch, 1) > 0 ORDER BY id LIMIT :most",
-                {"run": RUN_NUMBERS, "most": IMAGES_MAX},
-            ).fetchall()
+        rows = self._queue.rows(
+            f"SELECT {_SAME_BATCH}, id, pixel_hash, file_hash, number, look FROM images "  # noqa: S608 - a constant
+            "WHERE statement IS NULL AND ifnull(batch, 1) > 0 ORDER BY id LIMIT :most",
+            {"run": RUN_NUMBERS, "most": IMAGES_MAX},
+        )
         groups: dict[tuple[object, ...], list[tuple[int, Record, bytes]]] = {}
         batches = {}
         for *same, image, pixels, file, number, look in rows:
@@ -111,26 +107,15 @@ class AdvanceSigner:
         """
         outbox = Outbox(self._queue.folder)
         known = outbox.stage_id(self._genesis.network_id, self._key.public, stage.encode())
-        try:
-            if known is not None and (await self._api.statement(known)).receipt is not Receipt.REFUSED:
-                return known, None
-        except NotFoundError:
-            pass
-        statement = await in_thread(self._sign, stage, next(sequences), None)
+        if known is not None and await status_if_held(self._api, known):
+            return known, None
+        statement = await self._sign(stage, next(sequences), None)
         return statement.id, statement
 
-    def _sign(self, payload: AnyPayload, sequence: int, header: BatchHeader | None) -> Statement:
-        from ....consensus.enums_and_permissions import Kind
-        from ....consensus.statement import sign_statement
-
-        return sign_statement(
-            self._key,
-            self._genesis.network_id,
-            payload=payload,
-            kind=Kind.STAGE if header is None else Kind.IMAGE_BATCH,
-            sequence=sequence,
-            claimed_time_ms=time.time_ns() // 1_000_000,
-            batch=header,
+    async def _sign(self, payload: AnyPayload, sequence: int, header: BatchHeader | None) -> Statement:
+        kind = Kind.STAGE if header is None else Kind.IMAGE_BATCH
+        return await sign_now(
+            self._key, self._genesis.network_id, kind, payload, sequence=sequence, batch=header
         )
 
     def _save(self, rows: list[tuple[int, int, int, str, bytes]]) -> None:
@@ -148,8 +133,7 @@ def use_advance_signatures(queue: ImageQueue, author: bytes) -> None:
     """
     from ....consensus.statement import Statement
 
-    with queue.transaction(writes=False) as db:
-        rows = db.execute("SELECT first, last, images, slot, content FROM signed_in_advance").fetchall()
+    rows = queue.rows("SELECT first, last, images, slot, content FROM signed_in_advance")
     for (first, last, images), signed in groupby(rows, key=lambda row: row[:3]):
         batch = queue.gather_range(first, last)
         if batch is not None and len(queue.images_of(batch)) == images:

@@ -35,9 +35,8 @@ from ..base.errors import (
     UsageError,
 )
 from ..base.low_level_client import POLL_SECONDS, NodeApi
-from ..base.responses import Receipt
 from ..submitting.key_succession import successors
-from ..submitting.statement_signing import Author
+from ..submitting.statement_signing import Author, status_if_held
 from .mark_request import Markable as Markable  # noqa: PLC0414 - exported
 from .mark_request import MarkRequest, mark_and_queue
 from .queue import BacklogLimits, ImageQueue, queue_folder
@@ -330,11 +329,7 @@ class AsyncMarkingClient:
                 raise NotFoundError(f"This key has marked no file with the hash {digest.hex()}")
             place = (claim.batch, claim.record)
         batch, record = place
-        try:
-            status = None if batch is None else await parts.api.statement(batch)
-        except NotFoundError:
-            return pending
-        if status is None or status.receipt is Receipt.REFUSED:
+        if batch is None or (status := await status_if_held(parts.api, batch)) is None:
             return pending
         return replace(
             pending,

@@ -45,8 +45,7 @@ def backlogs(data_dir: Path) -> list[Backlog]:
     """Return how many images wait in a data directory to be registered, for each signing key that has any."""
     found = []
     for key, queue in open_queues(data_dir):
-        with queue.transaction(writes=False) as db:
-            images, sent = db.execute("SELECT count(*), count(statement) FROM images").fetchone()
+        images, sent = queue.rows("SELECT count(*), count(statement) FROM images")[0]
         if images:
             found.append(Backlog(key=key, unsent=images - sent, unconfirmed=sent))
     return found
@@ -93,12 +92,8 @@ def queued_images(outbox: Outbox, target: WithdrawalTarget) -> list[WaitingImage
 
 
 def _entries(key: bytes, queue: ImageQueue, target: WithdrawalTarget) -> Iterator[WaitingImage]:
-    with queue.transaction(writes=False) as db:
-        rows = db.execute(
-            "SELECT file_hash, statement, record FROM images WHERE file_hash = ? OR pixel_hash = ?",
-            (target.digest, target.pixel_hash or target.digest),
-        ).fetchall()
-    for digest, statement, record in rows:
+    query = "SELECT file_hash, statement, record FROM images WHERE file_hash = ? OR pixel_hash = ?"
+    for digest, statement, record in queue.rows(query, (target.digest, target.pixel_hash or target.digest)):
         yield WaitingImage(
             author=key,
             file_hash=digest,

@@ -109,9 +109,8 @@ def _move(old: ImageQueue, new: ImageQueue) -> int:
 
     Their files that await upload move too, as do the user's pending requests to erase them.
     """
-    for group in (
-        Outbox(old.folder).groups()
-    ):  # Drop the old key's signed batches. Those that the node already has are found again by their records.
+    # Drop the old key's signed batches. Those that the node already has are found again by their records.
+    for group in Outbox(old.folder).groups():
         group.drop()
     erased, moved = PendingErasures(old.folder), 0
     while images := _next_images(old):
@@ -121,10 +120,9 @@ def _move(old: ImageQueue, new: ImageQueue) -> int:
             PendingErasures(new.folder).add(digest)
         copies = _copy(images, new)
         for image, digest in digests.items():
-            with old.transaction(writes=False) as db:
-                file = db.execute("SELECT content FROM files WHERE image = ?", (image,)).fetchone()
-            if file is not None and digest not in withheld:
-                new.add_file(copies[image], file[0])
+            if digest not in withheld:
+                for (content,) in old.rows("SELECT content FROM files WHERE image = ?", (image,)):
+                    new.add_file(copies[image], content)
         old.remove_images(list(digests))
         moved += len(images)
     return moved
@@ -135,12 +133,8 @@ def _next_images(queue: ImageQueue) -> list[tuple[Any, ...]]:
 
     These are the images of the oldest batch or, if there is no batch, the oldest `IMAGES_AT_ONCE` images.
     """
-    with queue.transaction(writes=False) as db:
-        whole = "SELECT * FROM images WHERE batch = (SELECT min(batch) FROM images) ORDER BY id"
-        return (
-            db.execute(whole).fetchall()
-            or db.execute("SELECT * FROM images ORDER BY id LIMIT ?", (IMAGES_AT_ONCE,)).fetchall()
-        )
+    whole = queue.rows("SELECT * FROM images WHERE batch = (SELECT min(batch) FROM images) ORDER BY id")
+    return whole or queue.rows("SELECT * FROM images ORDER BY id LIMIT ?", (IMAGES_AT_ONCE,))
 
 
 def _copy(images: list[tuple[Any, ...]], queue: ImageQueue) -> dict[int, int]:

@@ -20,11 +20,11 @@ import json
 import sqlite3
 import threading
 import time
-from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Self
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from ....consensus.publication import Publication
 from ....media.files.atomic_write import sync_folder
@@ -207,6 +207,11 @@ class ImageQueue:
             connection.execute("BEGIN IMMEDIATE" if writes else "BEGIN")
             yield connection
 
+    def rows(self, query: str, values: Sequence[object] | Mapping[str, object] = ()) -> list[Any]:
+        """Run an SQL query that only reads the queue's database, and return all rows."""
+        with self.transaction(writes=False) as db:
+            return db.execute(query, values).fetchall()
+
     def take_number(self, kind: BatchKey, limits: BacklogLimits) -> tuple[bytes, int]:
         """Reserve an unused watermark for the next image, and return the seed and number from which it is made.
 
@@ -269,20 +274,16 @@ class ImageQueue:
 
     def count(self) -> int:
         """Return the number of queued images."""
-        with self.transaction(writes=False) as db:
-            images: int = db.execute("SELECT images FROM counter").fetchone()[0]
-        return images
+        return int(self.rows("SELECT images FROM counter")[0][0])
 
     def oldest_ms(self) -> int | None:
         """Return the Unix time in milliseconds at which the oldest image was queued; None if the queue is empty."""
-        with self.transaction(writes=False) as db:
-            row = db.execute("SELECT time_ms FROM images ORDER BY id LIMIT 1").fetchone()
-        return None if row is None else int(row[0])
+        rows = self.rows("SELECT time_ms FROM images ORDER BY id LIMIT 1")
+        return int(rows[0][0]) if rows else None
 
     def newest(self) -> int:
         """Return the id of the image that was added last; 0 if the queue is empty."""
-        with self.transaction(writes=False) as db:
-            return db.execute("SELECT max(id) FROM images").fetchone()[0] or 0
+        return self.rows("SELECT max(id) FROM images")[0][0] or 0
 
     def gather(self, *, age_ms: int, now_ms: int, up_to: int = 0) -> tuple[PendingBatch, ...]:
         """Put the queued images that have waited long enough into batches, and return all batches, oldest first.
@@ -324,24 +325,17 @@ class ImageQueue:
 
     def oldest_ungathered(self) -> tuple[int, int] | None:
         """Return the id and queueing time (Unix ms) of the oldest image that is in no batch yet, or None."""
-        with self.transaction(writes=False) as db:
-            row: tuple[int, int] | None = db.execute(
-                "SELECT id, time_ms FROM images WHERE batch IS NULL ORDER BY id LIMIT 1"
-            ).fetchone()
-        return row
+        rows = self.rows("SELECT id, time_ms FROM images WHERE batch IS NULL ORDER BY id LIMIT 1")
+        return rows[0] if rows else None
 
     def images_of(self, batch: PendingBatch) -> list[tuple[Record, bytes]]:
         """Return the record and the perceptual hash of each image of a batch, in order."""
         from ....consensus.records import NO_CLUSTER, Record
 
-        with self.transaction(writes=False) as db:
-            rows = db.execute(
-                "SELECT pixel_hash, file_hash, number, look FROM images WHERE batch = ? ORDER BY id",
-                (batch.id,),
-            ).fetchall()
+        query = "SELECT pixel_hash, file_hash, number, look FROM images WHERE batch = ? ORDER BY id"
         return [
             (Record(pixel_hash=pixels, file_hash=file, generator_index=number, cluster=NO_CLUSTER), look)
-            for pixels, file, number, look in rows
+            for pixels, file, number, look in self.rows(query, (batch.id,))
         ]
 
     def keep_places(self, batch: PendingBatch, places: Sequence[tuple[bytes | None, int]]) -> None:
@@ -364,11 +358,8 @@ class ImageQueue:
 
         Return (None, None) if it has not been delivered yet, and None if it is not in the queue.
         """
-        with self.transaction(writes=False) as db:
-            row: tuple[bytes | None, int | None] | None = db.execute(
-                "SELECT statement, record FROM images WHERE file_hash = ? ORDER BY id LIMIT 1", (file_hash,)
-            ).fetchone()
-        return row
+        query = "SELECT statement, record FROM images WHERE file_hash = ? ORDER BY id LIMIT 1"
+        return next(iter(self.rows(query, (file_hash,))), None)
 
     def files_of(self, batch: PendingBatch, *, after: int, size_bytes: int) -> list[tuple[int, bytes, bytes]]:
         """Return a batch's next files to upload, about `size_bytes` in total, as (image id, file hash, content).

@@ -22,11 +22,10 @@ from ....consensus.publication import Erasure, Publication
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, NotFoundError, RefusedError, UnreachableError, UsageError
 from ..base.http import NodeBusy, NodeRefused
-from ..base.responses import Receipt
 from ..submitting.key_succession import NO_ROLE
 from ..submitting.outbox import Outbox
 from ..submitting.pending_erasures import PendingErasures
-from ..submitting.statement_signing import check_network
+from ..submitting.statement_signing import check_network, status_if_held
 from ..submitting.submitter import Submitter
 from .advance_signing import AdvanceSigner, use_advance_signatures
 from .batch_drafts import keep_in_outbox
@@ -339,13 +338,8 @@ class Courier:
 
     async def _confirmations_of(self, batch: PendingBatch) -> int | None:
         """Return the lowest confirmation count among a batch's statements; None if the node lacks any of them."""
-        try:
-            found = [await self._api.statement(statement) for statement in batch.statements]
-        except NotFoundError:
-            return None
-        if any(status.receipt is Receipt.REFUSED for status in found):
-            return None
-        return min((status.confirmations for status in found), default=None)
+        found = [await status_if_held(self._api, statement) for statement in batch.statements]
+        return min((status.confirmations for status in found if status), default=None) if all(found) else None
 
     def _forget(self, batch: PendingBatch) -> None:
         erased = self._erased(batch)

@@ -67,16 +67,12 @@ def _is_queued(queue: ImageQueue, file_hash: bytes, kind: BatchKey) -> bool:
 
     An entry counts only if it makes at least as much of the image public as `kind.publication` would.
     """
-    with queue.transaction(writes=False) as db:
-        rows = db.execute(
-            "SELECT kind FROM images WHERE file_hash = ? AND ifnull(batch, 1) > 0", (file_hash,)
-        ).fetchall()
+    rows = queue.rows("SELECT kind FROM images WHERE file_hash = ? AND ifnull(batch, 1) > 0", (file_hash,))
     return any(BatchKey.decode(text).publication.openness >= kind.publication.openness for (text,) in rows)
 
 
 def _resent(queue: ImageQueue) -> list[tuple[int, bytes, str]]:
-    with queue.transaction(writes=False) as db:
-        return db.execute("SELECT id, file_hash, kind FROM images WHERE batch < 0").fetchall()
+    return queue.rows("SELECT id, file_hash, kind FROM images WHERE batch < 0")
 
 
 def _release(queue: ImageQueue, image: int) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from typing import Any, Final
 
 PENDING: Final = "pending"
@@ -58,11 +58,4 @@ class ImageReceipt:
 
     def to_json(self) -> dict[str, Any]:
         """Return the receipt as a JSON object."""
-        return {
-            "handle": self.handle,
-            "level": self.level,
-            "batch": None if self.batch is None else self.batch.hex(),
-            "record": self.record,
-            "height": self.height,
-            "confirmations": self.confirmations,
-        }
+        return asdict(self) | {"batch": None if self.batch is None else self.batch.hex()}

@@ -12,10 +12,10 @@ is signed again, as are those that refer to it. Statements that the node loses a
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
+from ....consensus.enums_and_permissions import Kind
 from ....consensus.publication import Erasure, Publication
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
@@ -25,6 +25,7 @@ from .file_upload import send_objects
 from .key_succession import NO_ROLE, advice_without_role
 from .parts_and_receipts import MISSING, Part, StatementProgress, SubmissionReceipt, part_header, split
 from .pending_erasures import PendingErasures
+from .statement_signing import sign_now
 from .unpublished_batch_steps import (
     ALREADY_PUBLIC,
     OLD_NODE_PUBLISHES,
@@ -314,10 +315,7 @@ class BatchDelivery:
                     raise
                 statement = None
         raise RefusedError(
-            (
-                f"{item.label} could not get a sequence number, because another program keeps signing "
-                "with the same key"
-            ),
+            f"{item.label} could not get a sequence number, because another program keeps signing with the same key",
             advice="wait for that program to finish, or use another key",
         )
 
@@ -346,20 +344,10 @@ class BatchDelivery:
         If `header` is given, the statement registers images. If it is None, the statement records a step in
         how they were made.
         """
-        from ....consensus.enums_and_permissions import Kind
-        from ....consensus.statement import sign_statement
-
-        key = self._author()
-        account = await self._client.account(key.public)
-        statement = await in_thread(  # a signing command may be slow
-            sign_statement,
-            key,
-            self.genesis.network_id,
-            payload=payload,
-            kind=Kind.STAGE if header is None else Kind.IMAGE_BATCH,
-            sequence=account.next_sequence,
-            claimed_time_ms=time.time_ns() // 1_000_000,
-            batch=header,
+        key, kind = self._author(), Kind.STAGE if header is None else Kind.IMAGE_BATCH
+        sequence = (await self._client.account(key.public)).next_sequence
+        statement = await sign_now(
+            key, self.genesis.network_id, kind, payload, sequence=sequence, batch=header
         )
         await in_thread(self._group.keep_statement, slot, statement)
         return statement

@@ -17,9 +17,9 @@ from ....consensus.enums_and_permissions import Kind
 from ....consensus.publication import Erasure
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError, NotFoundError, RefusedError, UnreachableError, UsageError
-from ..base.responses import Receipt
 from .key_succession import predecessors
 from .pending_erasures import PendingErasures, WaitingImage
+from .statement_signing import status_if_held
 from .unpublished_batch_steps import is_too_old
 from .withdrawal_targets import (
     RegistrationRecord,
@@ -222,10 +222,9 @@ async def _plan_sent(client: NodeApi, image: WaitingImage, key: bytes) -> _Plan:
     signed the batch, because only that key's statements are sure to enter the chain after the batch.
     """
     if image.request is not None:
-        with suppress(NotFoundError):
-            status = await client.statement(image.request.batch)
-            if status.receipt is not Receipt.REFUSED and status.content.get("author") == key.hex():
-                return _Plan(requests=(image.request,), files=1)
+        status = await status_if_held(client, image.request.batch)
+        if status is not None and status.content.get("author") == key.hex():
+            return _Plan(requests=(image.request,), files=1)
     return _Plan(requests=(), files=0)
 
 

@@ -9,7 +9,6 @@ follows its registration, so that nodes also refuse the file from anyone else.
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -17,10 +16,8 @@ from typing import TYPE_CHECKING
 from ....consensus.enums_and_permissions import Kind
 from ....consensus.publication import Erasure
 from ..base.asyncio_bridge import in_thread
-from ..base.errors import NotFoundError
-from ..base.responses import Receipt
 from .outbox import HASH_BYTES, write_durably
-from .statement_signing import Author
+from .statement_signing import Author, status_if_held
 
 if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
@@ -64,11 +61,10 @@ class PendingErasures:
         request cannot come before that batch.
         """
         saved = await in_thread((self._folder / file_hash.hex()).read_bytes)
-        if saved[:HASH_BYTES] == request.batch:
-            with suppress(NotFoundError):
-                status = await client.statement(saved[HASH_BYTES:])
-                if status.receipt is not Receipt.REFUSED:
-                    return status
+        if saved[:HASH_BYTES] == request.batch and (
+            status := await status_if_held(client, saved[HASH_BYTES:])
+        ):
+            return status
         author = Author(key=open_key(), network_id=None)
         status = await author.say(client, Kind.CANCEL, request.payload(), wait=0, timeout=0)
         await in_thread(self.keep_sent, file_hash, request, status.id)

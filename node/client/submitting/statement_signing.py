@@ -8,15 +8,18 @@ from __future__ import annotations
 
 import time
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING
 
 from ..base.asyncio_bridge import in_thread
-from ..base.errors import RefusedError
+from ..base.errors import NotFoundError, RefusedError
+from ..base.responses import Receipt
 
 if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
     from ....consensus.enums_and_permissions import Kind
     from ....consensus.payloads import AnyPayload
+    from ....consensus.statement import BatchHeader, Statement
     from ...settings.data_dir import DataDir
     from ..base.low_level_client import NodeApi
     from ..base.responses import NodeStatus, StatementStatus
@@ -41,23 +44,40 @@ class Author:
 
         If `wait` is above 0, first wait until the statement has that many confirmations.
         """
-        from ....consensus.statement import sign_statement
-
         status = await self.greet(client)
-        account = await client.account(self.key.public)
-        statement = await in_thread(  # a signing command may be slow
-            sign_statement,
-            self.key,
-            status.network_id,
-            payload=payload,
-            kind=kind,
-            sequence=account.next_sequence,
-            claimed_time_ms=time.time_ns() // 1_000_000,
-        )
+        sequence = (await client.account(self.key.public)).next_sequence
+        statement = await sign_now(self.key, status.network_id, kind, payload, sequence=sequence)
         accepted = await client.submit(statement)
         if wait == 0:
             return accepted
         return await client.wait(statement.id, confirmations=wait, timeout_seconds=timeout)
+
+
+async def sign_now(
+    key: LedgerKey,
+    network_id: bytes,
+    kind: Kind,
+    payload: AnyPayload,
+    *,
+    sequence: int,
+    batch: BatchHeader | None = None,
+) -> Statement:
+    """Sign a statement that is dated now. A thread does the signing, because an external signer may be slow."""
+    from ....consensus.statement import sign_statement
+
+    sign = partial(
+        sign_statement, key, network_id, payload=payload, kind=kind, sequence=sequence, batch=batch
+    )
+    return await in_thread(sign, claimed_time_ms=time.time_ns() // 1_000_000)
+
+
+async def status_if_held(client: NodeApi, statement_id: bytes) -> StatementStatus | None:
+    """Return the status of a submitted statement, or None if the node lacks the statement or has dropped it."""
+    try:
+        status = await client.statement(statement_id)
+    except NotFoundError:
+        return None
+    return None if status.receipt is Receipt.REFUSED else status
 
 
 async def check_network(client: NodeApi, network_id: bytes | None) -> NodeStatus:

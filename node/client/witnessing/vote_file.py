@@ -11,7 +11,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final, Self
 
@@ -45,13 +45,7 @@ class Vote:
 
     def encode(self) -> bytes:
         """Return the vote as one JSON line of the vote file."""
-        content = {
-            "height": self.height,
-            "hash": self.hash.hex(),
-            "sequence": self.sequence,
-            "time_ms": self.time_ms,
-        }
-        return json.dumps(content).encode() + b"\n"
+        return json.dumps(asdict(self) | {"hash": self.hash.hex()}).encode() + b"\n"
 
     @classmethod
     def decode(cls, line: bytes, what: str) -> Self:
