@@ -80,8 +80,10 @@ class HashingWorker:
 
 
 def _packed(found: ImageFacts | BatchRejected) -> bytes:
-    if isinstance(found, BatchRejected) or found.watermark or found.model or found.disclosures:
-        return REFUSED  # the parent examines these again
+    if isinstance(found, BatchRejected):
+        return REFUSED
+    if found.watermark or found.model or found.stand_ins or found.disclosures or found.is_composite:
+        return REFUSED  # `FACTS` has no room for these, so the parent examines the image again
     return FACTS.pack(
         *(found.pixel_hash, found.file_hash, found.look),
         *(found.width, found.height, found.size_bytes),

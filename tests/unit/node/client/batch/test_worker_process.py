@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from PIL import Image
 
+from facechain.media.marks.source_type_writer import COMPOSITE, with_source
 from facechain.node.client.batch import parallel_hashing as images_module
 from facechain.node.client.batch.batch_reader import read_batch
 from facechain.node.client.batch.batch_rejection import BatchFolderSource, BatchRejected
@@ -42,6 +43,12 @@ def test_a_process_beside_finds_the_same(source, process) -> None:
     assert _shown(process.examine(source, NAMES)) == here
     assert _shown(process.examine(source, NAMES[2:])) == here[2:]
     assert process.is_alive, "so these are its answers"
+
+
+def test_a_worker_does_not_lose_that_an_image_is_only_partly_generated(tmp_path, process) -> None:
+    (tmp_path / "a.png").write_bytes(with_source(make_png(1), COMPOSITE).data)
+    (found,) = process.examine(BatchFolderSource(tmp_path), ["a.png"])
+    assert found.is_composite
 
 
 def test_what_packages_print_is_no_answer(source, tmp_path_factory, monkeypatch) -> None:
