@@ -84,12 +84,16 @@ class ModelV2:
             code=rng.standard_normal((1, CODE), dtype=np.float32),
             background=np.minimum(relative[CONTEXT], BRIGHTEST)[:, ::side].transpose(2, 0, 1)[None],
         )
-        face = planes[0].transpose(1, 2, 0)[:, ::side]
-        # Where the network let a very bright background through, restore what was cut off above.
-        excess = cv2.resize(np.maximum(relative[FACE] - BRIGHTEST, 0), None, fx=DETAIL, fy=DETAIL)
-        face = ((face + excess * np.clip(face - BRIGHTEST + 1.2, 0, 1) + 1) * skin - SKIN_OFFSET).clip(0, 255)
-        result, opacity = enlarged(background, PADDED_SIDE * DETAIL), DETAILED_FADE[..., None]
-        result[DETAILED_FACE] = np.rint(opacity * face + (1 - opacity) * result[DETAILED_FACE])
+        # NumPy is much faster on whole colour planes than on pixels of three values.
+        face, skin = np.ascontiguousarray(planes[0, :, :, ::side]), skin[:, None, None]
+        if (excess := np.maximum(relative[FACE] - BRIGHTEST, 0)).any():
+            # Where the network let a very bright background through, restore what was cut off above.
+            excess = cv2.resize(excess, None, fx=DETAIL, fy=DETAIL).transpose(2, 0, 1)
+            face += excess * np.clip(face - BRIGHTEST + 1.2, 0, 1)
+        face = ((face + 1) * skin - SKIN_OFFSET).clip(0, 255)
+        result = enlarged(background, PADDED_SIDE * DETAIL)
+        behind = result[DETAILED_FACE].transpose(2, 0, 1)
+        behind[:] = np.rint(DETAILED_FADE * face + (1 - DETAILED_FADE) * behind)
         return result
 
     def backdrop(self, values: Floats, rng: np.random.Generator) -> Crops:
