@@ -45,7 +45,7 @@ class AnonymizedImage:
     treatments: tuple[Treatment, ...] = ()
     """What was requested for each face or rectangle. Passing these to `treat_image` gives the same result again."""
     outcomes: tuple[CoveredFace | None, ...] = ()
-    """What became of the target of each of the `treatments`, in their order; None if it was kept."""
+    """For each of the `treatments`, how its face or rectangle was replaced or covered; None if it was left as it is."""
     suggestions: tuple[Face, ...] = ()
     """Detections that were too doubtful to be treated. Some may be real faces, so do not publish their places."""
     warnings: tuple[str, ...] = ()

@@ -59,7 +59,7 @@ class Anonymizer:
         return AnonymizationMethod(weights=weights, detector=self.detector.name, is_steered=self.steer)
 
     def draw(self, rgb: Array, treatments: Sequence[Treatment]) -> tuple[Sequence[CoveredFace | None], Array]:
-        """Treat faces and rectangles of an RGB image in place, and return what `apply_treatments` does."""
+        """Replace, cover or keep faces and rectangles of an RGB image in place. Return the result of `apply_treatments`."""
         search = self.detector
         return apply_treatments(
             rgb,
@@ -75,11 +75,11 @@ class Anonymizer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PhotographJob:
-    """A photograph, with what earlier runs made of it and what was decided about it."""
+    """The input for anonymising one photograph: its file, any earlier result, and a reviewer's corrections."""
 
     photograph: bytes
     earlier: tuple[bytes, ResultEntry] | None = None
-    """The file that has the result's name, and its entry in `anonymization.json`; None if there is none yet."""
+    """The result of an earlier run: the bytes of its file and its entry in `anonymization.json`. None if there is none."""
     states: tuple[ResultState, ...] = ()
     """How the latest versions of the result were made, newest first, as far as that is known."""
     decisions: PhotographDecisions | None = None
@@ -88,9 +88,9 @@ class PhotographJob:
     may_rewrite: bool = False
     """Whether an earlier result may be rewritten to add a C2PA manifest."""
     needs_state: bool = False
-    """Whether to search the photograph again if it is not known how its earlier result was made."""
+    """Whether to detect the photograph's faces again if no details of its earlier result were saved. A review needs them."""
     accepts_edits: bool = False
-    """Whether to record a result that another program has edited, after drawing all its faces again."""
+    """Whether an earlier result that another program has edited is accepted. All its faces are then drawn again."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -100,7 +100,7 @@ class FinishedPhotograph:
     entry: ResultEntry
     state: ResultState | None
     data: bytes | None
-    """The file to write; None if the earlier one stays."""
+    """The bytes of the anonymised file to write; None if the file from an earlier run stays as it is."""
     is_marked: bool
     notes: tuple[str, ...] = ()
     other_options: tuple[str, ...] = ()

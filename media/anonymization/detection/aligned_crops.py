@@ -19,7 +19,7 @@ FRAMING_WARNING: Final = "The crop does not seem to have CelebA's framing, so pa
 
 
 class AlignedCrop:
-    """A `Detector` that treats each image as one face crop in CelebA's framing."""
+    """A `Detector` that treats each whole image as one face, cropped like those of the CelebA data set."""
 
     name = "none (aligned crops)"
 
@@ -35,14 +35,14 @@ class AlignedCrop:
         return [Face(box=(0, 0, width, height), placement=aligned_placement(width, height))]
 
     def search(self, image: Array) -> Findings:
-        """Return the image as one face, with a warning if its eyes and mouth are not where the framing has them."""
+        """Return the image as one face, with a warning if its eyes and mouth are not where CelebA's crops have them."""
         faces = tuple(self.find(image))
         fits = fits_framing(aligned_placement(*image.shape[1::-1]).cut(image, SIDE))
         return Findings(faces=faces, warnings=() if fits else (FRAMING_WARNING,))
 
 
 def aligned_placement(width: int, height: int) -> Placement:
-    """Return where the anonymizer's crop lies in an aligned face image that is square or has CelebA's size."""
+    """Return where to cut the 64 x 64 face crop from an aligned face image that is square or 178 x 218 (CelebA)."""
     left, top, side = (0, 0, width) if width == height else CELEBA_CROP
     step = side / SIDE
     return Placement(origin=complex(left, top) + (step - 1) / 2 * (1 + 1j), step=step)

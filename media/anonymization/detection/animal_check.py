@@ -19,9 +19,10 @@ from ..face_crop import SIDE
 from .candidates import CLEAR, Candidate
 
 WEAK: Final = ((0.75, 0.7), (0.85, 0.5))
-"""Pairs of limits: on a detection's confidence, and on its best confidence when the detector is run on it again.
+"""Confidence limits below which a detected face may be dismissed as an animal.
 
-Only a detection that stays below both limits of a pair can be taken for an animal.
+In each pair, the first limit is for the original detection, and the second for the best result of running
+the detector again on crops of it. A detection must stay below both limits of one pair.
 """
 CLOSE_UP: Final = 0.8
 CLOSE_UP_BONUS: Final = 0.1
@@ -30,24 +31,30 @@ CLOSE_UP_BONUS: Final = 0.1
 A close-up is a face whose height exceeds the fraction `CLOSE_UP` of the image's shorter side.
 """
 STEADY: Final = 0.8
-"""A detection is a person, whatever its skin, if the detector finds it again with this mean confidence."""
+"""A doubtful face counts as human if the detector finds it again in zoomed crops with at least this mean confidence."""
 PLAIN: Final = 0.75
-"""A detection of which this fraction is smooth has no fur. It may be a blurred, masked or painted face of any colour."""
+"""A doubtful face counts as human, whatever its colour, if at least this fraction of its pixels is smooth (not fur).
+
+That protects faces that are blurred, masked or painted.
+"""
 SKIN_TO_PAINT: Final = 0.25
-"""A doubtful detection with at least this fraction of smooth skin is a person."""
+"""A doubtful face counts as human if at least this fraction of its pixels is smooth and skin-coloured."""
 SKIN_TO_COVER: Final = 0.12
-"""A doubtful detection with a smaller fraction of smooth skin is taken for an animal or an object."""
+"""A weak detection is taken for an animal or an object if less than this fraction of it is smooth and skin-coloured."""
 ROUGHNESS_MAX: Final = 0.012
 """A pixel of an aligned face crop is smooth if the fine detail around it is below this fraction of its brightness."""
 DARK: Final = 80
 """Below this level (of 255), any pixel with more red than blue may be skin. Dark skin takes much of its hue from the light."""
 TINT_SPREAD: Final = 0.05
-"""If the hues in a crop vary less than this, it is black and white or lit in one colour, and hue says nothing."""
+"""Skin colour is not judged in a face crop whose hues vary less than this (standard deviation of log colour ratios).
+
+Such a crop is black and white, or lit in one colour.
+"""
 _FOREHEAD_TO_CHIN: Final = (slice(22, 56), slice(18, 46))
 
 
 class Subject(Enum):
-    """What a detection shows."""
+    """What a detected face probably belongs to: a person, an animal or object, or something unknown."""
 
     PERSON = auto()
     UNKNOWN = auto()
@@ -57,9 +64,9 @@ class Subject(Enum):
 
 
 def judge_subject(image: Array, candidate: Candidate, second_opinions: Iterable[float]) -> Subject:
-    """Return what a detection in an RGB image shows.
+    """Decide whether a face that was detected in an RGB image belongs to a person or an animal.
 
-    `second_opinions` are the detector's confidences in other crops of it. They are read only if needed.
+    `second_opinions` are the detector's confidences for that face in zoomed crops. They are read only if needed.
     """
     is_close_up = candidate.height > CLOSE_UP * min(image.shape[:2])
     confidence = candidate.confidence + CLOSE_UP_BONUS * is_close_up
@@ -78,7 +85,7 @@ def judge_subject(image: Array, candidate: Candidate, second_opinions: Iterable[
 def _surface(crop: Array) -> tuple[float, float | None]:
     """Return the fraction of an aligned face that is smooth, and the fraction that also has the hue of skin.
 
-    The second is None if hues cannot be judged.
+    The second fraction is None if the crop is grey or lit in one colour.
     """
     levels = np.log(crop.astype(np.float32) + 20)
     redness, yellowness = levels[..., 0] - levels[..., 1], levels[..., 1] - levels[..., 2]

@@ -15,16 +15,16 @@ import numpy as np
 from ..alignment import Array, Placement
 
 CLEAR: Final = 0.9
-"""The face detector reaches this confidence only for upright faces, so such a detection shows which way is up."""
+"""From this confidence on, a detected face is certain and upright. The detector never rates rotated faces so high."""
 SURE: Final = 0.88
 """A detection below this confidence is checked a second time, on an upright crop."""
 CONFIRMED: Final = 0.7
 """The confidence that the second check of a doubtful detection must reach to confirm a face."""
 FILLED: Final = 0.5
 FILLED_IF_TURNED: Final = 0.8
-"""Lowest confidence at which an unconfirmed face is covered, if it was found in a rotated copy of the image.
+"""Lowest confidence at which a face from a rotated copy of the image is covered although a second check failed.
 
-`FILLED` is the same threshold for copies that are not rotated.
+`FILLED` is the corresponding threshold for copies that are not rotated.
 """
 UPRIGHT_RADIANS: Final = math.radians(15)
 BOX_HEIGHT: Final = 49
@@ -128,7 +128,7 @@ class CandidateIndex:
             grid[column + right, row + down].append(candidate)
 
     def near(self, candidate: Candidate) -> Iterator[Candidate]:
-        """Yield at least each detection that is less than its own height away from the centre of `candidate`."""
+        """Yield the stored detections near `candidate`: all whose distance is below their own height, and maybe more."""
         for side, grid in self._grids.items():
             yield from grid.get(_cell(candidate, side), ())
 

@@ -20,10 +20,10 @@ STRIDE: Final = 4
 SIDE_MULTIPLE: Final = 32
 SCORES: Final = (0.15, 0.2, 1.0)
 CONFIDENCES: Final = (0.3, FILLED, SURE - 0.01)
-"""The confidences of the main detector, YuNet, that correspond to CenterFace's `SCORES`.
+"""The confidences on the scale of the main detector, YuNet, to which CenterFace's `SCORES` are converted.
 
-A face is covered from a score of 0.2, the threshold of `deface`. No score is high enough to paint a face that
-YuNet does not confirm.
+They are chosen so that a face is covered from a score of 0.2, as in the program `deface`, and is replaced
+with a synthetic one only if YuNet confirms it.
 """
 _HINT: Final = "name the file centerface.onnx, which comes with the package deface"
 

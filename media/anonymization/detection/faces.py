@@ -35,7 +35,7 @@ class Face:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Findings:
-    """What a search found in one image."""
+    """The result of searching one image for faces: the faces, doubtful detections and warnings."""
 
     faces: tuple[Face, ...]
     suggestions: tuple[Face, ...] = ()
@@ -44,7 +44,7 @@ class Findings:
     """Warnings for the user that a real face may remain even after all `faces` are replaced or covered."""
 
     def merged(self, other: Findings) -> Findings:
-        """Add what a second search of the same image found, apart from the faces that are already listed."""
+        """Return these findings combined with those of another search of the same image, with each face listed once."""
         faces = (*self.faces, *_unlisted(other.faces, self.faces))
         suggestions = _unlisted((*self.suggestions, *_unlisted(other.suggestions, self.suggestions)), faces)
         return Findings(

@@ -24,16 +24,20 @@ SPOTS: Final = {
     "cheek": (24, 11, 40, 5, 3),
     "outline": (-70, 19, 54, 6, 36),
 }
-"""The schematic face. Each spot has a brightness, a distance from the middle, a row, and two radii, in pixels of the crop."""
+"""The light and dark spots that make up the template of a face, with which a face crop is compared.
+
+Each is (change of brightness, distance from the vertical centre line, row, horizontal radius, vertical
+radius). Lengths are pixels of the 64 x 64 crop.
+"""
 SIZES: Final = (0.7, 0.85, 1, 1.15, 1.4, 1.65, 1.95)
 """The sizes at which a face is looked for, as multiples of the standard size."""
 SIZE_ERROR_MAX: Final = 0.2
 SHIFT_MAX: Final = (5, 4)
 """How far a face may be from the standard position sideways and vertically, in pixels of the crop."""
 MATCH_MIN: Final = 0.35
-"""Lowest correlation with the schematic face at which a crop fits."""
+"""A face crop counts as aligned only if its correlation with the template of a face is at least this."""
 RIVAL_MARGIN: Final = 0.2
-"""A crop does not fit if the correlation at another size or place is higher by this much."""
+"""A face crop counts as misaligned if the face template correlates better by this much at another size or place."""
 _LEFT, _TOP, _HALF, _BORDER = 17, 25, 15, 4
 
 

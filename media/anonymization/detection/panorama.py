@@ -27,18 +27,27 @@ VIEWS_DEGREES: Final = (
     (0, -90),
     *((yaw, up) for up in (50, -50) for yaw in range(0, 360, 60)),
 )
-"""Longitude and latitude of the middle of each view: the seam, both poles, and a ring around each pole."""
+"""The directions (longitude, latitude) in which a 360-degree panorama is viewed to search it for faces.
+
+They are the seam where its left and right edges meet, both poles, and a ring around each pole.
+"""
 VIEW_RADIUS: Final = 2 * math.tan(math.radians(45) / 2)
 """Half the side of a view that reaches 45 degrees from its middle, in the stereographic projection."""
 CENTRAL: Final = 0.8
-"""Faces count only in this central fraction of a view's width and height. The views overlap enough for that."""
+"""In each view of a panorama, only faces within this central fraction of its width and height are used.
+
+The views overlap, so a face near the edge of one is central in another.
+"""
 VIEW_SIDE_MAX: Final = 4_096
 BENT_RADIANS: Final = math.radians(35)
-"""A face that is further above or below the horizon is too stretched to be replaced."""
+"""In a panorama, a face more than this angle above or below the horizon is too stretched to be replaced."""
 WIDTH_MAX: Final = 2**15 - 2
 """The longest image side that OpenCV can resample. A larger panorama is shrunk before views are taken from it."""
 PLAIN_EDGE: Final = 3
-"""An edge whose colours vary less than this (standard deviation, of 255) is a margin or a backdrop, not a seam."""
+"""An image is not guessed to be a panorama if its left edge varies less than this (standard deviation, of 255).
+
+The left and right edges of a plain margin or backdrop match too.
+"""
 _BAND: Final = 64
 _STEPS: Final = np.linspace(0, 1, 17)
 
@@ -104,7 +113,7 @@ class _View:
         return np.asarray(local @ self.rotation.T)
 
     def is_central(self, box: Box) -> bool:
-        """Return whether the middle of `box` is away from the view's edges. Any other place is central in another view."""
+        """Return whether the middle of the rectangle `box` lies well inside this view of the panorama."""
         return all(abs(low + high - self.side) < CENTRAL * self.side for low, high in (box[::2], box[1::2]))
 
     def render(self, image: Array, sphere: Sphere) -> Array:

@@ -52,7 +52,10 @@ Below `ANIMAL_HEIGHT`, where a needless cover does little harm, every upright de
 ANIMAL_HEIGHT: Final = 40
 """A doubtful detection that is at least this many pixels high is checked for being an animal or an object."""
 ANIMAL_HEIGHT_AMONG_PEOPLE: Final = 96
-"""Replaces `ANIMAL_HEIGHT` in an image with a clear face or a crowd, where doubtful detections are mostly people."""
+"""In an image with a certain face or a crowd, only doubtful faces of this height (pixels) or more get the animal check.
+
+Smaller ones in such an image are mostly people.
+"""
 CROWD: Final = 4
 """An image with this many likely faces shows a crowd."""
 SECOND_ZOOMS: Final = (2 / 3, 1, 5 / 3)
@@ -148,8 +151,8 @@ class FaceSearch:
     def find_in_box(self, image: Array, box: Box) -> Face:
         """Return the face that a person has marked with `box`. It has a placement only if the detector can align it.
 
-        A face that lies on its side or upside down must be a clear one, because the detector also sees such
-        faces in parts of upright ones.
+        A face that lies on its side or upside down is accepted only at a very high confidence, because the
+        detector also sees such faces in parts of upright ones.
         """
         left, top, right, bottom = box
         centre, height = complex(left + right, top + bottom) / 2, max(right - left, bottom - top)

@@ -1,4 +1,4 @@
-"""Keeps a folder of anonymised images in S3, with the same two listings as a local one.
+"""Keeps a folder of anonymised images in S3, with its two listings: anonymization.json and the HTML contact sheet.
 
 S3 cannot append to a file. So images and listings are first written to a temporary folder, as `RecordedFolder`
 does, and uploaded every few seconds. The listings go first, so that no image in S3 is ever missing from them.
@@ -24,7 +24,10 @@ from ..recorded_folder import RecordedFolder, not_empty_error
 UPLOAD_SECONDS: Final = 2
 """The shortest time between two uploads. A killed run loses the results since the last one."""
 LISTING_SHARE: Final = 0.1
-"""The largest part of the time that goes into uploading the listings. As they grow, uploads become rarer."""
+"""At most this fraction of a run's time is spent uploading anonymization.json and the contact sheet to S3.
+
+As those two files grow, uploads become rarer.
+"""
 LISTINGS: Final = (RECORD_FILE, SHEET_FILE)
 
 

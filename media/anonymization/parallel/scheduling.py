@@ -38,7 +38,10 @@ MEMORY_SHARE: Final = 0.75
 """The part of the machine's free memory that all worker processes together may use."""
 FEW_IMAGES: Final = 32
 FEW_PIXELS: Final = 2_000_000
-"""At most `FEW_IMAGES` images with this many pixels in all get no worker processes, whose start would take longer."""
+"""A run of at most `FEW_IMAGES` images and this many pixels in total is done without worker processes.
+
+Starting them would take longer than the work.
+"""
 
 MakeJob: TypeAlias = Callable[[FoundImage], PhotographJob]
 Drawn: TypeAlias = tuple[PhotographJob, FinishedPhotograph | None]
