@@ -54,19 +54,25 @@ from .update_accumulator import UpdateAccumulator
 from .update_results import ChainUpdate, ExecutedPlan, InvalidBlock
 
 PENDING_BYTES_MAX = 64 * 2**20
-"""Maximum number of bytes of unconnected block bodies kept in memory. Beyond this they are flushed to the store."""
+"""Maximum total size of the block bodies that wait in memory to be connected. Beyond it, they are written to disk."""
 
 MOVE_BYTES_MAX = 4 * 2**20
-"""Above this many bytes, blocks in memory are stored before a reorganisation, so that its transaction stays small."""
+"""If more bytes of blocks than this wait in memory, they are written to disk before a reorganisation begins.
+
+That keeps the database transaction of the reorganisation itself small.
+"""
 
 GROUP_BLOCKS_MAX = 256
-"""Maximum number of blocks that one transaction connects during catch-up."""
+"""Maximum number of blocks that are added to the chain in one database transaction while the node catches up."""
 
 GROUP_BYTES_MAX = 16 * 2**20
 """Maximum total size of the block bodies that one store transaction connects while the node catches up."""
 
 HEADERS_WAITING_MAX = 200_000
-"""Maximum number of headers without a body. Beyond it, such headers on chains with less work are dropped."""
+"""Maximum number of block headers kept in memory while their bodies have not arrived.
+
+Beyond this, such headers are dropped if their branch has less work than this node's chain.
+"""
 
 _log = logging.getLogger(__name__)
 
@@ -112,12 +118,15 @@ class ChainState(ChainReading):
         self.tree = BlockTree(self._genesis_block.sealed, genesis.params, versions=versions)
         self.waiting = PendingBlocks()
         self.trees = RunTrees()
-        """Cache of the Merkle trees built from registered images' hashes. Each block commits to the trees' roots."""
+        """A cache of the Merkle trees over the hashes of all registered images. Each block includes their root hashes."""
         self.filters = RunFilters()
         self.erasures = ErasureIndex()
         self.headers_limit = HEADERS_WAITING_MAX
         self.passed_over: StoreError | None = None
-        """The error if recording a block as invalid in the store failed. `ChainRunner` reports and clears it."""
+        """The database error that occurred while a block was being recorded as invalid, or None if there was none.
+
+        The chain carries on despite such an error. `ChainRunner` later reports it and resets this attribute.
+        """
         self.old_headers = HeaderEviction()
         self.clock_watch = ClockWatch(genesis.params)
         self.votes = CheckpointVotes(self.params.quorum, self.network_id)
@@ -127,7 +136,10 @@ class ChainState(ChainReading):
         self.pruned_below = 0
         """The height below which this node has deleted (pruned) the block bodies, or 0 if it has them all."""
         self.base_height = 0
-        """Height of the snapshot that the store was imported from, or 0. Blocks up to it cannot be disconnected."""
+        """The height at which this node started from a snapshot file, or 0 if it did not.
+
+        The blocks up to that height cannot be undone in a reorganisation.
+        """
 
     @classmethod
     def open(
@@ -202,12 +214,19 @@ class ChainState(ChainReading):
 
     @property
     def call(self) -> PendingCheckpoint | None:
-        """A checkpoint on another branch, to which this node must still switch; None if there is none it can reach."""
+        """The block that this node must still switch to, because administrators have voted it final (a checkpoint).
+
+        None if there is no such block, or if its branch forks off too far back for this node to follow.
+        """
         call = self._switch.look(self.votes.final, self.lowest_fork)
         return None if call is None or call.is_refused else call
 
     def take_votes(self, votes: Iterable[Statement]) -> None:
-        """Count administrators' verified votes to make blocks final. :meth:`advance` then follows their choice."""
+        """Count administrators' votes to make a block final. The caller has verified their signatures.
+
+        This does not move the tip. The next call of :meth:`advance` switches to a block that has won enough
+        votes.
+        """
         self.votes.add(votes)
         self.checkpoint_height = max(self.checkpoint_height, self._switch.held(self.votes.final))
 
@@ -280,7 +299,10 @@ class ChainState(ChainReading):
             check_producer_eligible(self.tree, self.store, parent, sealed.header.producer)
 
     def _forget_headers(self, newest: HeaderNode) -> None:
-        """Free memory by dropping bodiless headers on branches with less work than the tip, except `newest`."""
+        """Free memory by dropping the headers that have no body yet and whose branch has less work than the tip.
+
+        The header `newest`, which has just arrived, is kept.
+        """
         keep = {newest.hash} | {node.hash for node in self.tree.without_body(self.tree.best_header)}
         gone = self.tree.forget_waiting(keep, below=self.tree.tip.chainwork)
         for block_hash in gone:
@@ -298,7 +320,10 @@ class ChainState(ChainReading):
         check_body(block.header, block.body, self.params, parent_time_ms=parent.time_ms)
 
     def accept_body(self, block: Block) -> HeaderNode:
-        """Keep a checked body until it is connected, and return the block's entry, which must be in the header tree."""
+        """Keep a block, whose body the caller has checked, in memory until it can be added to the chain.
+
+        The block's header must already be in the header tree. Returns its entry there.
+        """
         node = self.tree.nodes[block.hash]
         if not node.has_body:
             self.waiting.add_block(block)
@@ -460,7 +485,10 @@ class ChainState(ChainReading):
         return None if block is None else block.sealed
 
     def keep_refusal(self, block_hash: bytes, sealed: SealedHeader | None) -> None:
-        """Record in the store that a block is invalid. `sealed` is its signed header, or None if already stored."""
+        """Record in the database that a block is invalid.
+
+        `sealed` is the block's signed header. It may be None if the database already has that header.
+        """
         self.store.transact(lambda writer: write_refused(writer, block_hash, sealed))
 
     @property
@@ -469,7 +497,10 @@ class ChainState(ChainReading):
         return self.waiting.body_bytes > PENDING_BYTES_MAX
 
     def flush_pending(self, writer: Writer, marks: Sequence[ChainworkMark] = ()) -> None:
-        """Store the blocks that wait in memory, and the rows `marks`, which each record a block's cumulative work."""
+        """Write the blocks that wait in memory to the database.
+
+        `marks` are further rows to write. Each records the chain's total proof of work up to one block.
+        """
         self.waiting.write(writer, self.tree.nodes)
         writer.put_many(Table.META, marks)
 

@@ -43,7 +43,10 @@ from .write_lock import PriorityLock
 T = TypeVar("T")
 
 OnChecked = Callable[[Block], None]
-"""Called to relay a block after its work, signature and body are checked, but before it is connected."""
+"""A callback that relays a new block to peers early, before the block is fully validated and added to the chain.
+
+The block's proof of work, signature and body hash have been checked by then.
+"""
 
 OnUpdate = Callable[[ChainUpdate, Sequence[Drop]], None]
 """A callback for a change of the chain's tip, called once the change is on disk and the mempool is updated.
@@ -55,7 +58,10 @@ Refused = tuple[bytes, ConsensusError]
 """Hash of a block and the rule that it broke."""
 
 OnRelayed = Callable[[Sequence[Relayed]], None]
-"""Called with the outcomes when statements that were waiting for a missing statement have been retried."""
+"""A callback for statements from peers that had to wait for another statement, and have now been tried again.
+
+It receives each statement with the reason for its rejection, or with None if the mempool accepted it.
+"""
 
 PROBE_BYTES = 2**20
 """Size of the test write with which the node checks that its store works again after a failure.
@@ -105,9 +111,9 @@ class ChainRunner:
         self.moved: Listeners[[ChainUpdate, Sequence[Drop]]] = Listeners("following a new tip")
         """Notified after each change of the tip, once it is durable and the mempool is updated."""
         self.relayed: Listeners[[Sequence[Relayed]]] = Listeners("relaying statements")
-        """Notified of the outcomes when statements that were waiting for a missing statement have been retried."""
+        """The callbacks for peers' statements that had to wait for another statement and were now tried again."""
         self.blocks_taken: Listeners[[]] = Listeners("handling new blocks")
-        """Notified after blocks were added, whether or not the tip changed."""
+        """The callbacks that are called after new blocks were processed, even if the chain's tip did not change."""
         self._works = asyncio.Event()
         self._works.set()
         self._clock_ms = clock_ms
@@ -205,7 +211,10 @@ class ChainRunner:
         return await asyncio.get_running_loop().run_in_executor(self._executor, work)
 
     async def retry(self) -> None:
-        """Resume the change that a store failure interrupted. Raises StoreError if the store fails again."""
+        """Try again to write the blocks that a database failure interrupted, and accept new data again if that works.
+
+        Raises StoreError if the database still fails.
+        """
         await self._shielded(self._retry())
 
     async def _retry(self) -> None:
@@ -292,7 +301,10 @@ class ChainRunner:
             guarded(partial(on_checked, block), "relaying a block")
 
     async def _move(self) -> ChainUpdate:
-        """Advance to the best tip, then update the mempool and subscribers, even after a partial failure."""
+        """Move the chain's tip to the best valid branch, then update the mempool and notify the subscribers.
+
+        They are updated even if the database fails after only some of the blocks were connected.
+        """
         try:
             checked = self.mempool.pool.checked
             return await self.chain.advance_with(self._run, verified=checked, on_settled=self._note_moved)
@@ -302,9 +314,9 @@ class ChainRunner:
             self.blocks_taken.tell()
 
     def _report_tolerated_error(self) -> None:
-        """Mark the store as failing if the chain caught a store error and carried on despite it.
+        """Mark the database as failing if `ChainState` has caught a database error and carried on despite it.
 
-        The node then pauses new writes, so a full disk is noticed at the first failed write.
+        The node then stops accepting new data, so that a full disk is noticed at the first failed write.
         """
         error, self.chain.passed_over = self.chain.passed_over, None
         if error is not None:

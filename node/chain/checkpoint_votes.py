@@ -23,7 +23,10 @@ from ..index.checkpoint_votes import voted_blocks, votes_above
 from ..store.errors import StoreError
 
 VOTES_EACH: Final = 16
-"""Maximum number of votes kept per administrator. Those for the highest blocks are kept."""
+"""Maximum number of checkpoint votes that the node remembers for each administrator.
+
+If there are more, the votes for the lowest blocks are forgotten.
+"""
 
 BLOCKS_SEARCHED_MAX: Final = 1024
 """Maximum number of blocks that the node reads at start-up to find the votes for one checkpoint."""
@@ -47,7 +50,7 @@ class CheckpointVotes:
         self._network_id = network_id
         self._administrators: frozenset[bytes] = frozenset()
         self._votes: dict[bytes, dict[BlockPlace, Statement]] = {}
-        """Each administrator's votes, by the block voted for."""
+        """Maps each administrator's public key to that administrator's votes, keyed by the block that was voted for."""
         self._by_leaf: dict[bytes, Statement] = {}
         """All known checkpoint votes, keyed by their Merkle leaf hash, which is how peers request a statement."""
         self.final: BlockPlace | None = None
@@ -122,7 +125,10 @@ class CheckpointVotes:
         return vote.has_valid_signature(self._network_id)
 
     def add(self, votes: Iterable[Statement]) -> None:
-        """Count checkpoint votes whose signatures are already verified. A quorum may make a higher block `final`."""
+        """Count administrators' votes to make a block final. The caller has verified their signatures.
+
+        If a higher block now has enough votes, the attribute `final` is set to it.
+        """
         places = [(vote, place) for vote in votes if (place := _place(vote)) is not None]
         for vote, place in places:
             if vote.author in self._administrators:

@@ -1,8 +1,8 @@
 """Reads old headers of the active chain from the store after they have been evicted from memory.
 
-The cumulative chainwork of every 256th block is stored as a *mark*, so that neither start-up nor a query has
-to sum the whole chain. A mark is valid only while its block is on the active chain. A missing mark only costs
-time.
+The store also has the chain's total proof of work at every 256th block, so that neither start-up nor a query
+has to add up the whole chain. This module calls such a stored total a *mark*. A mark is valid only while its
+block is on the active chain. If one is missing, the total is computed from an earlier one.
 """
 
 from __future__ import annotations

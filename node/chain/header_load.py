@@ -24,9 +24,9 @@ from .evicted_headers import HEADERS_KEPT, ChainworkMark, due_marks, newest_mark
 from .startup_check import StoreUnsound, unsound_on_error
 
 LOADED_AT_ONCE: Final = 16_384
-"""At start-up, old headers are dropped from memory each time that this many more have been loaded."""
+"""While the node loads its block headers at start-up, it drops the old ones from memory after every this many."""
 HEIGHT_BYTES: Final = slice(4, 12)
-"""Position of the height in an encoded header."""
+"""The bytes of an encoded block header that hold the block's height."""
 ROW_BYTES: Final = SEALED_HEADER_BYTES + 1
 FLAGS: Final = frozenset({0, HEADER_FLAG_INVALID, HEADER_FLAG_BODY})
 """The values that the last byte of a stored header may have.

@@ -19,11 +19,11 @@ class Listeners(Generic[P]):
     """The callbacks for one kind of event. They are called on the event loop, in order of subscription."""
 
     def __init__(self, what: str) -> None:
-        """`what` describes the callbacks' job, for the log line that is written if one fails."""
+        """Start with no callbacks. `what` says what they do, such as "relaying statements", for logging their errors."""
         self._what = what
         self._subscribed: list[Callable[P, None]] = []
         self.slot: Callable[P, None] | None = None
-        """The callback that was registered by assignment (see :class:`ListenerSlot`). It runs after the subscribers."""
+        """One extra callback, or None. It runs after the subscribed ones, and is set through a :class:`ListenerSlot`."""
 
     def subscribe(self, listener: Callable[P, None]) -> None:
         """Call `listener` at every event from now on."""
@@ -42,7 +42,7 @@ class ListenerSlot(Generic[P]):
     """
 
     def __init__(self, listeners: str) -> None:
-        """`listeners` names the attribute, on the object that has this descriptor, that holds the `Listeners`."""
+        """Store the assigned callback in the owner's attribute named `listeners`, which is a `Listeners` object."""
         self._listeners = listeners
 
     def __get__(self, owner: Any, kind: type[Any] | None = None) -> Callable[P, None]:

@@ -20,7 +20,10 @@ class PendingBlocks:
 
     def __init__(self) -> None:
         self.headers: dict[bytes, bytes] = {}
-        """Signed headers by hash, kept encoded because objects would need more than twice the memory."""
+        """The signed headers of blocks whose bodies have not arrived, by block hash.
+
+        They are kept as bytes, because decoded objects would need more than twice the memory.
+        """
         self.blocks: dict[bytes, Block] = {}
         self.body_bytes = 0
         """Total size of the bodies in `blocks`."""
@@ -48,7 +51,7 @@ class PendingBlocks:
         self.body_bytes = 0
 
     def sealed_header(self, block_hash: bytes) -> SealedHeader | None:
-        """Return the signed header of a pending header or block, or None."""
+        """Return the signed header of a block that is in memory but not yet on disk, or None if there is none."""
         block = self.blocks.get(block_hash)
         if block is not None:
             return block.sealed

@@ -84,6 +84,9 @@ class ChainReading:
             return chain.sealed_header(block_hash)
 
     def sealed_headers(self, nodes: Sequence[HeaderNode]) -> tuple[bytes, ...]:
-        """Return the encoded, signed headers of the blocks `nodes`, stopping at the first that is not in the store."""
+        """Read the signed headers of the blocks `nodes` from the database, and return them as bytes.
+
+        The result ends before the first block whose header is not stored.
+        """
         with self.snapshot() as chain:
             return tuple(chain.sealed_rows(node.hash for node in nodes))

@@ -43,7 +43,7 @@ class PlanExecution:
     versions: Collection[int]
     """Protocol versions that this software knows."""
     checkpoint_height: int
-    """Height of the highest checkpoint so far."""
+    """Height of the highest block that this node has accepted as final (a checkpoint) so far."""
     final: BlockPlace | None
     """The highest block that a quorum of administrators voted for, on any branch."""
     waiting: Mapping[bytes, Block]
@@ -51,7 +51,7 @@ class PlanExecution:
     stored: ReadBlock
     verified: VerifiedCache
     trees: RunTrees
-    """Cache of the Merkle trees over the hashes of all registered images, which a block's state root includes."""
+    """A cache of the Merkle trees over the hashes of all registered images. Validating a block needs their roots."""
 
     def write(self, writer: Writer, plan: ReorgPlan) -> ExecutedPlan:
         """Disconnect and connect the blocks that `plan` lists, and return what was done.

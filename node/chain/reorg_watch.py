@@ -76,13 +76,19 @@ class ReorgWatch:
         now_ms: Callable[[], int],
         tell: Callable[[ReorgAlarm], None],
     ) -> None:
-        """Disconnecting `deep_blocks` or more blocks at once raises an alarm. `tell` is called with each alarm."""
+        """Watch `chain`, and call `tell` with each alarm.
+
+        A reorganisation raises an alarm if it disconnects `deep_blocks` or more blocks.
+        """
         self._chain = chain
         self._deep_blocks = deep_blocks
         self._now_ms = now_ms
         self._on_alarm = tell
         self._forks: set[bytes] = set()
-        """The refused branches for which an alarm was already raised, each by the hash of its first block."""
+        """The branches that this node has refused to switch to, remembered so that none is reported twice.
+
+        Each is identified by the hash of its first block.
+        """
         self.counts = ReorgCounts()
         self.alarm: ReorgAlarm | None = None
         """The most recent alarm."""

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from .active_chain import ChainState
 
 BLOCKS_MAX: Final = 32
-"""Maximum number of blocks that are mined in a row before they are written."""
+"""Maximum number of blocks that a node mines one after another before it writes them all to the database."""
 STATEMENTS_MAX: Final = 128
 """Maximum total number of statements in the blocks that are mined in a row before they are written.
 

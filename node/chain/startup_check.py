@@ -27,7 +27,10 @@ from ..store.interface import Reader
 from ..store.schema import Table
 
 CHECKED_BLOCKS: Final = 32
-"""Number of newest blocks whose body and undo data are checked. Crashes and bad copies damage these first."""
+"""At start-up, the node checks the bodies and undo data of this many of the newest blocks.
+
+A crash or an incomplete copy of the database damages these blocks first.
+"""
 
 CHECKED_BODY_BYTES: Final = 16 * 2**20
 """The start-up check stops reading block bodies after this many bytes, so that the node starts quickly."""
@@ -50,14 +53,17 @@ class StoreUnsound(StoreError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoredHeights:
-    """Three block heights that the store remembers, as the fields describe. Each is 0 if the store has no value."""
+    """Three block heights from the database: of the last checkpoint, of pruning, and of an imported snapshot.
+
+    Each is 0 if the database has no such value.
+    """
 
     checkpoint: int
-    """Height of the highest checkpoint that was ever in force on this node."""
+    """Height of the highest block that this node has ever accepted as final (a checkpoint)."""
     pruned_below: int
     """Bodies of blocks below this height were pruned."""
     base: int
-    """Height of the snapshot that the store was imported from. There is no undo data at or below it."""
+    """The height at which this node started from a snapshot file, or 0. Blocks up to it cannot be undone."""
 
 
 @contextmanager

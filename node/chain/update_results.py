@@ -49,7 +49,7 @@ class ExecutedPlan:
     schedule: Schedule
     """The schedule of protocol versions at the new tip."""
     administrators: tuple[bytes, ...] = ()
-    """The administrators' keys at the new tip."""
+    """The public keys of the network's administrators, as of the chain's new tip."""
     quorum: int | None = None
     """Number of administrators who must agree on a decision. None if it is still as set in the genesis file."""
     votes: tuple[Statement, ...] = ()

@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager
 from typing import Final
 
 YIELDS_MAX: Final = 4
-"""How often a task that adds statements lets tasks that add blocks go first, before it insists on its turn."""
+"""Maximum number of times that a task which adds statements lets tasks which add blocks take the lock first."""
 
 
 class PriorityLock:

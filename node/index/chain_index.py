@@ -208,7 +208,10 @@ class ChainReader:
         self._erasures = erasures
         self._tip_hash: bytes | None = None
         self._kept: dict[bytes, Body | tuple[Statement | None, ...]] = {}
-        """Cache of decoded bodies, or of the remaining statements of pruned ones, by block hash."""
+        """A cache of recently read blocks, by block hash.
+
+        A value is the block's decoded body or, if the block was pruned, the statements that remain of it.
+        """
 
     def tip_hash(self) -> bytes:
         """Return the hash of the chain's tip, as of the store snapshot that this object reads."""
@@ -252,7 +255,7 @@ class ChainReader:
         self._kept[block_hash] = held
 
     def place_of(self, statement: bytes) -> Place | None:
-        """Return the position of a statement id on the active chain, or None."""
+        """Return the block height and index of the statement with this id, or None if it is not on the active chain."""
         data = self.reader.get(Table.STATEMENTS, statement)
         return None if data is None else Place.decode(data)
 

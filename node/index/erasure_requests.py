@@ -52,7 +52,7 @@ class ErasureSource(Protocol):
     reader: Reader
 
     def tip_hash(self) -> bytes:
-        """Return the hash of the tip."""
+        """Return the hash of the chain's newest block."""
 
     def block_hash(self, height: int) -> bytes | None:
         """Return the hash of the active chain's block at `height`, or None if the chain has no block there."""

@@ -28,7 +28,7 @@ _WORDS: Final = HASH_BYTES // 8
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HashQuery:
-    """A search query: a perceptual hash (`look`) and the number of bits that may differ."""
+    """A query for similar images: a perceptual hash (the field `look`), and by how many bits a match may differ."""
 
     look: bytes
     max_distance: int

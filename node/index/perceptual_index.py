@@ -20,7 +20,10 @@ if TYPE_CHECKING:
     from .perceptual_segment import Segment
 
 INDEXED_HASHES_MAX: Final = 16_000_000
-"""Maximum number of hashes indexed in memory, which takes 1.5 GB. Further hashes are scanned in the store."""
+"""Maximum number of perceptual hashes that the in-memory search index holds. That many take 1.5 GB.
+
+Any further hashes are read from the database at each search.
+"""
 
 SEGMENT_HASHES_MIN: Final = 16_384
 """Number of new perceptual hashes that must accumulate before they are added to the in-memory index.
@@ -44,7 +47,7 @@ class HashIndex:
 
     @property
     def indexed(self) -> int:
-        """How many hashes are in memory."""
+        """The number of perceptual hashes that this search index holds in memory."""
         return sum(len(segment.hashes) for segment in self._segments)
 
     def search(

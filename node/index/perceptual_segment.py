@@ -34,7 +34,7 @@ class Segment:
     blocks follow at doubling distances.
     """
     count: int
-    """Number of valid rows in `hashes`. After a reorganisation, the rows beyond it are stale."""
+    """Number of rows of `hashes` that are in use. Any later rows belong to blocks that a reorganisation removed."""
     hashes: Hashes
     tables: MultiIndex | None
     heights: NDArray[np.int64]

@@ -36,7 +36,10 @@ IndexRow = tuple[str, bytes, bytes]
 
 @dataclass(frozen=True, slots=True)
 class StatementStub:
-    """What remains of a statement after pruning. A batch loses its image records; other statements stay whole."""
+    """What remains of a signed statement after its block was pruned to save disk space.
+
+    A statement that registers a batch of images loses its list of images. Any other statement is kept whole.
+    """
 
     header_bytes: bytes
     signature: bytes
@@ -62,12 +65,11 @@ class StatementStub:
 
     @property
     def id(self) -> bytes:
-        """The statement's id."""
         return sha256(self.header_bytes)
 
     @property
     def leaf(self) -> bytes:
-        """The statement's leaf hash in the block's Merkle tree."""
+        """The hash that represents this statement in its block's Merkle tree."""
         return sha256(self.header_bytes + self.signature)
 
 

@@ -18,7 +18,10 @@ from ...media.watermark.registration_code import COMMITMENT_BYTES, split_code
 from .chain_index import ChainReader, Place
 
 INDEX_AT: Final = 64
-"""Byte offset, in an image's ledger record, of the number that the generator gave it. Two hashes come first."""
+"""Byte offset of the image's serial number within its record on the ledger. Two 32-byte hashes precede it.
+
+The serial number is the one that the generator gave the image, and the watermark contains it too.
+"""
 INDEX_BYTES: Final = 4
 ANY_INDEX: Final = (0, 2**32 - 1)
 

@@ -53,7 +53,7 @@ FREE_DISK_BYTES_MIN: Final = 2**30
 It adds the store's current size to this, because an upgrade needs room for a second copy.
 """
 CHECKPOINT_LAG_BLOCKS: Final = 256
-"""Blocks since the last checkpoint after which a warning is given: four times the usual interval."""
+"""`facechain doctor` warns if the last checkpoint is more than this many blocks old: four times the usual gap."""
 CONNECT_SECONDS: Final = 3.0
 SERVICE_DATA_DIR: Final = Path("/var/lib/facechain")
 """The data directory of the systemd unit in `docker/facechain.service`."""
@@ -61,7 +61,7 @@ _NEEDED: Final = frozenset(
     {"store", "objects", "tokens", "node.log", "genesis.json", "config.toml"}
     | {"node-key.pem", "p2p-tls.pem", "api-token", "admin-token"}
 )
-"""The files and folders of the data directory that every node uses."""
+"""The files and folders of the data directory without which no node can run."""
 
 
 class CheckSeverity(StrEnum):
@@ -76,7 +76,7 @@ class CheckSeverity(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DoctorFinding:
-    """The result of one check: its name, severity, what was `found`, and the suggested fix (`cure`)."""
+    """The result of one check of `facechain doctor`: its name, severity, what was found, and a suggested fix."""
 
     name: str
     state: CheckSeverity

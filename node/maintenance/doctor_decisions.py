@@ -1,4 +1,8 @@
-"""Checks for `facechain doctor` that the administrators' quorum survives a lost key, and that no vote is overdue."""
+"""Checks the votes of the network's administrators, for `facechain doctor`.
+
+It warns if one lost key would leave too few administrators to decide anything, or if a vote has been waiting
+for too long.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +12,7 @@ from typing import Any, Final
 from .doctor_checks import CHECKPOINT_LAG_BLOCKS, DoctorFinding, good, warning
 
 WAITING_BLOCKS: Final = CHECKPOINT_LAG_BLOCKS
-"""A proposal or a checkpoint vote that has had no quorum for more blocks than this gets a warning."""
+"""`facechain doctor` warns about a vote that still lacks enough administrators' approvals after this many blocks."""
 
 _IF_LOST: Final = "if a key is lost, see 'If a key is lost' in the manual"
 
@@ -47,7 +51,10 @@ def examine_decisions(
 
 
 def _still_open(proposals: list[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
-    """Return the open role proposals, except those for whose key and role another proposal has taken effect since."""
+    """Return the proposals to grant or revoke a role that still wait for approval and are not obsolete.
+
+    A proposal is obsolete if another one for the same key and role has taken effect since it was made.
+    """
     settled: dict[tuple[str, str], int] = {}
     for item in proposals:
         question = item["role"], item["key"]

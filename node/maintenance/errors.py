@@ -44,7 +44,7 @@ class SnapshotDamage(StoreDamage):
 
 
 class MaintenanceRefused(CodedError):
-    """The requested operation is not possible on this store, and nothing was changed."""
+    """A `facechain db` command cannot be carried out on this database, and has changed nothing."""
 
     code = "refused"
 

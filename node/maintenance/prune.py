@@ -29,7 +29,7 @@ from .replace_data_file import compact
 from .verify_index import decoded
 
 KEEP_MIN: Final = 1
-"""Minimum number of recent blocks that keep their bodies: the tip is never pruned."""
+"""Minimum number of the newest blocks that pruning leaves complete. The chain's last block is never pruned."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -52,7 +52,10 @@ class Reindexed:
 
 @dataclass(frozen=True, slots=True)
 class _OldHeaders:
-    """The old store's headers, grouped into the active chain (`path`), side branches and invalid blocks."""
+    """The block headers of the database that is being rebuilt, in three groups.
+
+    `path` is the active chain, `side` has the side branches, and `refused` has the invalid blocks.
+    """
 
     path: list[SealedHeader]
     side: list[SealedHeader]

@@ -21,7 +21,10 @@ from .errors import MaintenanceRefused, StoreDamage
 from .open_store import ReadOnlyStore
 
 WORK_NAME: Final = "rebuild"
-"""Subfolder of the store in which the new data file is built. If a crash leaves it behind, the next rebuild clears it."""
+"""Name of the temporary folder, inside the database's folder, in which a replacement data file is built.
+
+If a crash leaves this folder behind, the next rebuild deletes it.
+"""
 
 FILE_MODE: Final = 0o600
 

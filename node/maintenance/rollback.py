@@ -48,9 +48,12 @@ class Rollback:
     tip: bytes
     blocks: int
     statements: int
-    """Number of statements returned to the mempool."""
+    """Number of statements that the rollback moved from the removed blocks back into the mempool."""
     dropped: tuple[bytes, ...] = ()
-    """Ids of the statements that the options `drop` and `refuse` kept out of the mempool, in ascending order."""
+    """The sorted ids of the statements that the rollback discarded, instead of returning them to the mempool.
+
+    The options `drop` and `refuse` of :func:`roll_back` select them.
+    """
 
 
 def roll_back(

@@ -41,11 +41,11 @@ class StoreStats:
     used_bytes: int
     """Bytes of the LMDB database file that are in use, including LMDB's own bookkeeping pages."""
     free_bytes: int
-    """Size of the free pages, which later transactions reuse."""
+    """Bytes of the LMDB database file that are unused. Later writes reuse this space."""
     map_bytes: int
     """Size of LMDB's memory map. When the data file reaches it, the node enlarges the map."""
     readers: int
-    """Number of LMDB reader slots in use, including this tool's."""
+    """Number of entries in use in LMDB's table of readers. The process that reports this number has one too."""
     tables: tuple[TableStats, ...]
 
 

@@ -181,7 +181,10 @@ def _checkpoint_height(statement: Statement) -> set[int]:
 
 
 def _check_pruned(job: VerifyContext) -> None:
-    """Check the blocks whose image records were pruned: what remains must match the header and be validly signed."""
+    """Check each pruned block, whose lists of images were deleted to save disk space.
+
+    The statements that remain of the block must match its header and have valid signatures.
+    """
     expected = max(job.report.pruned_below - 1, 0)
     check_count = job.reader.count(Table.PRUNED)
     if check_count != expected:

@@ -55,7 +55,10 @@ class RunsCheck:
         self._end_block(height, count_rows(batches))
 
     def add_dropped(self, height: int, count: int) -> None:
-        """Note that the next block is pruned and had `count` images, so the stored index must have as many rows."""
+        """Take the next block of the chain, which was pruned, so that only its number of images (`count`) is known.
+
+        The stored image index must have that many rows for the block.
+        """
         if count:
             self._end_block(height, count)
 

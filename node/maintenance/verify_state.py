@@ -37,7 +37,7 @@ class AllVerified:
         return True
 
     def get(self, _leaf: bytes, /) -> None:
-        """Return None: unlike the real cache, this stand-in stores no decoded statements."""
+        """Return None, which makes the caller decode the statement itself."""
 
 
 class DictNodes:

@@ -19,9 +19,12 @@ class PoolEntry:
     checked: CheckedStatement
     size_bytes: int
     arrival: int
-    """A counter that orders the pool's statements by arrival."""
+    """A serial number that tells the order in which statements entered the mempool."""
     keys: tuple[Key, ...]
-    """The ledger state's keys that the statement would change. They are needed to undo it when it leaves the pool."""
+    """The keys in the ledger's state that this statement would change once it is mined.
+
+    The mempool tracks those changes in advance, and needs the keys to undo them when the statement leaves.
+    """
 
     @property
     def statement(self) -> Statement:
@@ -35,7 +38,7 @@ class AuthorQueue:
         self.entries: deque[PoolEntry] = deque()
         self.size_bytes = 0
         self.protected = 0
-        """Statements with a lower sequence number than this are protected from eviction."""
+        """This author's statements with a lower sequence number than this are never evicted from a full mempool."""
 
     def __len__(self) -> int:
         return len(self.entries)

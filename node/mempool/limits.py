@@ -39,7 +39,10 @@ class MempoolLimits:
     They come back from disconnected blocks after a reorganisation, or from disk after a restart.
     """
     stalled_blocks: int = 16
-    """How many blocks a pooled statement may wait for a missing statement that it references, before it is dropped."""
+    """How many blocks a statement may stay in the mempool while another statement that it refers to is missing.
+
+    After that, it is dropped.
+    """
     drops: int = 10_000
     """Number of dropped statements for which the node remembers the reason, to tell clients who ask."""
 
@@ -117,10 +120,11 @@ class Drop:
     author: bytes
     sequence: int
     code: str
-    """The reason for the drop, as an error code.
+    """An error code that says why the statement was dropped from the mempool.
 
-    It is a rule of `consensus.base.errors.RULES`, or `evicted`, `mempool-full`, `sequence-gap`,
-    `sequence-taken` or `follows-dropped` (an earlier statement of the author was dropped).
+    It is the name of a consensus rule (see `consensus.base.errors.RULES`), or one of `evicted`,
+    `mempool-full`, `sequence-gap`, `sequence-taken` and `follows-dropped` (an earlier statement of the author
+    was dropped).
     """
     message: str
     height: int

@@ -29,9 +29,9 @@ OWN_SEALER: Final = "own-sealer"
 
 ALONE_SPACINGS: Final = 16
 ALONE_BLOCKS: Final = 64
-"""Number of consecutive blocks by one producer after which it counts as the only active producer.
+"""A miner that has mined this many blocks in a row is assumed to be the network's only active miner.
 
-Fewer blocks suffice if they span `ALONE_SPACINGS` target block intervals.
+Fewer blocks suffice if they took at least `ALONE_SPACINGS` times the target time between blocks.
 """
 
 
@@ -53,7 +53,10 @@ def check_version(checked: CheckedStatement, transition: Transition) -> None:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TipState:
-    """The chain's tip and its state, as the mempool sees them. Valid only while the store read is open."""
+    """The chain's newest block and the ledger state after it, against which the mempool validates statements.
+
+    This object is valid only while the database's read transaction is open.
+    """
 
     height: int
     hash: bytes

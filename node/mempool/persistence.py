@@ -50,7 +50,10 @@ from .pool import FIXABLE, Mempool
 from .throttle import SubmissionLimits
 
 PARKED: Final = FIXABLE | {"mempool-full", "sequence-gap", "follows-dropped"}
-"""Error codes for which a statement leaves the mempool only for now. It stays on disk and is retried later."""
+"""The error codes for which a statement is dropped from the mempool only temporarily.
+
+Such a statement stays on disk, and is tried again after each new block.
+"""
 CONFIRMED: Final = "bad-sequence"
 """The error code that is assumed if a statement left the mempool without a reported reason.
 
@@ -89,7 +92,7 @@ class DurableMempool:
         self._rows: set[bytes] = set()
         """The hashes of all mempool statements that have a copy on disk."""
         self._live: set[bytes] = set()
-        """Leaf hashes of the statements on disk that were also in the in-memory pool at the last update."""
+        """Hashes of the statements that are saved on disk and were also in the in-memory mempool at its last update."""
         self._buried: dict[bytes, int] = {}
         """Confirmed or rejected statements that stay on disk in case a reorganisation makes them pending again.
 
@@ -130,7 +133,11 @@ class DurableMempool:
         return tuple(answers)
 
     def keep(self, leaves: Iterable[bytes]) -> None:
-        """Treat these statements from peers like those of local clients: save them and protect them from eviction."""
+        """Save mempool statements that came from peers to disk, and protect them from eviction.
+
+        `leaves` are the statements' hashes. Normally only the statements of this node's own clients are
+        saved.
+        """
         self._persist([leaf for leaf in leaves if leaf in self.pool])
 
     def select(self, *, blocks: int = 1) -> tuple[Statement, ...]:

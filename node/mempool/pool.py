@@ -47,7 +47,7 @@ class Mempool:
     """The in-memory pool of valid statements that wait for a block."""
 
     def __init__(self, params: Params, network_id: bytes, limits: MempoolLimits = DEFAULT_LIMITS) -> None:
-        """Raises ValueError if `limits` are too small for one statement of the network's maximum size."""
+        """Create an empty mempool. Raises ValueError if `limits` leave no room for the largest possible statement."""
         if min(limits.bytes, limits.author_bytes) < params.max_statement_bytes:
             raise ValueError(
                 f"the mempool's limits of {limits.bytes} bytes in total and {limits.author_bytes} per author "
@@ -62,14 +62,14 @@ class Mempool:
         self._network_id = network_id
         self._entries: dict[bytes, PoolEntry] = {}
         self.checked: dict[bytes, CheckedStatement] = {}
-        """The validation result of each pooled statement, by leaf hash. Other classes must not change it."""
+        """Each statement in the mempool, decoded and validated, by its hash. Callers must not modify this."""
         self._by_id: dict[bytes, PoolEntry] = {}
         self._authors: dict[bytes, AuthorQueue] = {}
         self._pending = PendingChanges(params)
         self._arrivals = 0
         self._tip_hash: bytes | None = None
         self._stalled: dict[bytes, int] = {}
-        """For each statement (by leaf hash) that waits for a missing dependency, the height at which the wait began."""
+        """Maps the hash of each statement that refers to a missing one to the height at which it began to wait."""
         self._drops: dict[bytes, Drop] = {}
 
     # Queries
@@ -132,7 +132,10 @@ class Mempool:
         )
 
     def room(self, now: float) -> SubmissionLimits:
-        """Return how many statements may wait before clients are asked to retry. `now` is in monotonic seconds."""
+        """Return the current limits on waiting statements, beyond which this node asks its clients to retry later.
+
+        `now` is the time in seconds on the monotonic clock.
+        """
         return self.allowance.limits(len(self._entries), now)
 
     def add(self, item: Statement | CheckedStatement, tip: TipState) -> Admitted:
@@ -154,7 +157,11 @@ class Mempool:
     def _admit(
         self, item: Statement | CheckedStatement, tip: TipState, room: Callable[[int], tuple[PoolEntry, ...]]
     ) -> Admitted:
-        """Validate and add a statement. `room(size)` must return the entries to evict to make space for it."""
+        """Validate a statement and add it to the mempool.
+
+        The callback `room` is given the statement's size. It returns the entries to evict to make space, or
+        raises MempoolFull.
+        """
         statement = item.statement if isinstance(item, CheckedStatement) else item
         self._check_sequence(statement, tip)
         transition = self._pending.begin(tip)
@@ -246,7 +253,11 @@ class Mempool:
         return MempoolFull(what=what, limit=limit, retry_after_seconds=self.retry_after_seconds)
 
     def _reserved_room(self, size: int) -> tuple[PoolEntry, ...]:
-        """Check that a returning statement fits in the pool plus its reserved space. Never evict; raise MempoolFull."""
+        """Raise MempoolFull unless there is space for a statement that comes back after a reorganisation or restart.
+
+        Such a statement may use a reserve beyond the mempool's normal limits. It never displaces another, so
+        the returned tuple of entries to evict is always empty.
+        """
         limits = self.limits
         if self.size_bytes + size > limits.bytes + limits.returned_bytes:
             raise self._full("bytes", limits.bytes + limits.returned_bytes)
@@ -282,7 +293,10 @@ class Mempool:
                 queue.protected = max(queue.protected, entry.statement.sequence + 1)
 
     def restore(self, statements: Iterable[Statement], tip: TipState) -> tuple[Drop, ...]:
-        """Re-add statements saved on disk, given in sequence order. Return a `Drop` for each that is rejected."""
+        """Add statements that were saved on disk back to the mempool. They must be sorted by sequence number.
+
+        Returns the reason for each statement that is rejected.
+        """
         self._check_tip(tip)
         return self._readmit(statements, tip)
 
@@ -324,7 +338,11 @@ class Mempool:
     def _returned(
         self, gone: Iterable[Block], confirmed: Collection[bytes], tip: TipState
     ) -> tuple[list[Statement], list[Drop]]:
-        """Split the statements of the disconnected blocks `gone` into those that fit into the pool and those dropped."""
+        """Decide which statements of the disconnected blocks `gone` can go back into the mempool.
+
+        Returns the statements that fit, and a record for each one that is dropped for lack of space.
+        Statements whose ids are in `confirmed` are in the new blocks too, and are skipped.
+        """
         limits = self.limits
         bytes_left = limits.bytes + limits.returned_bytes
         count_left = limits.statements + limits.returned_statements
@@ -344,7 +362,11 @@ class Mempool:
         return returned, lost
 
     def _remove_confirmed(self, queue: AuthorQueue, confirmed: set[bytes], tip: TipState) -> Iterator[Drop]:
-        """Remove an author's statements whose sequence numbers the chain has used. Yield `Drop`s for unmined ones."""
+        """Remove from one author's queue the statements whose sequence numbers have been used by mined statements.
+
+        If a removed statement is not itself among the mined ones (`confirmed`), a record of its loss is
+        yielded.
+        """
         base = tip.state.next_sequence(queue.entries[0].statement.author)
         while queue.entries and queue.entries[0].statement.sequence < base:
             entry = queue.pop_first()
@@ -353,7 +375,11 @@ class Mempool:
                 yield self._drop(entry.statement, tip, "sequence-taken", "a block used this sequence number")
 
     def _rebuild(self, returned: list[Statement], tip: TipState) -> tuple[Drop, ...]:
-        """Re-add the statements of disconnected blocks (`returned`), then revalidate the rest. Return the drops."""
+        """Refill the mempool after a reorganisation, and return a record for each statement that is no longer valid.
+
+        The statements of the disconnected blocks (`returned`) are added first, then those that were already
+        waiting.
+        """
         waiting = [entry.checked for entry in sorted(self._entries.values(), key=lambda item: item.arrival)]
         acknowledged = {author: queue.protected for author, queue in self._authors.items()}
         self._entries.clear()
@@ -369,7 +395,10 @@ class Mempool:
         return drops
 
     def _readmit(self, items: Iterable[Statement | CheckedStatement], tip: TipState) -> tuple[Drop, ...]:
-        """Re-add statements, and return those dropped. One that refers to a later item is retried after it."""
+        """Validate statements and put them back into the mempool. Return a record for each one that is rejected.
+
+        A statement that depends on one further down in `items` is tried again after that one.
+        """
         drops: list[Drop] = []
         waiting = list(items)
         while True:
@@ -413,9 +442,11 @@ class Mempool:
         return ()
 
     def _on_unusable(self, queue: AuthorQueue, tip: TipState, error: RuleViolation) -> tuple[Drop, ...]:
-        """Drop all of an author's statements because the first is invalid, unless it only cites an unmined one.
+        """Handle an author whose first waiting statement fails with `error`, and return what is dropped.
 
-        In that case they stay while the cited statement is pooled, or else for a limited number of blocks.
+        Normally all of the author's statements are dropped. The exception is a first statement that merely
+        refers to one which is not mined yet. The author's statements then stay while that one is in the
+        mempool, or else for a limited number of blocks.
         """
         entry = queue.entries[0]
         if error.code in FIXABLE and any(item in self._by_id for item in references(entry.checked)):

@@ -20,7 +20,7 @@ from math import ceil
 from typing import Final
 
 BACKLOG_SECONDS: Final = 2.5
-"""How many seconds' worth of statements may wait in the mempool, at the rate at which the chain confirms them.
+"""Sets how many statements may wait in the mempool: as many as the chain currently confirms in this many seconds.
 
 On a network with slow blocks, two block intervals are used instead if that is longer.
 """
@@ -46,7 +46,7 @@ RESERVE: Final = 0.5
 Only authors with few waiting statements may use this reserve, so that a busy author cannot lock them out.
 """
 RATE_BLOCKS: Final = 6
-"""Number of recent blocks over which confirmation rates are measured."""
+"""Number of recent blocks over which the node measures how many statements per second the chain confirms."""
 RATE_SECONDS_MIN: Final = 1.0
 """Shortest period over which the rate of confirmed statements is measured.
 
@@ -73,7 +73,7 @@ class SubmissionLimits:
     all: int
     """Once the mempool has this many statements, including those from peers, this node's clients are refused."""
     retry_seconds: int
-    """Estimated time until more statements are accepted, at the current confirmation rate."""
+    """Estimated seconds that a refused client should wait until this node accepts statements again."""
 
 
 class Allowance:

@@ -16,7 +16,10 @@ from typing import Final
 from .search import search
 
 NonceSearchFunction = Callable[[bytes, int, int, int], int | None]
-"""A nonce search function with the signature of `search.search`: (prefix, target, first nonce, count)."""
+"""The type of a function that searches a range of nonces, and returns one that meets the target, or None.
+
+Its arguments are the block header without its nonce, the target, the first nonce, and the number of nonces.
+"""
 
 
 class MiningBackend(StrEnum):

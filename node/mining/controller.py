@@ -35,7 +35,10 @@ CLOCK_SECONDS: Final = 2.0
 TEMPLATE_SECONDS_MAX: Final = 5.0
 """Maximum time spent searching on one block template. It is then rebuilt with the current time and new statements."""
 TOGETHER_SECONDS: Final = 0.1
-"""For how long a network's only producer keeps mining further full blocks before it submits them all at once."""
+"""For this many seconds, a network's only miner keeps mining full blocks before it submits them all together.
+
+Writing several blocks to the database at once is faster than writing each one.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,7 +70,7 @@ class MiningSituation:
     is_clock_wrong: bool = False
     """Whether the system clock is so far off that other nodes would reject a block with its time."""
     now_ms: int | None = None
-    """The time at which these facts were read. If None, the miner reads its own clock."""
+    """Unix time in milliseconds at which the chain was read, or None to let the miner read its own clock."""
 
 
 def mining_situation(
@@ -120,7 +123,7 @@ class MiningTemplate(Protocol):
 
     @property
     def header(self) -> Header:
-        """The header with nonce 0."""
+        """The candidate block's header, with its nonce still 0."""
         ...
 
     @property

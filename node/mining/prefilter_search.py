@@ -17,7 +17,7 @@ from .sha256_midstate import BLOCK_BYTES, state_after
 
 WORD_SPACE: Final = 2**32
 TAIL: Final = PREFIX_BYTES - PREFIX_BYTES % BLOCK_BYTES
-"""Offset in a header at which its last 64-byte SHA-256 block begins."""
+"""Byte offset in a block header at which the last 64-byte chunk of SHA-256's input begins. It has the nonce."""
 FIRST_WORD_BITS: Final = 8 * TARGET_BYTES - 32
 
 
@@ -35,7 +35,10 @@ class FirstWordSearch(ABC):
     name: str
     """The backend's name, for messages."""
     group: int
-    """How many consecutive nonces the fast search hashes together. It reports a match only for such a group."""
+    """Number of consecutive nonces that this search hashes at once.
+
+    The search reports only which such group contains a match, and `hashlib` then finds the exact nonce.
+    """
 
     @abstractmethod
     def first(self, words: Sequence[int], high: int, low: int, count: int, limit: int) -> int:

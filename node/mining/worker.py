@@ -45,7 +45,7 @@ FAILURE_BYTES_MAX: Final = 400
 NICENESS: Final = 10
 """The `nice` increment of a worker process, so that mining yields to all other work on the machine."""
 CHUNK_SECONDS: Final = 0.03
-"""Target duration of one chunk of the search, after which the worker checks for a new job."""
+"""Seconds that a mining worker should search between two checks for a new job from its parent process."""
 CHUNK_NONCES: Final = (256, 2**30)
 """The minimum and maximum number of nonces searched between two checks for a new job."""
 REPORT_SECONDS: Final = 1.0

@@ -36,7 +36,7 @@ A worker notices the closed input within about 30 ms.
 CRASHES_IN_A_ROW_MAX: Final = 5
 """A crashed mining worker is restarted at most this many times in a row. A progress report resets the count."""
 PASSED_ON: Final = ("PATH", "HOME", "SYSTEMROOT", "LD_LIBRARY_PATH", "PYTHONHOME", "CUDA_VISIBLE_DEVICES")
-"""The only environment variables that worker processes inherit, which keeps the node's secrets from them."""
+"""The names of the only environment variables that mining workers inherit, so that they get none of the secrets."""
 
 
 class WorkersBusy(RuntimeError):

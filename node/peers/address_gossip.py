@@ -78,7 +78,11 @@ class AddressGossip:
         ]
 
     def _advertise(self, link: PeerLink) -> Sequence[Action]:
-        """Send a peer one own address that is routable from there, if possible of the connection's IP version."""
+        """Return the action that tells a peer at which address this node accepts connections.
+
+        The address must be reachable from the peer's network. One with the same IP version as the connection
+        is preferred. If none is reachable, nothing is sent.
+        """
         remote = link.connection.remote[0]
         routable = [own for own in self._own_addresses if may_advertise(remote, own[0])]
         if not routable:

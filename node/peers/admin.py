@@ -69,7 +69,7 @@ class PeerAdmin:
         return self._admission.counts
 
     def connections(self) -> Counter[str]:
-        """Count the open connections by kind. The key is `inbound` or, for an outbound one, the reason it was dialled."""
+        """Count the open peer connections by kind: `inbound`, or a value of `DialKind` if this node opened them."""
         return Counter(link.kind_name for link in self._links.values())
 
     def named(self) -> Sequence[NamedPeer]:

@@ -36,10 +36,10 @@ ADMIT_GROUP = 256
 TICK_SECONDS = 0.25
 
 ANNOUNCE_PEERS_MIN = 2
-"""Minimum number of peers that are notified of new statements in one round of announcements.
+"""New statements are announced to a few peers at a time, in rotation. This is the minimum number of such peers.
 
-Each round goes to the next few peers. These pass the statements on, so the peers of later rounds often have
-them already and need no announcement.
+Those peers pass the statements on, so the peers whose turn comes later often have them already and need no
+announcement.
 """
 
 ANNOUNCE_PEERS_DIVISOR = 16

@@ -29,7 +29,7 @@ from .rules.outbound import Dial, DialKind, Outbound, OutboundPlan
 POLL_SECONDS = 0.25
 
 FRUITLESS_SEARCHES = 4
-"""After looking in the address book this many times in a row without finding a peer to dial, look less often."""
+"""After this many searches in a row have found no peer to connect to, the dialer searches less often."""
 
 QUIET_SECONDS = 2.0
 """Seconds between searches for a peer to dial, once several searches in a row have found none.
@@ -92,7 +92,7 @@ class Dialer:
         While these stay the same, the dialer searches less often.
         """
         self._searches = 0
-        """Number of address book searches since the connections or addresses last changed."""
+        """Number of times that the dialer has looked for a peer since the connections or known addresses last changed."""
         self._search_at = 0.0
         self._first_outcomes: dict[peer_entry.Endpoint, WireError | None] = {}
         """The result of the first attempt to reach each configured peer: its error, or None on success."""

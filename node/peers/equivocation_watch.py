@@ -1,8 +1,9 @@
-"""Feeds blocks and statements to the equivocation detector, and reports its findings to the operator.
+"""Watches the chain and the mempool for equivocation: one key signing two conflicting blocks or statements.
 
-`sync.equivocation` defines what counts as equivocation. This module also verifies signatures that would
-otherwise go unchecked: those of statements rejected for a used sequence number, and of statements in stale
-blocks. It runs on the event loop and verifies signatures in a worker thread.
+The module `sync.equivocation` detects the conflicts. This one feeds it, and reports its findings to the
+operator. It also verifies signatures that would otherwise go unchecked: those of statements rejected for a
+used sequence number, and of statements in stale blocks. It runs on the event loop and verifies signatures in
+a worker thread.
 """
 
 from __future__ import annotations

@@ -54,7 +54,10 @@ PROBE_SECONDS = 5.0
 """When a peer opens a second connection, its first one counts as dead unless it responds within this many seconds."""
 
 SMALL_BYTES = 64 * 2**10
-"""If more than this many bytes wait to be sent to one peer, the node checks its memory limit for all unsent data."""
+"""Once more than this many bytes are queued for one peer, the node checks the total that is queued for all peers.
+
+Below this size, the check is skipped to save time.
+"""
 
 _log = logging.getLogger(__name__)
 

@@ -98,7 +98,7 @@ class PeerLink:
     probe: asyncio.Task[None] | None = None
     """The task that checks whether this connection is still alive, if one was started."""
     has_addresses: bool = False
-    """Whether the peer has already received its one answer to `GetAddresses`."""
+    """Whether this node has already sent the peer a list of node addresses. It does so only once per connection."""
     allowance: AddressAllowance = field(init=False)
     _outbox: deque[Message] = field(default_factory=deque)
     _outbox_bytes: int = 0
@@ -106,7 +106,7 @@ class PeerLink:
     _has_room: asyncio.Event = field(default_factory=asyncio.Event)
     _ended: bool = False
     _is_idle: bool = False
-    """Whether the send queue is drained and `write` is waiting for more."""
+    """Whether the send queue is empty, and the task that sends to this peer is waiting for new messages."""
     _images: deque[Files] = field(default_factory=deque)
     """Low-priority queue of image files, sent only after all other messages have been flushed."""
 

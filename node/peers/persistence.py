@@ -120,7 +120,7 @@ class PeerSnapshot:
     entries: tuple[AddressEntry, ...]
     bans: Mapping[PeerPattern, Ban]
     anchors: tuple[Endpoint, ...] = ()
-    """The block-relay peers to reconnect to at the next start. Set only at a clean shutdown."""
+    """The addresses of a few peers to reconnect to first at the next start. Empty except at a clean shutdown."""
 
     def rows(self) -> Rows:
         """Encode the snapshot as rows of `Table.PEERS` and `Table.BANS`."""

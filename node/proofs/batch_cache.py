@@ -21,7 +21,7 @@ KEPT_BYTES: Final = 24 * 2**20
 """Memory limit of the batch cache. A batch larger than this is decoded again for every request."""
 
 _OWN_BYTES: Final = 4_096
-"""Estimated memory of a cached batch, apart from its records, Merkle tree and proof files."""
+"""Estimated fixed memory cost, in bytes, of each batch of images in the cache, on top of the batch's data."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,19 +42,22 @@ class SharedProofParts:
 
     @property
     def byte_count(self) -> int:
-        """Approximate memory use."""
+        """The approximate memory that these parts of a proof file take, in bytes."""
         return len(self.before) + len(self.after)
 
 
 @dataclass(slots=True, kw_only=True)
 class CachedBatch:
-    """A decoded batch of images, with cached parts of API answers about them. Those parts expire with the tip."""
+    """A batch of registered images, decoded and cached together with parts of the API's answers about them.
+
+    The cached answers are valid only until the chain gets a new block.
+    """
 
     tip: bytes
     """Hash of the chain's tip when this cache entry was made. Its cached API answers are stale at any other tip."""
     block_hash: bytes
     statement: Statement
-    """The batch statement, without its payload."""
+    """The signed statement that registers the batch, without its payload (the list of images)."""
     batch: BatchHeader
     records: Records
     named: frozenset[int]
@@ -82,7 +85,7 @@ class CachedBatch:
 
     @property
     def tree(self) -> Tree:
-        """The Merkle tree over the records. It is computed on first use, while other threads wait."""
+        """The Merkle tree over the records of the batch's images. It is built once, at the first access."""
         with self._growing:
             if self._tree is None:
                 self._tree = self.records.tree()

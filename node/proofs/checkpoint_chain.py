@@ -72,7 +72,10 @@ That many entries take about 60 MB of memory.
 
 
 Linked = tuple[PastState, tuple[CheckpointLink, ...]]
-"""The ledger state at the newest checkpoint, and the proofs of the checkpoints that lead there from the genesis."""
+"""A pair of the ledger state at the newest checkpoint, and a series of checkpoints that proves that state.
+
+The series begins at the network's genesis, so that an auditor needs to trust nothing else.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -106,7 +109,10 @@ class PlannedLink:
 
     @property
     def key(self) -> tuple[bytes, AdministratorSet]:
-        """The key under which this checkpoint's proof is cached: (block hash, administrators whose votes count)."""
+        """The key under which the proof of this checkpoint is cached.
+
+        It consists of the block's hash and the set of administrators whose votes count for that block.
+        """
         return self.block_hash, self.known
 
 
@@ -212,7 +218,10 @@ class LinkProver:
         """
         self._links: LinkCache | None = None
         self._kept: tuple[SealedHeader, SavedPastState] | None = None
-        """A cache of (the chain's tip when it was filled, the ledger state at the newest checkpoint)."""
+        """A cached copy of the ledger state at the newest checkpoint, or None.
+
+        It is paired with the header of the block that was the chain's tip when the copy was made.
+        """
 
     def prove(self, chain: ChainReader, place: RecordPlace) -> bytes:
         """Return the proof file for the image registered at `place`.

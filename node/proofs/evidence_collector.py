@@ -106,16 +106,19 @@ class _EvidenceCollector:
     """Assembles the contents of the proof file for one registered image, caching the block bodies that it reads."""
 
     def __init__(self, chain: ChainReader, state: StateReader, anchor: SealedHeader) -> None:
-        """`anchor` is the block against which the file's Merkle proofs are verified. `state` is the state after it."""
+        """Prepare to collect a proof as of the block `anchor`. `state` is the ledger state after that block."""
         self.chain = chain
         self.state = state
         self.mentions = RelatedStatements(chain)
         self.anchor = anchor
         self.bodies: dict[int, Body] = {}
         self.blocks: dict[int, BlockProof] = {}
-        """For each block that the file uses, by height, the proof that it is on the chain, in the file's order."""
+        """The blocks that the proof file refers to, by height, each with a Merkle proof that it is on the chain.
+
+        They are in the order in which they appear in the file.
+        """
         self.after: list[Statement] = []
-        """Withdrawals that are newer than `anchor`, the block against which the file's Merkle proofs are verified."""
+        """The withdrawals that affect this image, but were mined after the block as of which the proof is made."""
 
     def collect(self, place: RecordPlace) -> Evidence:
         batch = self._statement(place.place)

@@ -20,7 +20,7 @@ from ..index.chain_index import ChainReader, Place
 from .related_statements import RelatedStatements
 
 CLAIMS_MAX: Final = 64
-"""Only this many of a file's registrations, the oldest, are read to decide whether it may be served."""
+"""Maximum number of a file's registrations that are read, oldest first, to decide whether it may be served."""
 BATCHES_KEPT: Final = 4_096
 
 

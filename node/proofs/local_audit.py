@@ -19,7 +19,7 @@ from .errors import EvidenceUnavailable
 from .evidence_collector import build_evidence
 
 JUDGED_MAX: Final = 16
-"""Maximum number of registrations of one image that are evaluated, oldest first, as in an audit."""
+"""If an image was registered many times, an audit evaluates only this many of the registrations, the oldest."""
 
 
 def judge_places(

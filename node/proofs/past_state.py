@@ -75,7 +75,10 @@ class SavedPastState:
 
 @dataclass(frozen=True, slots=True)
 class _RawHeader:
-    """A block header that is left undecoded for speed: reaching an old state may read hundreds of thousands."""
+    """A signed block header that is kept as bytes, without being decoded.
+
+    That saves time, because reconstructing an old ledger state may read hundreds of thousands of headers.
+    """
 
     block_hash: bytes
     sealed: bytes
@@ -109,7 +112,10 @@ class PastState:
         self._whole = whole
         self._root_only = frozenset(TREES.values()) - whole
         self.changed: dict[tuple[Bucket, bytes], bytes | None] = {}
-        """How this earlier state differs from the tip's: maps (table, key) to the earlier value, or None if absent."""
+        """The entries in which this earlier ledger state differs from the current one.
+
+        It maps (table, key) to the earlier value, or to None if the key did not exist then.
+        """
         self._at = _RawHeader.of(chain, chain.tip_hash())
 
     @property

@@ -26,13 +26,19 @@ An attestation is a statement that its author generated the same pixels again.
 """
 
 MEASUREMENTS_EACH: Final = 3
-"""How many evaluations of a model are reported from any one author. The same limit applies to privacy reports."""
+"""Maximum number of evaluations of one model that are reported from any one author.
+
+The same limit applies separately to that author's privacy reports on the model.
+"""
 
 THIRD_PARTY_MEASUREMENTS_REPORTED: Final = 16
 """Maximum total number of a model's evaluations and privacy reports that are reported from third parties."""
 
 BLOCKS_OPENED_MAX: Final = 1_024
-"""Maximum number of blocks read, oldest first, in one search for reproductions of an image or tests of a model."""
+"""Maximum number of blocks that are read, oldest first, to find the statements about one image or model.
+
+It applies to claims of having reproduced an image, and to a model's evaluations and privacy reports.
+"""
 
 PlacedStatement = tuple[Place, Statement]
 

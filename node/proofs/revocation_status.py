@@ -32,7 +32,10 @@ from .key_names import names_of
 from .related_statements import RelatedStatements
 
 REGISTRATIONS_MAX: Final = 16
-"""Maximum number of registrations of one image that are evaluated, oldest first, as in an audit."""
+"""If an image was registered many times, only this many of the registrations, the oldest, decide its status.
+
+Audits have the same limit.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,10 @@ from typing import Final
 from ...consensus.base.exit_codes import CodedError, ExitCode
 
 INTACT: Final = "intact data"
-"""Placeholder for the `expected` field of an error about damaged data, when no particular value was expected."""
+"""The value to pass as `expected` to an error about damaged data, if no particular content was expected.
+
+The message then leaves out "instead of ...".
+"""
 
 
 def describe_damage(place: str, expected: object, got: object) -> str:

@@ -20,7 +20,10 @@ _MAGIC: Final = 0xBEEFC0DE
 _PAGE_HEADER_BYTES: Final = (16, 24)
 """Size of a page header in LMDB 0.9 and in 1.0. The rest of a meta page is the same in both."""
 _META: Final = struct.Struct("=IIQQ48s48sQQ")
-"""Fields of a meta page: magic, version, address, map size, two MDB_db records, last page, transaction id."""
+"""The binary layout of an LMDB meta page, one of the two pages that begin a data file and describe it.
+
+Its fields are: magic number, version, address, map size, two `MDB_db` records, last page, transaction id.
+"""
 _HEAD_BYTES: Final = max(_PAGE_HEADER_BYTES) + _META.size
 _PAGE_SIZE: Final = struct.Struct("=I")
 """Layout of the page size in an LMDB file's header: `md_pad`, the first field of the free list's MDB_db record."""

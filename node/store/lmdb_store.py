@@ -34,7 +34,10 @@ MAP_STEP_BYTES_MAX: Final = 16 << 30
 MAP_BYTES_MAX: Final = 1 << 40
 """Largest size of the memory map. A transaction that needs more fails with StoreFull."""
 OPEN_ROOM_BYTES: Final = 1 << 20
-"""Bytes by which LMDB's memory map exceeds the file when a store is opened, so that opening has room to write."""
+"""When the database is opened, LMDB's memory map is made at least this many bytes larger than the data file.
+
+Opening writes to the database, and needs that room.
+"""
 READERS_MAX: Final = 512
 """Maximum number of reads that can be open at once, over all threads."""
 DATABASES_MAX: Final = 64

@@ -57,7 +57,7 @@ class Table(StrEnum):
     SEQUENCES_TREE = Bucket.SEQUENCES_TREE.value
     """The nodes of the sparse Merkle tree over `SEQUENCES`. A node's key is its depth u16 ‖ its path from the root."""
     STAGES = Bucket.STAGES.value
-    """What the ledger state records about each image batch, and each step in making images, such as training."""
+    """The ledger state's entries for batches of images and for stages. A stage is a production step, such as training."""
     STAGES_TREE = Bucket.STAGES_TREE.value
     """The nodes of the sparse Merkle tree over `STAGES`. A node's key is its depth u16 ‖ its path from the root."""
     PARAMETERS = Bucket.PARAMETERS.value
@@ -70,7 +70,7 @@ class Table(StrEnum):
     A node's key is its level u8 ‖ its index u64.
     """
     META_STATE = Bucket.META_STATE.value
-    """A table with a single key, `size`, whose value is the number of block hashes in the tree in `HISTORY`."""
+    """A table with one entry, `size`: the number of block hashes in the Merkle tree that the table `HISTORY` stores."""
     RECORD_INDEX = Bucket.RECORD_INDEX.value
     """The Merkle roots with which the ledger state commits to all registered pixel hashes.
 
@@ -81,15 +81,19 @@ class Table(StrEnum):
     the root over all runs up to this one. A further key, `size`, gives the number of runs.
     """
     META = "meta"
-    """Single values by name: schema version, network id, genesis, tip and the others in `meta_keys`."""
+    """The table of single named values, such as the schema version and the network id. `meta_keys` lists more keys."""
     HEADERS = "headers"
-    """Block hash -> signed header ‖ flags u8 (1: block invalid, 2: body stored or pruned)."""
+    """The table of block headers. It maps a block's hash to its signed header, followed by one byte of flags.
+
+    The flag 1 means that the block is invalid. The flag 2 means that its body is stored, or was until
+    pruning.
+    """
     BODIES = "bodies"
-    """Block hash -> encoded body. Pruning deletes these rows."""
+    """The table that maps a block's hash to its encoded body. Pruning deletes the rows of old blocks."""
     PRUNED = "pruned"
-    """Block hash -> the statements of a pruned body, without the payloads of batches."""
+    """The table that maps a pruned block's hash to what remains of its body: its statements without their images."""
     UNDO = "undo"
-    """Block hash -> the block's encoded state changes, used to disconnect it."""
+    """The table that maps a block's hash to its changes to the ledger state, so that a reorganisation can undo them."""
     ACTIVE = "active"
     """The active chain: height u64 -> hash of the block at that height."""
     STATEMENTS = "statements"
@@ -139,15 +143,18 @@ class Table(StrEnum):
     A statement stays here for a short while after it is confirmed.
     """
     PEERS = "peers"
-    """Peer address -> its entry in the address book."""
+    """The table of known peers. It maps a peer's network address to its connection history."""
     BANS = "bans"
-    """Banned address or node key -> reason and expiry."""
+    """The table of banned peers. It maps a network address or a peer's public key to the ban's reason and expiry."""
     TESTS = "tests"
-    """Scratch bucket for checks and tests. The node never reads it."""
+    """A table in which tests and checks can write arbitrary data. The node never reads it."""
 
 
 RETIRED: Final = (Table.PIXELS, Table.FILES)
-"""Buckets that only older schemas used. Rows left by a migration are deleted when the store is opened."""
+"""The tables that only older versions of the database layout used.
+
+Any rows that a migration left in them are deleted when the database is opened.
+"""
 
 BUCKETS: Final[tuple[str, ...]] = tuple(sorted({*map(str, Bucket), *map(str, Table)}))
 """The sorted names of all the store's tables, from both the node's `Table` and the ledger state's `Bucket`."""

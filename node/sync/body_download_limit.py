@@ -40,7 +40,7 @@ class BodyBudget:
         self._limit_bytes = limit_bytes
 
     def has_room(self, assembly: BodyAssembly) -> bool:
-        """Return whether this body can be requested without exceeding the byte limit."""
+        """Return whether this block body can be requested without exceeding the size limit on all downloads together."""
         total, others = expected_bytes(assembly), 0
         for block_hash, other in self._assemblies.items():
             if other is assembly:

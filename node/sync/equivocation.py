@@ -53,7 +53,7 @@ class Equivocation:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EquivocationCounts:
-    """Numbers of block and statement equivocations detected since the node started."""
+    """How often keys were caught signing two conflicting blocks or statements since the node started."""
 
     blocks: int = 0
     statements: int = 0

@@ -145,7 +145,7 @@ class HeaderSync:
         return [], False
 
     def _waited(self, state: SyncPeer) -> float:
-        """Return the seconds that the pending header request was queued behind earlier requests to the same peer."""
+        """Return the seconds that a request for headers has waited while the peer answered earlier requests."""
         return state.clock.waited(self._asked(state))
 
     def _asked(self, state: SyncPeer) -> float:

@@ -46,13 +46,19 @@ class FetchLimits:
     held_timeout: float = 10.0
     """Seconds to wait for a peer to say which of a block's image files it has."""
     files_timeout: float = 30.0
-    """Timeout for a peer's reply to `GetFiles`, not counting time queued behind earlier requests."""
+    """Seconds to wait for a peer to send requested image files.
+
+    Time that the peer spends answering earlier requests is not counted.
+    """
 
 
 DEFAULT_LIMITS = FetchLimits()
 
 Place = tuple[bytes, int]
-"""Identifies the search for one list of missing image files. See `WantedFiles.place`."""
+"""The key that identifies one search for missing image files.
+
+It is (block hash, number of the first image) for a block's files, and (file hash, -1) for a single file.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,7 +73,10 @@ class WantedFiles:
     start: int
     height: int
     time_s: int
-    """Unix time of the block that registered the files. A full cache of fetched files drops those of old blocks first."""
+    """Unix time of the block that registered these image files.
+
+    When the cache of fetched files is full, the files of the oldest blocks are deleted first.
+    """
     missing: Mapping[int, bytes]
     """The SHA-256 hashes of the missing image files, each listed once.
 

@@ -96,7 +96,7 @@ class SyncLimits:
     """Limits and timeouts of chain synchronisation. Times are in seconds."""
 
     window_blocks: int = 256
-    """Size of the download window: how many blocks, from the first missing body, may be requested."""
+    """Only the block bodies within this many blocks of the first missing one are requested from peers."""
     in_flight_per_peer: int = MAX_IN_FLIGHT
     in_flight_bytes: int = MAX_IN_FLIGHT_BYTES
     """Limit on the total size of the bodies being downloaded from all peers."""
@@ -109,7 +109,7 @@ class SyncLimits:
     missing block.
     """
     minimum_chainwork: int = 0
-    """Chains with less work than this are not downloaded."""
+    """The minimum total proof of work that a peer's chain needs for its blocks to be downloaded."""
     margin_blocks: int = 144
     """How far a peer's chain may trail this node's chain and still have its headers stored right away.
 
@@ -142,7 +142,10 @@ class SyncLimits:
     requests to the same peer is not counted.
     """
     body_bytes_per_second: int = 32 * 2**10
-    """Slowest acceptable download rate for a block body. A very large body gets as much time as it needs at this rate."""
+    """The slowest download rate that a peer must achieve for a block body, in bytes per second.
+
+    It sets the timeout for bodies that are too large to arrive within the ordinary one.
+    """
     window_timeout: float = 2.0
     """Seconds that one slow peer may hold up the whole block download before another peer is asked instead.
 
@@ -164,7 +167,7 @@ class SyncLimits:
     announce_known: int = 512
     """Maximum number of block hashes remembered per peer, to avoid announcing blocks that the peer already has."""
     stalls_until_drop: int = 3
-    """Number of timeouts, with no complete body in between, after which a peer is disconnected."""
+    """A peer is disconnected after this many of its requests have timed out without a complete block in between."""
 
     def body_seconds(self, size_bytes: int) -> float:
         """Return the time allowed for downloading a block body of this size."""
@@ -235,7 +238,10 @@ class SyncPeer:
     A block that the peer has only announced does not count. None if the peer has claimed no known block.
     """
     shown: HeaderNode | None = None
-    """The block that the peer last reported as the end of its chain, even if an earlier report had more work."""
+    """The block that the peer most recently reported as the tip of its chain, or None if that block is unknown.
+
+    Unlike `best`, this can move to a block with less work.
+    """
     tip_hash: bytes = b""
     """The tip hash in the peer's last `Status` message."""
     pruned_below: int = 0
@@ -245,12 +251,15 @@ class SyncPeer:
     has_get_leaves: bool = False
     """Whether the peer's protocol version supports `GetLeaves`."""
     presync: Presync | None = None
-    """The check in progress of whether this peer's header chain has enough work to be stored, or None."""
+    """The running check of whether this peer's chain of headers has enough proof of work to be stored, or None."""
     is_ahead: bool = False
     """Whether header requests to this peer are paused until the body download catches up."""
     headers_deadline: float | None = None
     ask_again: float | None = None
-    """When to ask the peer again for headers that were rejected as dated in the future. None if there are none."""
+    """The time at which to request headers from this peer again, or None if that is not needed.
+
+    It is set when one of the peer's headers was rejected because its timestamp lay in the future.
+    """
     headers_end: HeaderNode | None = None
     """The last header of the peer's latest reply that had the maximum number of headers.
 

@@ -153,7 +153,10 @@ class Presync:
     """
 
     def __init__(self, start: HeaderNode, enough_work: int, rules: HeaderRules) -> None:
-        """`start` is the stored header that the chain builds on; `enough_work` is the chainwork it must reach."""
+        """Begin to check a peer's chain of headers that branches off from the stored header `start`.
+
+        `enough_work` is the total proof of work that the chain must reach.
+        """
         self.start = start
         self._enough_work = enough_work
         self._rules = rules

@@ -74,10 +74,7 @@ OVERDUE_GROUPS_MAX: Final = 16
 """Maximum number of timed-out requests remembered per peer, so that late replies are still accepted."""
 
 UNBOUNDED: Final = 2**32
-"""A number of statements so large that it means "no limit".
-
-It is the default for how many more statements the mempool can accept.
-"""
+"""A number so large that it means "no limit". By default, the relay assumes this much free space in the mempool."""
 
 
 @dataclass(slots=True)
@@ -92,10 +89,10 @@ class _StatementRequest:
 class _RelayPeer:
     known: OrderedDict[bytes, None] = field(default_factory=OrderedDict)
     sent: OrderedDict[bytes, None] = field(default_factory=OrderedDict)
-    """Leaf hashes of the statements already sent to this peer."""
+    """Hashes of the statements that this node has already sent to the peer."""
     announce: dict[bytes, None] = field(default_factory=dict)
     offers: OrderedDict[bytes, None] = field(default_factory=OrderedDict)
-    """Leaf hashes that this peer announced and that are waiting to be requested."""
+    """Hashes of the statements that the peer has announced, and that this node has yet to request from it."""
     spare: dict[bytes, None] = field(default_factory=dict)
     """Hashes of statements that this peer announced but that were requested from another peer.
 
@@ -168,7 +165,7 @@ class Relay:
         self._peers: dict[PeerId, _RelayPeer] = {}
         self._asked: dict[bytes, PeerId] = {}
         self._checking: dict[bytes, None] = {}
-        """Leaf hashes of received statements that the mempool has not yet accepted or rejected."""
+        """Hashes of the statements that arrived from peers and are still being validated by the mempool."""
 
     def on_connected(
         self, peer: PeerId, mempool: Iterable[bytes], *, blocks_only: bool = False

@@ -11,7 +11,10 @@ class StatusThrottle:
     """Decides when to report a changed tip to peers in a new `Status` message."""
 
     def __init__(self, tip: bytes, least_seconds: float) -> None:
-        """`tip` is the block hash that peers already know. New tips are sent to them at least `least_seconds` apart."""
+        """Start with `tip`, the hash of the newest block that peers know of.
+
+        Later changes of the tip are reported at most once in `least_seconds`.
+        """
         self._reported_tip = tip
         self._least_seconds = least_seconds
         self._next = 0.0

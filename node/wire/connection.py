@@ -96,7 +96,10 @@ class PeerConnection:
         self._failure: WireError | None = None
         self._closing: asyncio.Task[None] | None = None
         self._ending: asyncio.Task[WireError] | None = None
-        """The task that closes the connection after an idle timeout, kept so that it is not garbage collected."""
+        """The task that closes this connection after the peer was silent for too long, or None.
+
+        The reference is kept only so that the task is not garbage collected.
+        """
         self._idle_deadline = Deadline(timeouts.idle_seconds, self._on_silence)
         self._send_deadline = Deadline(timeouts.send_seconds, self._on_stuck)
         self._tasks = [

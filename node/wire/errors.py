@@ -46,7 +46,11 @@ class DisconnectReason(StrEnum):
 
 
 class WireError(ReportedError):
-    """Base class of peer connection errors. `reason` is a `DisconnectReason` or a code from the peer; `message` explains it."""
+    """Base class of the errors that end a peer connection or prevent one.
+
+    `reason` is a short code: a `DisconnectReason`, or one that the peer sent. `message` explains it to a
+    person.
+    """
 
     misbehaviour = False
     exit_code = ExitCode.UNREACHABLE

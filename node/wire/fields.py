@@ -16,7 +16,7 @@ from ...consensus.base.errors import DecodeError
 from .limits import HASH_BYTES
 
 _LENGTH_BYTES = 5
-"""Largest MessagePack prefix of a byte string, text or array."""
+"""Maximum number of bytes that MessagePack puts before a byte string, text or array to give its type and length."""
 
 
 class FieldType(Protocol):

@@ -81,7 +81,7 @@ class HandshakeResult:
     services: Service
     listen_port: int
     role: HandshakeRole
-    """The peer's role: INITIATOR when it connected to this node."""
+    """The peer's side of the connection: `INITIATOR` if the peer dialled this node, otherwise `RESPONDER`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

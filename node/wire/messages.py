@@ -58,7 +58,10 @@ class Missing(IntEnum):
     BODY = 0
     STATEMENT = 1
     LEAVES = 2
-    """The peer asked for the hashes of a block's statements, but the block is unknown. Since wire version 3."""
+    """What is missing is the list of hashes of a block's statements, which `GetLeaves` asked for.
+
+    This value exists since version 3 of the wire protocol.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -58,7 +58,7 @@ DEFAULT_LIMITS: Final = ConnectionLimits()
 DEFAULT_TIMEOUTS: Final = Timeouts()
 
 _CLOSING_TURNS: Final = 5
-"""Iterations of the event loop that asyncio needs to notice a socket's end and close it."""
+"""Number of event loop iterations to wait at shutdown, so that asyncio notices the ended sockets and closes them."""
 _ACCEPT_RETRY_SECONDS: Final = 1.0
 _BACKLOG: Final = 128
 

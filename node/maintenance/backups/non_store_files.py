@@ -27,7 +27,7 @@ class BackupItem:
 
     name: str
     saved_as: str = ""
-    """The item's name in the backup, if that differs from `name`."""
+    """The name under which this file or folder is saved in a backup. If empty, it keeps its original `name`."""
     is_merged: bool = False
     """Whether a restore adds this folder's missing files even if the folder already exists.
 

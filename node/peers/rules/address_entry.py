@@ -67,7 +67,7 @@ class PeerPolicy:
     horizon_ms: int = ADDRESS_HORIZON_SECONDS * 1_000
     """An address that has not been seen for this long is dropped."""
     retries: int = 3
-    """Failures after which an address that never worked is dropped."""
+    """A peer address that has never worked is dropped after this many failed attempts to connect to it."""
     failures: int = 10
     """Number of consecutive failed connections after which an address that once worked is dropped.
 
@@ -127,7 +127,7 @@ class AddressEntry:
     manual: bool = False
     """Whether the operator added this address manually."""
     tried: bool = False
-    """Whether the address is in the tried table, which holds addresses that have been connected to."""
+    """Whether this address is in the address book's "tried" table, for addresses that the node has connected to."""
     source_group: str = ""
 
     @property

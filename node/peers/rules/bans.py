@@ -100,7 +100,7 @@ class BanList:
         self._bans: dict[PeerPattern, Ban] = {}
         self._networks: set[PeerPattern] = set()
         self._offences: OrderedDict[bytes, list[tuple[int, int]]] = OrderedDict()
-        """Each node key's offences, as (expiry time, points)."""
+        """The recent offences of each peer, by its public key. Each is (time at which it expires, penalty points)."""
         self._discouraged: OrderedDict[str, int] = OrderedDict()
         """The IP addresses from which a peer has misbehaved recently, each with an expiry time in Unix milliseconds.
 

@@ -27,7 +27,10 @@ from ...wire.limits import (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InboundPeer:
-    """The facts about an inbound connection that decide its eviction. Times are monotonic seconds; 0 means never."""
+    """The facts about an inbound peer that decide whether it is disconnected to make room for a new one.
+
+    Times are seconds on the monotonic clock, and 0 means never.
+    """
 
     id: PeerId
     group: str

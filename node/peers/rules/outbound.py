@@ -60,7 +60,7 @@ class OutboundPolicy:
     connections: int = MAX_OUTBOUND
     """Number of full-relay outbound connections, which carry blocks, statements and addresses."""
     block_relay: int = MAX_BLOCK_RELAY
-    """Number of additional outbound connections that relay only blocks."""
+    """Number of outbound connections that exchange only blocks. They come on top of the ordinary ones."""
     per_group: int = OUTBOUND_PER_GROUP
     """Maximum number of outbound connections into one network group (IP prefix) of the public internet."""
     attempts: int = 4

@@ -27,12 +27,18 @@ if TYPE_CHECKING:
     from ..record_runs.row_arrays import RowArray
 
 PASS_ROWS: Final = 3 << 19
-"""Maximum number of index rows that the migration holds in memory. A single sorted list that is longer is held whole."""
+"""Maximum number of rows of the image index that the migration holds in memory at a time.
+
+The rows are converted in sorted lists. A list that is longer than this by itself is still held whole.
+"""
 STEP_ROWS: Final = 1 << 16
-"""Number of rows read or deleted at a time."""
+"""Number of database rows that the migration reads, writes or deletes in one step."""
 
 MARK: Final = b"\x02"
-"""Store key under which the migration notes the chain's tip, to tell after an interruption if it can resume."""
+"""The database key under which the migration records the hash of the chain's newest block when it begins.
+
+An interrupted migration can be resumed only if that block is still the newest.
+"""
 
 _TIP_KEY: Final = b"tip"
 _SCHEMA_2: Final = (2).to_bytes(4, "big")

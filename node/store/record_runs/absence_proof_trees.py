@@ -32,9 +32,10 @@ if TYPE_CHECKING:
     from .row_arrays import RowArray
 
 GROUP_LEAVES: Final = 32
-"""Number of Merkle leaves for which only their common root is cached.
+"""Size, in leaves, of the small subtrees into which each Merkle tree over image hashes is divided.
 
-It is a power of two, so that this root is a node of the whole tree.
+To save memory, only the root of each subtree is cached. The size is a power of two, so that this root is also
+a node of the whole tree.
 """
 
 GROUP_ROWS: Final = GROUP_LEAVES * LEAF_HASHES
@@ -121,7 +122,7 @@ class StoredRuns:
     """
 
     def __init__(self, reader: Reader, trees: RunTrees) -> None:
-        """`reader` must stay open while this object is used."""
+        """Read the index of registered images through `reader`, which must stay open. `trees` caches its Merkle trees."""
         self._reader = reader
         self._trees = trees
 

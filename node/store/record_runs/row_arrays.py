@@ -18,7 +18,7 @@ from ..schema import height_key
 from .row_layout import CHUNK_ROWS, HASH_BYTES, ROW_BYTES, PlacedRecords, count_rows
 
 CHUNKS_AT_ONCE: Final = 48
-"""Rows of the image index are stored in chunks of 16 KB. This many chunks are prepared at a time."""
+"""Number of database values that are prepared at a time when the image index is written. Each holds 16 KB of rows."""
 
 _PLACE: Final = struct.Struct(">QI")
 

@@ -33,7 +33,10 @@ if TYPE_CHECKING:
     from .row_arrays import RowArray
 
 RUN_TABLES: Final[tuple[tuple[Table, int], ...]] = ((Table.PIXEL_RUNS, 0), (Table.FILE_RUNS, 32))
-"""The two tables that index images, by pixel hash and by file hash, each with that hash's offset in a record."""
+"""The two database tables that find images, by pixel hash and by file hash.
+
+Each table is paired with the byte offset of its hash within an image's record.
+"""
 FEW_ROWS: Final = 32
 """If a block has at most this many images, their index rows are sorted in plain Python instead of with numpy."""
 LOGICAL_NAMES: Final = {Table.PIXEL_RUNS: Table.PIXELS, Table.FILE_RUNS: Table.FILES}
