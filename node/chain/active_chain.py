@@ -26,7 +26,7 @@ from ...consensus.params import Genesis, Params
 from ...consensus.state import StateView
 from ...consensus.state_transition import genesis_block
 from ...consensus.statement import Statement
-from ...consensus.upgrade import SUPPORTED_VERSIONS, Schedule, UpgradeNeeded
+from ...consensus.upgrade import SUPPORTED_VERSIONS, Schedule
 from ...consensus.validation import NOTHING_VERIFIED, VerifiedCache, check_body, check_seal, check_time
 from ..index.block_store import write_connected, write_header_and_body, write_refused
 from ..index.chain_index import ChainReader
@@ -49,7 +49,6 @@ from .read_methods import ChainReading
 from .reorg_execution import PlanExecution
 from .run_coroutines_inline import RunWork, run_here, run_synchronously
 from .startup_check import StoredHeights, StoreUnsound, check_genesis, check_tip, read_stored_height
-from .template import Template, build_template
 from .update_accumulator import UpdateAccumulator
 from .update_results import ChainUpdate, ExecutedPlan, InvalidBlock
 
@@ -229,26 +228,6 @@ class ChainState(ChainReading):
         """
         self.votes.add(votes)
         self.checkpoint_height = max(self.checkpoint_height, self._switch.held(self.votes.final))
-
-    # Protocol versions.
-
-    @property
-    def version(self) -> int:
-        """The protocol version that the next block must have."""
-        return self.schedule.version_at(self.tree.tip.height + 1)
-
-    @property
-    def scheduled(self) -> tuple[int, int] | None:
-        """The version and activation height of a protocol upgrade that comes after the next block, or None."""
-        return self.schedule.pending_at(self.tree.tip.height + 1)
-
-    def upgrade_needed(self) -> UpgradeNeeded | None:
-        """Return an error if this software does not support the next block's protocol version, otherwise None."""
-        try:
-            self.schedule.check_known(self.tree.tip.height + 1, self.versions)
-        except UpgradeNeeded as needed:
-            return needed
-        return None
 
     # Headers and bodies. These methods are cheap and run on the thread that changes the tree.
 
@@ -507,23 +486,3 @@ class ChainState(ChainReading):
     def forget_flushed(self) -> None:
         """Drop from memory the blocks that :meth:`flush_pending` wrote."""
         self.waiting.drop_blocks()
-
-    def make_template(
-        self,
-        statements: Sequence[Statement],
-        *,
-        producer: bytes,
-        now_ms: int,
-        verified: VerifiedCache = NOTHING_VERIFIED,
-    ) -> Template:
-        """Build the next block on the store's tip, complete except for its nonce and signature.
-
-        Invalid statements are left out and listed in `Template.dropped`. The others keep their order.
-
-        Raises:
-            RuleViolation: unauthorized-producer.
-        """
-        with self.store.read() as reader:
-            parent = self.tree.nodes[ChainReader(reader).tip_hash()]
-            base = self.template_base(parent, reader)
-            return build_template(base, statements, producer=producer, now_ms=now_ms, verified=verified)

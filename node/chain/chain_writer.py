@@ -15,10 +15,9 @@ import asyncio
 import logging
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractAsyncContextManager, contextmanager
-from functools import partial
-from types import TracebackType
-from typing import Any, Final, Self, TypeVar
+from contextlib import contextmanager
+from functools import partial, wraps
+from typing import Any, Concatenate, Final, ParamSpec, Self, TypeVar
 
 from ...consensus.base.errors import ConsensusError, RuleViolation
 from ...consensus.block import Block, SealedHeader
@@ -28,7 +27,6 @@ from ..mempool import Drop, DurableMempool, MempoolLimits, Submission, TipState
 from ..mempool.limits import DEFAULT_LIMITS
 from ..mempool.pending_state import lone_sealer
 from ..store.errors import StoreError
-from ..store.interface import Writer
 from ..store.schema import PROBE_KEY, Table
 from .active_chain import ChainState
 from .checkpoint_votes import votes_among
@@ -41,6 +39,7 @@ from .update_results import ChainUpdate, ExecutedPlan
 from .write_lock import PriorityLock
 
 T = TypeVar("T")
+P = ParamSpec("P")
 
 OnChecked = Callable[[Block], None]
 """A callback that relays a new block to peers early, before the block is fully validated and added to the chain.
@@ -88,6 +87,18 @@ class StorePaused(StoreError):
         super().__init__(
             f"the node accepts nothing new until the store works again, and keeps retrying: {trouble.diagnostics()}"
         )
+
+
+def _to_completion(
+    method: Callable[Concatenate[ChainRunner, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate[ChainRunner, P], Coroutine[Any, Any, T]]:
+    """Decorate a method that changes the chain or mempool, so that it finishes even if its caller is cancelled."""
+
+    @wraps(method)
+    async def shielded(runner: ChainRunner, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return await runner._shielded(method(runner, *args, **kwargs))  # noqa: SLF001
+
+    return shielded
 
 
 class ChainRunner:
@@ -141,9 +152,7 @@ class ChainRunner:
     async def __aenter__(self) -> Self:
         return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         """Wait for running changes to finish, then stop the writer thread."""
         while self._changes:
             await asyncio.wait(tuple(self._changes))
@@ -155,22 +164,10 @@ class ChainRunner:
 
     # Running changes.
 
+    @_to_completion
     async def call(self, work: Callable[[], T]) -> T:
         """Run ``work`` in the writer thread while nothing else changes chain or mempool."""
-        return await self._shielded(self._locked(work))
-
-    async def _locked(self, work: Callable[[], T]) -> T:
         async with self._turns.of_blocks():
-            return await self._run(work)
-
-    async def _on_mempool(self, turn: AbstractAsyncContextManager[None], work: Callable[[], T]) -> T:
-        """Run `work` in the writer thread, after bringing the mempool up to date with the chain's tip.
-
-        The write lock is held meanwhile. The caller passes `turn`, a context manager that acquires it with
-        the right priority.
-        """
-        async with turn:
-            await self._update_mempool()
             return await self._run(work)
 
     async def _shielded(self, change: Coroutine[Any, Any, T]) -> T:
@@ -210,14 +207,12 @@ class ChainRunner:
     async def _run(self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._executor, work)
 
+    @_to_completion
     async def retry(self) -> None:
         """Try again to write the blocks that a database failure interrupted, and accept new data again if that works.
 
         Raises StoreError if the database still fails.
         """
-        await self._shielded(self._retry())
-
-    async def _retry(self) -> None:
         async with self._turns.of_blocks():
             await self._move()
             await self._run(self._probe)
@@ -233,18 +228,12 @@ class ChainRunner:
         This takes two transactions, since a single one would write nothing. A crash between them leaves the
         row behind.
         """
-
-        def write(writer: Writer) -> None:
-            writer.put(Table.META, PROBE_KEY, bytes(PROBE_BYTES))
-
-        def remove(writer: Writer) -> None:
-            writer.delete(Table.META, PROBE_KEY)
-
-        self.chain.store.transact(write)
-        self.chain.store.transact(remove)
+        self.chain.store.transact(lambda writer: writer.put(Table.META, PROBE_KEY, bytes(PROBE_BYTES)))
+        self.chain.store.transact(lambda writer: writer.delete(Table.META, PROBE_KEY))
 
     # Blocks.
 
+    @_to_completion
     async def add_blocks(
         self, blocks: Sequence[Block], on_checked: OnChecked
     ) -> tuple[ChainUpdate, list[Refused]]:
@@ -256,11 +245,6 @@ class ChainRunner:
         Raises:
             StoreError: the store failed. Subscribers are still notified of the blocks connected before that.
         """
-        return await self._shielded(self._add_blocks(blocks, on_checked))
-
-    async def _add_blocks(
-        self, blocks: Sequence[Block], on_checked: OnChecked
-    ) -> tuple[ChainUpdate, list[Refused]]:
         async with self._turns.of_blocks():
             refused, fresh = self._take_headers(blocks)
             errors = await self._run(lambda: [self._check_body(block) for block in fresh]) if fresh else []
@@ -347,6 +331,7 @@ class ChainRunner:
 
     # Statements.
 
+    @_to_completion
     async def submit(self, statements: Sequence[Statement]) -> tuple[Submission, ...]:
         """Add a client's statements to the mempool, and return for each whether it was accepted.
 
@@ -355,9 +340,6 @@ class ChainRunner:
         Raises:
             StoreError: the store failed, and no statement was acknowledged.
         """
-        return await self._shielded(self._submit(statements))
-
-    async def _submit(self, statements: Sequence[Statement]) -> tuple[Submission, ...]:
         async with self._turns.of_statements():
             await self._update_mempool()
             answers = await self._run(lambda: self.mempool.submit(statements))
@@ -365,6 +347,7 @@ class ChainRunner:
             await self._try_orphans(answer.statement for answer in answers if answer.queued)
         return answers
 
+    @_to_completion
     async def relay(self, statements: Sequence[Statement]) -> list[Relayed]:
         """Add statements from peers to the mempool. Return each with its rejection, or with None if accepted.
 
@@ -372,9 +355,6 @@ class ChainRunner:
         not arrived yet is set aside as an orphan. The later call that delivers the missing statement retries
         the orphan, and includes it in its own result.
         """
-        return await self._shielded(self._relay(statements))
-
-    async def _relay(self, statements: Sequence[Statement]) -> list[Relayed]:
         async with self._turns.of_statements():
             await self._update_mempool()
             results = await self._run(lambda: self.intake.relay(statements))
@@ -438,6 +418,7 @@ class ChainRunner:
         freed = [item for statement in arrived for item in self.intake.orphans.take_after(statement)]
         return self.intake.relay(freed) if freed else []
 
+    @_to_completion
     async def template(self, producer: bytes, now_ms: int) -> Template:
         """Build the next block from the mempool. Raises RuleViolation if `producer` may not sign it."""
 
@@ -446,26 +427,23 @@ class ChainRunner:
                 self.mempool.select(), producer=producer, now_ms=now_ms, verified=self.mempool.pool.checked
             )
 
-        return await self._shielded(self._on_mempool(self._turns.of_blocks(), build))
+        async with self._turns.of_blocks():
+            await self._update_mempool()
+            return await self._run(build)
 
+    @_to_completion
     async def next_template(self, before: Template, sealed: SealedHeader, now_ms: int) -> Template | None:
         """Build the next block to mine on top of one that this node has just mined but not yet stored.
 
         `before` is the template of the mined block, and `sealed` is its signed header. Returns None if the
         mined block must be added to the chain first.
         """
-        return await self._shielded(
-            self._next_template(partial(self._ahead.template, before, sealed, now_ms=now_ms))
-        )
-
-    async def _next_template(self, build: Callable[[], Template | None]) -> Template | None:
+        build = partial(self._ahead.template, before, sealed, now_ms=now_ms)
         async with self._turns.of_blocks():
             await self._update_mempool()
-            return (
-                build()
-                if self.chain.params.max_statements <= INLINE_STATEMENTS_MAX
-                else await self._run(build)
-            )
+            if self.chain.params.max_statements <= INLINE_STATEMENTS_MAX:
+                return build()
+            return await self._run(build)
 
 
 @contextmanager

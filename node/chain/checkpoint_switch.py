@@ -38,12 +38,9 @@ class CheckpointSwitch:
         node, tip = self._tree.get(block_hash), self._tree.tip
         if node is None:
             # An unknown block above the tip is probably on this chain, and will arrive through normal sync.
-            is_away = height <= tip.height
-            return (
-                PendingCheckpoint(block_hash=block_hash, node=None, is_away=True, is_refused=False)
-                if is_away
-                else None
-            )
+            if height > tip.height:
+                return None
+            return PendingCheckpoint(block_hash=block_hash, node=None, is_away=True, is_refused=False)
         if node.invalid or self._tree.is_active(node):
             return None
         key = (node, tip, lowest_fork)

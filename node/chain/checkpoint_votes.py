@@ -76,10 +76,8 @@ class CheckpointVotes:
                 places[checkpoint] = self._needed(state.administrators())
             for place, count in places.items():
                 collected += _votes_for(chain, place, count)
-        except (
-            StoreError,
-            ConsensusError,
-        ) as error:  # peers can supply the votes, and the node works without them
+        except (StoreError, ConsensusError) as error:
+            # Peers can supply the votes, and the node works without them.
             _log.warning("could not read all checkpoint votes from stored blocks: %s", error)
         self.on_connected(collected, state.administrators(), state.quorum())
 

@@ -48,7 +48,7 @@ class ListenerSlot(Generic[P]):
     def __get__(self, owner: Any, kind: type[Any] | None = None) -> Callable[P, None]:
         """Return the assigned listener, or a no-op if there is none."""
         found: Listeners[P] = getattr(owner, self._listeners)
-        return found.slot or _ignore
+        return found.slot or (lambda *_event, **_more: None)
 
     def __set__(self, owner: Any, listener: Callable[P, None]) -> None:
         """Replace the assigned listener."""
@@ -61,7 +61,3 @@ def guarded(tell: Callable[[], None], what: str) -> None:
         tell()
     except Exception:  # noqa: BLE001 - a failing listener must not fail the change
         _log.exception("%s failed", what)
-
-
-def _ignore(*_event: Any, **_more: Any) -> None:
-    pass

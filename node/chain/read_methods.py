@@ -10,6 +10,9 @@ from ...consensus.block import Block, SealedHeader
 from ...consensus.chain import BlockTree, HeaderNode
 from ...consensus.params import Params
 from ...consensus.state import StateView
+from ...consensus.statement import Statement
+from ...consensus.upgrade import Schedule, UpgradeNeeded
+from ...consensus.validation import NOTHING_VERIFIED, VerifiedCache
 from ..index.block_store import stored_block
 from ..index.chain_index import ChainReader
 from ..index.erasure_requests import ErasureIndex
@@ -17,7 +20,7 @@ from ..store.interface import Reader, Store
 from ..store.record_runs.absence_proof_trees import RunTrees, StoredRuns
 from ..store.record_runs.bloom_filters import RunFilters
 from .pending_blocks import PendingBlocks
-from .template import TemplateBase
+from .template import Template, TemplateBase, build_template
 
 
 class ChainReading:
@@ -28,10 +31,29 @@ class ChainReading:
     params: Params
     network_id: bytes
     versions: Collection[int]
+    schedule: Schedule
     waiting: PendingBlocks
     trees: RunTrees
     filters: RunFilters
     erasures: ErasureIndex
+
+    @property
+    def version(self) -> int:
+        """The protocol version that the next block must have."""
+        return self.schedule.version_at(self.tree.tip.height + 1)
+
+    @property
+    def scheduled(self) -> tuple[int, int] | None:
+        """The version and activation height of a protocol upgrade that comes after the next block, or None."""
+        return self.schedule.pending_at(self.tree.tip.height + 1)
+
+    def upgrade_needed(self) -> UpgradeNeeded | None:
+        """Return an error if this software does not support the next block's protocol version, otherwise None."""
+        try:
+            self.schedule.check_known(self.tree.tip.height + 1, self.versions)
+        except UpgradeNeeded as needed:
+            return needed
+        return None
 
     @contextmanager
     def snapshot(self) -> Iterator[ChainReader]:
@@ -60,6 +82,26 @@ class ChainReading:
             versions=self.versions,
             records=StoredRuns(reader, self.trees),
         )
+
+    def make_template(
+        self,
+        statements: Sequence[Statement],
+        *,
+        producer: bytes,
+        now_ms: int,
+        verified: VerifiedCache = NOTHING_VERIFIED,
+    ) -> Template:
+        """Build the next block on the store's tip, complete except for its nonce and signature.
+
+        Invalid statements are left out and listed in `Template.dropped`. The others keep their order.
+
+        Raises:
+            RuleViolation: unauthorized-producer.
+        """
+        with self.store.read() as reader:
+            parent = self.tree.nodes[ChainReader(reader).tip_hash()]
+            base = self.template_base(parent, reader)
+            return build_template(base, statements, producer=producer, now_ms=now_ms, verified=verified)
 
     def block(self, block_hash: bytes) -> Block | None:
         """Return a block from memory or the store, or None if its body is missing."""

@@ -72,7 +72,8 @@ class PlanExecution:
             if size >= STEP_BODY_BYTES:
                 break
             if len(disconnected) < len(plan.disconnect):
-                block, blocks = _disconnect(writer, node), disconnected
+                block, blocks = stored_block(writer, node.hash), disconnected
+                write_disconnected(writer, block)
                 target = node.parent or plan.fork
             else:
                 block, blocks = self._connect(writer, node, votes), connected
@@ -119,9 +120,3 @@ class PlanExecution:
         write_connected(writer, block, delta, checked)
         votes += votes_among(item.statement for item in checked)
         return block
-
-
-def _disconnect(writer: Writer, node: HeaderNode) -> Block:
-    block = stored_block(writer, node.hash)
-    write_disconnected(writer, block)
-    return block

@@ -21,7 +21,6 @@ class RunWork(Protocol):
 
     async def __call__(self, work: Callable[[], T], /) -> T:
         """Run `work` and return its result."""
-        ...
 
 
 async def run_here(work: Callable[[], T], /) -> T:

@@ -8,21 +8,19 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ...consensus.base.errors import ConsensusError
 from ...consensus.base.kv import MissingNode, Overlay
+from ...consensus.block import SealedHeader
 from ...consensus.header_node import HeaderNode, child_node
 from ...consensus.state import StateView
+from ...consensus.statement import Statement
 from ...consensus.validation import earliest_time
 from ..index.chain_index import ChainReader
+from ..mempool.persistence import DurableMempool
+from .active_chain import ChainState
 from .template import Template, TemplateBase, build_template
-
-if TYPE_CHECKING:
-    from ...consensus.block import SealedHeader
-    from ...consensus.statement import Statement
-    from ..mempool.persistence import DurableMempool
-    from .active_chain import ChainState
 
 BLOCKS_MAX: Final = 32
 """Maximum number of blocks that a node mines one after another before it writes them all to the database."""

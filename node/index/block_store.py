@@ -5,7 +5,7 @@ Every function works inside the caller's transaction, and assumes that the block
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from itertools import groupby
 from operator import attrgetter
 
@@ -66,13 +66,17 @@ def write_refused(writer: Writer, block_hash: bytes, sealed: SealedHeader | None
     The mark is a flag on the stored header. `sealed` supplies that header, and may be None if the store
     already has it. Without a header from either source, nothing is marked.
     """
-    row = None if sealed is None else sealed.encode()
-    if row is None:
-        stored = writer.get(Table.HEADERS, block_hash)
-        row = None if stored is None else stored[:-1]
-    if row is not None:
+    row = (writer.get(Table.HEADERS, block_hash) or b"")[:-1] if sealed is None else sealed.encode()
+    if row:
         writer.put(Table.HEADERS, block_hash, row + bytes([HEADER_FLAG_INVALID]))
     writer.delete(Table.BODIES, block_hash)
+
+
+def delete_blocks(writer: Writer, hashes: Iterable[bytes]) -> None:
+    """Delete the headers and bodies of the blocks with these hashes, which must not be on the active chain."""
+    for block_hash in hashes:
+        writer.delete(Table.HEADERS, block_hash)
+        writer.delete(Table.BODIES, block_hash)
 
 
 def apply_delta(writer: Writer, delta: Delta) -> None:

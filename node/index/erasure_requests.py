@@ -23,6 +23,7 @@ from ...consensus.publication import ERASURE_TAG, Erasure
 from ...consensus.state import StateView
 from ...consensus.statement import Statement
 from ...media.system.file_access import open_descriptor, sync_descriptor
+from ..bounded_dict import put_bounded
 from ..store.interface import Reader
 from ..store.schema import Table
 
@@ -154,9 +155,7 @@ class ErasureIndex:
             self._requests.append(item)
 
     def _note_searched(self, block_hash: bytes) -> None:
-        self._searched[block_hash] = None
-        if len(self._searched) > SEARCHED_KEPT:
-            del self._searched[next(iter(self._searched))]
+        put_bounded(self._searched, block_hash, None, SEARCHED_KEPT)
 
     def _save(self, tip: bytes) -> None:
         if self._path is None:

@@ -55,9 +55,6 @@ class HeldBodies:
         return block
 
 
-BodyBudget = HeldBodies  # released name
-
-
 def blocks_in_memory(blocks: Iterable[Block]) -> Iterator[Block]:
     """Yield the blocks whose bodies are in memory, and skip those that would have to be read from the store."""
     return (block for block in blocks if not isinstance(block, StoredBlock))

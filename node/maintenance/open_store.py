@@ -10,9 +10,9 @@ from typing import Final, Self
 import lmdb
 
 from ...consensus.base.kv import Bucket
-from ..store.errors import StoreCorrupt, StoreError, StoreSchema
+from ..store.errors import StoreCorrupt, StoreSchema
 from ..store.instance_lock import InstanceLock
-from ..store.lmdb_errors import store_error
+from ..store.lmdb_errors import translated_errors
 from ..store.lmdb_file_check import DATA_NAME, check_file
 from ..store.lmdb_store import DATABASES_MAX, READERS_MAX
 from ..store.lmdb_transaction import LmdbReader
@@ -73,7 +73,7 @@ class ReadOnlyStore:
         path = require_store(folder)
         check_file(folder)
         size = path.stat().st_size
-        try:
+        with translated_errors(folder):
             environment = lmdb.Environment(
                 str(folder),
                 map_size=2 * size + SPARE_MAP_BYTES,
@@ -82,8 +82,6 @@ class ReadOnlyStore:
                 max_readers=READERS_MAX,
                 max_dbs=DATABASES_MAX,
             )
-        except lmdb.Error as error:
-            raise store_error(error, folder) from error
         try:
             return cls(folder, environment, _databases(folder, environment, oldest))
         except BaseException:
@@ -93,10 +91,8 @@ class ReadOnlyStore:
     @contextmanager
     def read(self) -> Iterator[LmdbReader]:
         """Open a consistent snapshot of all tables."""
-        try:
+        with translated_errors(self.folder):
             transaction = self.environment.begin()
-        except lmdb.Error as error:
-            raise store_error(error, self.folder) from error
         reader = TolerantReader(transaction, self.databases, self.folder)
         try:
             yield reader
@@ -106,10 +102,8 @@ class ReadOnlyStore:
 
     def copy_to(self, folder: Path) -> None:
         """Write a compacted, consistent copy of the store into an empty folder. Raises StoreError."""
-        try:
+        with translated_errors(folder):
             self.environment.copy(str(folder), compact=True)
-        except lmdb.Error as error:
-            raise store_error(error, folder) from error
 
     def __enter__(self) -> Self:
         return self
@@ -136,7 +130,7 @@ def exclusive_access(folder: Path) -> Iterator[None]:
 
 def _databases(folder: Path, environment: lmdb.Environment, oldest: int) -> dict[str, lmdb._Database]:
     found: dict[str, lmdb._Database] = {}
-    try:
+    with translated_errors(folder):
         if environment.stat()["entries"] == 0:
             raise no_chain_error(folder)
         for bucket in BUCKETS:
@@ -144,11 +138,12 @@ def _databases(folder: Path, environment: lmdb.Environment, oldest: int) -> dict
                 found[bucket] = environment.open_db(bucket.encode(), create=False)
             except lmdb.NotFoundError:
                 if bucket not in ADDED_LATER:
-                    raise _missing(folder, bucket) from None
+                    expected = f"the table {bucket!r}"
+                    raise StoreCorrupt(
+                        folder / DATA_NAME, expected=expected, got="a file without it"
+                    ) from None
         with environment.begin() as transaction:
             schema = transaction.get(SCHEMA_KEY, db=found[Table.META])
-    except lmdb.Error as error:
-        raise store_error(error, folder) from error
     got = None if schema is None else int.from_bytes(schema, "big")
     if got is None or not oldest <= got <= SCHEMA_VERSION:
         raise StoreSchema(folder, expected=SCHEMA_VERSION, got=got, oldest=OLDEST_SCHEMA)
@@ -158,7 +153,3 @@ def _databases(folder: Path, environment: lmdb.Environment, oldest: int) -> dict
 def no_chain_error(folder: Path | str) -> MaintenanceRefused:
     """Return the error for a store that has no chain, because the node's first start was interrupted."""
     return MaintenanceRefused(f"the store in {folder} has no chain yet; start the node once")
-
-
-def _missing(folder: Path, bucket: str) -> StoreError:
-    return StoreCorrupt(folder / DATA_NAME, expected=f"the table {bucket!r}", got="a file without it")

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Protocol
+from collections.abc import Iterable, Iterator
+from typing import Protocol, TypeVar
+
+T = TypeVar("T")
 
 STEP_ROWS = 256
 """Number of rows or blocks between two progress reports."""
@@ -13,8 +16,21 @@ class Progress(Protocol):
 
     def __call__(self, part: str, done: int, total: int, /) -> None:
         """Report progress. This is called from the thread that runs the job."""
-        ...
 
 
 def silent(_part: str, _done: int, _total: int, /) -> None:
     """Ignore progress reports. This is the default callback."""
+
+
+def with_progress(
+    items: Iterable[T], progress: Progress, part: str, total: int, start: int = 1
+) -> Iterator[T]:
+    """Yield `items`, and report progress after every `STEP_ROWS` of them and at the end.
+
+    `part` names the phase of the job. The items are counted from `start`, out of `total`.
+    """
+    for number, item in enumerate(items, start):
+        yield item
+        if number % STEP_ROWS == 0:
+            progress(part, number, total)
+    progress(part, total, total)

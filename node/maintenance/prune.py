@@ -7,20 +7,21 @@ only pruned less far. Side branches that fork below that height are deleted firs
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from ...consensus.block import Body, SealedHeader
 from ..chain.active_chain import GROUP_BLOCKS_MAX
+from ..index.block_store import delete_blocks
 from ..index.chain_index import BODY_DECODE_BYTES_MAX, payload_rows
 from ..index.errors import StoreDamaged
 from ..index.pruned_body import PRUNED_ROWS_KEY, PrunedBody, RowSum
 from ..store.interface import Reader, Store, Writer
 from ..store.lmdb_file_check import DATA_NAME
 from ..store.lmdb_store import LmdbStore
-from ..store.meta_keys import PRUNED_KEY
+from ..store.meta_keys import PRUNED_KEY, stored_number
 from ..store.schema import Table, height_key
 from .errors import damage_at
 from .open_store import exclusive_access, require_store
@@ -62,16 +63,16 @@ def prune_store(store: Store, keep: int, *, progress: Progress = silent) -> Prun
     """Delete the image records from old blocks in an open store. Block 0 and the last `keep` blocks stay complete."""
     with store.read() as reader:
         top = reader.count(Table.ACTIVE) - 1
-        before = int.from_bytes(reader.get(Table.META, PRUNED_KEY) or b"", "big")
+        before = stored_number(reader, PRUNED_KEY)
         below = max(before, top - max(keep, KEEP_MIN) + 1, 0)
         dead = _dead_branches(reader, below)
     if below > before:
-        store.transact(lambda writer: _forget(writer, dead))
+        store.transact(lambda writer: delete_blocks(writer, dead))
     start = current = max(before, 1)
     dropped = 0
     while current < below:
         group = min(current + GROUP_BLOCKS_MAX, below)
-        dropped += store.transact(_drop(current, group))
+        dropped += store.transact(partial(_drop, start=current, stop=group))
         current = group
         progress("bodies", current - start, below - start)
     return Pruning(
@@ -82,27 +83,24 @@ def prune_store(store: Store, keep: int, *, progress: Progress = silent) -> Prun
     )
 
 
-def _drop(start: int, stop: int) -> Callable[[Writer], int]:
-    def change(writer: Writer) -> int:
-        dropped = 0
-        kept_sum = RowSum.decode(writer.get(Table.META, PRUNED_ROWS_KEY))
-        for height in range(start, stop):
-            block_hash = writer.get(Table.ACTIVE, height_key(height)) or b""
-            data = writer.get(Table.BODIES, block_hash)
-            if data is None:
-                raise StoreDamaged(block_hash, "body")
-            with damage_at(f"body of block {block_hash.hex()}"):
-                body = Body.decode(data, max_bytes=BODY_DECODE_BYTES_MAX)
-                kept_sum = kept_sum.add(payload_rows(height, block_hash, decoded(body)))
-            stubs = PrunedBody.of(body).encode()
-            writer.put(Table.PRUNED, block_hash, stubs)
-            writer.delete(Table.BODIES, block_hash)
-            dropped += len(data) - len(stubs)
-        writer.put(Table.META, PRUNED_ROWS_KEY, kept_sum.encode())
-        writer.put(Table.META, PRUNED_KEY, stop.to_bytes(8, "big"))
-        return dropped
-
-    return change
+def _drop(writer: Writer, *, start: int, stop: int) -> int:
+    dropped = 0
+    kept_sum = RowSum.decode(writer.get(Table.META, PRUNED_ROWS_KEY))
+    for height in range(start, stop):
+        block_hash = writer.get(Table.ACTIVE, height_key(height)) or b""
+        data = writer.get(Table.BODIES, block_hash)
+        if data is None:
+            raise StoreDamaged(block_hash, "body")
+        with damage_at(f"body of block {block_hash.hex()}"):
+            body = Body.decode(data, max_bytes=BODY_DECODE_BYTES_MAX)
+            kept_sum = kept_sum.add(payload_rows(height, block_hash, decoded(body)))
+        stubs = PrunedBody.of(body).encode()
+        writer.put(Table.PRUNED, block_hash, stubs)
+        writer.delete(Table.BODIES, block_hash)
+        dropped += len(data) - len(stubs)
+    writer.put(Table.META, PRUNED_ROWS_KEY, kept_sum.encode())
+    writer.put(Table.META, PRUNED_KEY, stop.to_bytes(8, "big"))
+    return dropped
 
 
 def _dead_branches(reader: Reader, below: int) -> list[bytes]:
@@ -124,9 +122,3 @@ def _dead_branches(reader: Reader, below: int) -> list[bytes]:
         if fork < below - 1:
             dead.append(sealed.hash)
     return dead
-
-
-def _forget(writer: Writer, hashes: list[bytes]) -> None:
-    for block_hash in hashes:
-        for table in (Table.HEADERS, Table.BODIES):
-            writer.delete(table, block_hash)

@@ -21,7 +21,7 @@ from ..store.errors import INTACT, StoreCorrupt
 from ..store.interface import Reader, Writer
 from ..store.lmdb_file_check import DATA_NAME, check_file, find_damage
 from ..store.lmdb_store import LmdbStore
-from ..store.meta_keys import CHECKPOINT_KEY, GENESIS_KEY, PRUNED_KEY
+from ..store.meta_keys import CHECKPOINT_KEY, GENESIS_KEY, PRUNED_KEY, stored_number
 from ..store.schema import OLDEST_SCHEMA, Table
 from .errors import MaintenanceRefused, damage_at
 from .open_store import ReadOnlyStore, exclusive_access
@@ -178,6 +178,6 @@ def _copy_rest(
         writer.put(Table.MEMPOOL, statement.leaf, data)
     for table in (Table.PEERS, Table.BANS):
         writer.put_many(table, reader.scan(table))
-    remembered = int.from_bytes(reader.get(Table.META, CHECKPOINT_KEY) or b"", "big")
+    remembered = stored_number(reader, CHECKPOINT_KEY)
     if checkpoint < remembered <= done.height:
         writer.put(Table.META, CHECKPOINT_KEY, remembered.to_bytes(8, "big"))

@@ -10,9 +10,10 @@ names, and the administrators' decisions in a block that is marked invalid.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -22,11 +23,11 @@ from ...consensus.enums_and_permissions import Kind
 from ...consensus.state import StateView
 from ...consensus.statement import Statement
 from ..chain.active_chain import GROUP_BLOCKS_MAX
-from ..index.block_store import stored_block, write_disconnected
+from ..index.block_store import delete_blocks, stored_block, write_disconnected, write_refused
 from ..index.chain_index import HEADER_FLAG_INVALID, ChainReader
 from ..store.interface import Reader, Store, Writer
 from ..store.lmdb_store import LmdbStore
-from ..store.meta_keys import BASE_KEY, CHECKPOINT_KEY, PRUNED_KEY
+from ..store.meta_keys import BASE_KEY, CHECKPOINT_KEY, PRUNED_KEY, stored_number
 from ..store.schema import Table, height_key
 from .errors import MaintenanceRefused
 from .open_store import require_store
@@ -94,16 +95,12 @@ def roll_back_store(
         dropped = _checked_ids(reader, range(height + 1, top + 1), drop)
         if refuse and top > height:
             dropped |= _decisions(reader, height + 1)
-    store.transact(lambda writer: _forget(writer, above))
-    statements = 0
-    current = top
-    while current > height:
-        lowest = max(height, current - GROUP_BLOCKS_MAX)
-        statements += store.transact(
-            _disconnect(current, lowest, last=height, refuse=refuse, dropped=dropped)
-        )
-        current = lowest
-        progress("blocks", top - current, top - height)
+    store.transact(lambda writer: delete_blocks(writer, above))
+    statements, refused = 0, height + 1 if refuse else None
+    for current in range(top, height, -GROUP_BLOCKS_MAX):
+        group = range(current, max(height, current - GROUP_BLOCKS_MAX), -1)
+        statements += store.transact(partial(_disconnect, heights=group, refused=refused, dropped=dropped))
+        progress("blocks", top - group.stop, top - height)
     # The stored mempool may have them too, either unconfirmed or recently confirmed.
     store.transact(lambda writer: _drop_rows(writer, dropped))
     if force:
@@ -162,27 +159,21 @@ def _off_chain(reader: Reader, height: int) -> Iterator[bytes]:
     for key, row in reader.scan(Table.HEADERS):
         sealed = SealedHeader.decode(row[:-1])
         is_refusal = row[-1] == HEADER_FLAG_INVALID and sealed.height == height + 1
-        if (
-            sealed.height > height
-            and not is_refusal
-            and reader.get(Table.ACTIVE, height_key(sealed.height)) != key
-        ):
+        is_active = reader.get(Table.ACTIVE, height_key(sealed.height)) == key
+        if sealed.height > height and not is_refusal and not is_active:
             yield key
 
 
 def _check_height(reader: Reader, height: int, top: int, *, force: bool) -> None:
     if not 0 <= height <= top:
         raise MaintenanceRefused(f"--to must be a height from 0 to {top}, not {height}")
-    lowest = max(
-        int.from_bytes(reader.get(Table.META, PRUNED_KEY) or b"", "big") - 1,
-        int.from_bytes(reader.get(Table.META, BASE_KEY) or b"", "big"),
-    )
+    lowest = max(stored_number(reader, PRUNED_KEY) - 1, stored_number(reader, BASE_KEY))
     if height < lowest:
         raise MaintenanceRefused(
             f"cannot roll back to {height}: this store has no undo data below height {lowest}; remove the "
             "store and sync again"
         )
-    checkpoint = int.from_bytes(reader.get(Table.META, CHECKPOINT_KEY) or b"", "big")
+    checkpoint = stored_number(reader, CHECKPOINT_KEY)
     if height < checkpoint and not force:
         raise MaintenanceRefused(
             f"--to {height} is below the accepted checkpoint at height {checkpoint}; add --force to roll "
@@ -190,31 +181,19 @@ def _check_height(reader: Reader, height: int, top: int, *, force: bool) -> None
         )
 
 
-def _disconnect(
-    current: int, lowest: int, *, last: int, refuse: bool, dropped: Collection[bytes]
-) -> Callable[[Writer], int]:
-    def change(writer: Writer) -> int:
-        statements = 0
-        for height in range(current, lowest, -1):
-            block = stored_block(writer, writer.get(Table.ACTIVE, height_key(height)) or b"")
-            write_disconnected(writer, block)
-            kept = [item for item in block.body.statements if item.id not in dropped]
-            for statement in kept:
-                writer.put(Table.MEMPOOL, statement.leaf, statement.encode())
-            statements += len(kept)
-            _forget(writer, (block.hash,))
-            if refuse and height == last + 1:
-                row = block.sealed.encode() + bytes([HEADER_FLAG_INVALID])
-                writer.put(Table.HEADERS, block.hash, row)
-        return statements
-
-    return change
-
-
-def _forget(writer: Writer, hashes: Iterable[bytes]) -> None:
-    for block_hash in hashes:
-        for table in (Table.HEADERS, Table.BODIES):
-            writer.delete(table, block_hash)
+def _disconnect(writer: Writer, *, heights: range, refused: int | None, dropped: Collection[bytes]) -> int:
+    statements = 0
+    for height in heights:
+        block = stored_block(writer, writer.get(Table.ACTIVE, height_key(height)) or b"")
+        write_disconnected(writer, block)
+        kept = [item for item in block.body.statements if item.id not in dropped]
+        for statement in kept:
+            writer.put(Table.MEMPOOL, statement.leaf, statement.encode())
+        statements += len(kept)
+        delete_blocks(writer, (block.hash,))
+        if height == refused:
+            write_refused(writer, block.hash, block.sealed)
+    return statements
 
 
 def _lower_checkpoint(writer: Writer) -> None:

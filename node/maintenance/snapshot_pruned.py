@@ -8,7 +8,8 @@ taken on trust from the snapshot's author.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
+from functools import partial
 from itertools import chain
 from typing import Final
 
@@ -17,8 +18,8 @@ from ...consensus.base.errors import DecodeError
 from ...consensus.block import SealedHeader
 from ..index.chain_index import HEADER_FLAG_BODY, write_rows
 from ..index.pruned_body import PRUNED_ROWS_KEY, IndexRow, PrunedBody
-from ..store.interface import Reader, Store, Writer
-from ..store.meta_keys import PRUNED_KEY
+from ..store.interface import Reader, Store
+from ..store.meta_keys import PRUNED_KEY, stored_number
 from ..store.schema import Table, height_key
 from .errors import check_same
 from .progress import STEP_ROWS, silent
@@ -42,7 +43,7 @@ def write_dropped(reader: Reader, writer: SnapshotWriter, hashes: Sequence[bytes
     Pruning deleted the image records, so the importer could not rebuild those indexes. Returns the height
     from which the snapshot must continue with complete block bodies, which is 1 if nothing was pruned.
     """
-    below = int.from_bytes(reader.get(Table.META, PRUNED_KEY) or b"", "big")
+    below = stored_number(reader, PRUNED_KEY)
     if not below:
         return 1
     for table, key, value in _rows(reader, below):
@@ -81,16 +82,12 @@ def read_dropped(store: Store, headers: Sequence[SealedHeader], frames: Frames) 
             frames = chain([(kind, content)], frames)
             break
         if len(rows) >= STEP_ROWS:
-            store.transact(_put(rows))
+            store.transact(partial(write_rows, rows=rows))
             rows = []
     if height > 1:
         rows.append((Table.META, PRUNED_KEY, height_key(height)))
-    store.transact(_put(rows))
+    store.transact(partial(write_rows, rows=rows))
     return height, frames
-
-
-def _put(rows: Iterable[IndexRow]) -> Callable[[Writer], None]:
-    return lambda writer: write_rows(writer, rows)
 
 
 def _row(content: bytes) -> IndexRow:

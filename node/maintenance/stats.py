@@ -7,7 +7,7 @@ from pathlib import Path
 
 from ..index.chain_index import TIP_KEY
 from ..store.lmdb_file_check import DATA_NAME
-from ..store.meta_keys import BASE_KEY, PRUNED_KEY
+from ..store.meta_keys import BASE_KEY, PRUNED_KEY, stored_number
 from ..store.record_runs.run_list import live_runs
 from ..store.schema import SCHEMA_VERSION, Table
 from .open_store import ReadOnlyStore
@@ -70,8 +70,8 @@ def read_stats(folder: Path) -> StoreStats:
             schema=SCHEMA_VERSION,
             height=reader.count(Table.ACTIVE) - 1,
             tip=reader.get(Table.META, TIP_KEY) or b"",
-            pruned_below=int.from_bytes(reader.get(Table.META, PRUNED_KEY) or b"", "big"),
-            base_height=int.from_bytes(reader.get(Table.META, BASE_KEY) or b"", "big"),
+            pruned_below=stored_number(reader, PRUNED_KEY),
+            base_height=stored_number(reader, BASE_KEY),
             bodies=reader.count(Table.BODIES),
             records=sum(run.rows for run in runs),
             runs=len(runs),

@@ -7,7 +7,6 @@ reported as not checked, because no hash on the chain covers them.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
@@ -46,6 +45,14 @@ META_KEYS: Final = frozenset(
 )
 NOT_CHECKED: Final = (Table.PEERS, Table.BANS)
 """Tables that cannot be verified, because no hash on the chain covers them."""
+_CHECKS: Final = (
+    (Level.FILE, check_headers),
+    (Level.BODIES, check_bodies),
+    (Level.INDEXES, check_indexes),
+    (Level.INDEXES, check_state),
+    (Level.STATE, replay_state),
+)
+"""The checks of `db verify` in the order in which they run, each with the lowest level that includes it."""
 
 
 def verify_store(folder: Path, level: Level, progress: Progress = silent) -> VerifyReport:
@@ -74,24 +81,12 @@ def verify_reader(reader: Reader, report: VerifyReport, progress: Progress, *, n
     store implementation works. Raises the same errors as `verify_store`.
     """
     job = _check_tip(name, reader, report, progress)
-    for part in _parts(report.level):
-        part(job)
+    for level, check in _CHECKS:
+        if report.level >= level:
+            check(job)
     report.not_checked += [
         f"{reader.count(table)} rows of '{table}': no hash on the chain covers them" for table in NOT_CHECKED
     ]
-
-
-def _parts(level: Level) -> list[Callable[[VerifyContext], None]]:
-    wanted: list[Callable[[VerifyContext], None]] = []
-    if level >= Level.FILE:
-        wanted.append(check_headers)
-    if level >= Level.BODIES:
-        wanted.append(check_bodies)
-    if level >= Level.INDEXES:
-        wanted += [check_indexes, check_state]
-    if level >= Level.STATE:
-        wanted.append(replay_state)
-    return wanted
 
 
 def _check_pages(folder: Path, report: VerifyReport, progress: Progress) -> None:

@@ -21,7 +21,7 @@ from ..index.pruned_body import PrunedBody
 from ..store.meta_keys import CHECKPOINT_KEY, WORK_PREFIX
 from ..store.schema import Table, height_key, prefix_stop
 from .errors import StoreDamage, check_same, damage_at
-from .progress import STEP_ROWS
+from .progress import with_progress
 from .verify_report import Level, VerifyContext
 
 
@@ -33,12 +33,9 @@ def check_headers(job: VerifyContext) -> None:
     if not headers or headers[0][0].encode() != genesis.sealed.encode():
         raise StoreDamage("header of block 0", expected=genesis.hash.hex(), got="another block or none")
     tree = BlockTree(genesis.sealed, job.genesis.params)
-    for number, (sealed, flags) in enumerate(headers[1:], start=1):
+    for sealed, flags in with_progress(headers[1:], job.progress, "headers", len(headers)):
         with damage_at(f"header {sealed.hash.hex()} at height {sealed.height}"):
             _check_one(job, tree, sealed, flags)
-        if number % STEP_ROWS == 0:
-            job.progress("headers", number, len(headers))
-    job.progress("headers", len(headers), len(headers))
     _check_active(job, {sealed.hash: (sealed, flags) for sealed, flags in headers})
     _check_marks(job, tree)
     what = "headers: hash, link, height, work, time and signature"
@@ -85,7 +82,7 @@ def _has_body(job: VerifyContext, header: Header) -> bool:
 
 
 def _check_active(job: VerifyContext, headers: dict[bytes, tuple[SealedHeader, int]]) -> None:
-    active = [(key, value) for key, value in job.reader.scan(Table.ACTIVE)]
+    active = list(job.reader.scan(Table.ACTIVE))
     previous = b""
     for height, (key, block_hash) in enumerate(active):
         place = f"active chain at height {height}"
@@ -124,9 +121,9 @@ def check_bodies(job: VerifyContext) -> None:
     """Check every body against its header, and validate the statements of active blocks and of the mempool."""
     on_chain = set(job.active)
     checkpoints = {0}
-    statements = size = count = 0
+    statements = size = 0
     total = job.reader.count(Table.BODIES)
-    for block_hash, data in job.reader.scan(Table.BODIES):
+    for block_hash, data in with_progress(job.reader.scan(Table.BODIES), job.progress, "bodies", total):
         header = _header_of(job, block_hash, "body")
         with damage_at(f"body of block {block_hash.hex()} at height {header.height}"):
             body = _check_body(job, header, data, is_active=block_hash in on_chain)
@@ -134,11 +131,7 @@ def check_bodies(job: VerifyContext) -> None:
             checkpoints |= _checkpoint_height(statement)
         statements += len(body.statements)
         size += len(data)
-        count += 1
-        if count % STEP_ROWS == 0:
-            job.progress("bodies", count, total)
-    job.progress("bodies", total, total)
-    job.report.note(Level.BODIES, "bodies: body root, payload hashes and limits", count, size)
+    job.report.note(Level.BODIES, "bodies: body root, payload hashes and limits", total, size)
     job.report.note(
         Level.BODIES, "statements in bodies: signatures and payloads of the active chain", statements
     )

@@ -19,7 +19,7 @@ from ..index.pruned_body import PRUNED_ROWS_KEY, IndexRow, PrunedBody, RowSum
 from ..store.interface import Reader
 from ..store.schema import Table, height_key
 from .errors import StoreDamage, check_same, damage_at
-from .progress import STEP_ROWS
+from .progress import with_progress
 from .verify_record_index import RunsCheck, note_runs
 from .verify_report import Level, VerifyContext
 
@@ -50,12 +50,10 @@ def pruned_rows(height: int, block_hash: bytes, body: PrunedBody) -> Iterator[In
         if batch is not None:
             yield Table.BATCHES, stub.header.author + batch.records_root + place, stub.id
             named = batch_references(batch)
+        elif statement is not None:
+            named = references(CheckedStatement(statement, statement.decode_payload()))
         else:
-            named = (
-                ()
-                if statement is None
-                else references(CheckedStatement(statement, statement.decode_payload()))
-            )
+            continue
         for item in named:
             yield Table.REFERENCES, item + place, bytes([stub.header.kind])
 
@@ -70,12 +68,10 @@ def check_indexes(job: VerifyContext) -> None:
     """Check that the store's lookup tables have exactly the rows that can be recomputed from the block bodies."""
     counted: Counter[str] = Counter()
     runs = RunsCheck(job)
-    last = len(job.active)
-    for height, block_hash in enumerate(job.active):
+    for height, block_hash in enumerate(
+        with_progress(job.active, job.progress, "indexes", len(job.active), 0)
+    ):
         counted.update(_check_rows(job.reader, height, _block_rows(job, height, block_hash, runs)))
-        if height % STEP_ROWS == 0:
-            job.progress("indexes", height, last)
-    job.progress("indexes", last, last)
     counted.update(_check_dropped(job, runs.dropped))
     for table in INDEX_TABLES:
         expected, got = counted[table], job.reader.count(table)

@@ -11,14 +11,14 @@ from itertools import chain
 
 from ...consensus.base import history_tree, merkle, sparse_merkle
 from ...consensus.base.kv import Bucket, Delta
-from ...consensus.block import SealedHeader
+from ...consensus.block import Header, SealedHeader
 from ...consensus.payloads import ImageBatch
 from ...consensus.state import TREES, state_root, sub_roots, tree_key
 from ...consensus.state_transition import genesis_block
 from ...consensus.validation import connect_block
 from ..store.schema import Table
 from .errors import StoreDamage, check_same, compare_rows, damage_at
-from .progress import STEP_ROWS
+from .progress import STEP_ROWS, with_progress
 from .replayed_record_index import ReplayedRuns
 from .scratch_state import ScratchState, scratch_state
 from .verify_index import read_body
@@ -90,12 +90,12 @@ def check_state(job: VerifyContext) -> None:
 
 
 def _check_root(job: VerifyContext, state: ScratchState, block_hash: bytes) -> None:
-    check_same("state root", _header_root(job, block_hash), state_root(sub_roots(state)))
+    check_same("state root", _header(job, block_hash).state_root, state_root(sub_roots(state)))
 
 
-def _header_root(job: VerifyContext, block_hash: bytes) -> bytes:
+def _header(job: VerifyContext, block_hash: bytes) -> Header:
     row = job.reader.get(Table.HEADERS, block_hash) or b""
-    return SealedHeader.decode(row[:-1]).header.state_root
+    return SealedHeader.decode(row[:-1]).header
 
 
 def _check_base(job: VerifyContext, state: ScratchState, base: int) -> None:
@@ -145,10 +145,9 @@ def replay_state(job: VerifyContext) -> None:
     with scratch_state() as state:
         state.apply(genesis_block(genesis)[1])
         records = ReplayedRuns(job.reader)
-        for height in range(1, tip + 1):
+        for height in with_progress(range(1, tip + 1), job.progress, "state", tip):
             block_hash = job.active[height]
-            row = job.reader.get(Table.HEADERS, block_hash) or b""
-            header = SealedHeader.decode(row[:-1]).header
+            header = _header(job, block_hash)
             body = read_body(job.reader, block_hash)
             with damage_at(f"block {block_hash.hex()} at height {height}"):
                 delta, checked = connect_block(
@@ -166,9 +165,6 @@ def replay_state(job: VerifyContext) -> None:
                 stored = job.reader.get(Table.UNDO, block_hash)
                 check_same(f"undo data of block {block_hash.hex()}", delta.encode(), stored)
             state.apply(delta)
-            if height % STEP_ROWS == 0:
-                job.progress("state", height, tip)
-        job.progress("state", tip, tip)
         for bucket in Bucket:
             compare_rows(f"state, {bucket}", state.rows(bucket), job.reader.scan(bucket))
     rows = sum(job.reader.count(bucket) for bucket in Bucket)

@@ -130,6 +130,18 @@ class Drop:
     height: int
     """Height of the tip when the statement was dropped."""
 
+    @classmethod
+    def of(cls, statement: Statement, code: str, message: str, *, height: int) -> Drop:
+        return cls(
+            id=statement.id,
+            leaf=statement.leaf,
+            author=statement.author,
+            sequence=statement.sequence,
+            code=code,
+            message=message,
+            height=height,
+        )
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Admitted:

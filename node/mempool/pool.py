@@ -23,6 +23,7 @@ from ...consensus.params import Params
 from ...consensus.state_transition import CheckedStatement
 from ...consensus.statement import Statement
 from ...consensus.validation import check_statement
+from ..bounded_dict import put_bounded
 from ..index.chain_index import references
 from .author_queue import AuthorQueue, PoolEntry
 from .limits import (
@@ -132,10 +133,7 @@ class Mempool:
         )
 
     def room(self, now: float) -> SubmissionLimits:
-        """Return the current limits on waiting statements, beyond which this node asks its clients to retry later.
-
-        `now` is the time in seconds on the monotonic clock.
-        """
+        """Return how many statements may wait before clients are told to retry later. `now` is monotonic seconds."""
         return self.allowance.limits(len(self._entries), now)
 
     def add(self, item: Statement | CheckedStatement, tip: TipState) -> Admitted:
@@ -148,7 +146,7 @@ class Mempool:
             MempoolFull: the pool has no space now.
         """
         self._check_tip(tip)
-        statement = item.statement if isinstance(item, CheckedStatement) else item
+        statement = _statement_of(item)
         known = self._by_id.get(statement.id)
         if known is not None:
             return Admitted(statement=known.statement, known=True)
@@ -157,21 +155,15 @@ class Mempool:
     def _admit(
         self, item: Statement | CheckedStatement, tip: TipState, room: Callable[[int], tuple[PoolEntry, ...]]
     ) -> Admitted:
-        """Validate a statement and add it to the mempool.
-
-        The callback `room` is given the statement's size. It returns the entries to evict to make space, or
-        raises MempoolFull.
-        """
-        statement = item.statement if isinstance(item, CheckedStatement) else item
+        """Validate and add a statement. The callback `room` takes its size, and returns the entries to evict for it."""
+        statement = _statement_of(item)
         self._check_sequence(statement, tip)
         transition = self._pending.begin(tip)
         transition.check_standing(statement)
         size = statement.size_bytes
         victims = room(size)
         checked = (
-            item
-            if isinstance(item, CheckedStatement)
-            else check_statement(item, self.params, self._network_id)
+            check_statement(item, self.params, self._network_id) if isinstance(item, Statement) else item
         )
         check_version(checked, transition)
         add_to(transition, checked)
@@ -202,16 +194,15 @@ class Mempool:
         following = self.next_sequence(statement.author, tip)
         if statement.sequence > following:
             raise SequenceGap(expected=following, got=statement.sequence)
+        if statement.sequence == following:
+            return
         queue = self._authors.get(statement.author)
-        if queue and statement.sequence < following:
-            index = statement.sequence - queue.entries[0].statement.sequence
-            if index >= 0:
-                held = queue.entries[index].statement.id
-                raise SequenceTaken(sequence=statement.sequence, held=held, following=following)
-        if statement.sequence < following:
-            raise RuleViolation(
-                "bad-sequence", expected=f"sequence {following}", got=f"sequence {statement.sequence}"
-            )
+        if queue and (index := statement.sequence - queue.entries[0].statement.sequence) >= 0:
+            held = queue.entries[index].statement.id
+            raise SequenceTaken(sequence=statement.sequence, held=held, following=following)
+        raise RuleViolation(
+            "bad-sequence", expected=f"sequence {following}", got=f"sequence {statement.sequence}"
+        )
 
     def _evictions_for(self, author: bytes, size: int) -> tuple[PoolEntry, ...]:
         """Return the entries to evict so that `author` can add `size` bytes, or raise MempoolFull."""
@@ -231,10 +222,7 @@ class Mempool:
         while spare_bytes < size or spare_count < 1:
             heaviest = max(held, key=lambda key: held[key], default=None)
             if heaviest is None or held[heaviest] < queue.size_bytes + size:
-                what, limit = (
-                    ("bytes", limits.bytes) if spare_bytes < size else ("statements", limits.statements)
-                )
-                raise self._full(what, limit)
+                raise self._full("bytes", limits.bytes) if spare_bytes < size else self.full()
             entry = next(tails[heaviest], None)
             if entry is None:
                 del held[heaviest]
@@ -273,11 +261,8 @@ class Mempool:
         That includes their authors' earlier pooled statements, which they need to be valid after a restart.
         """
         highest: dict[bytes, int] = {}
-        for leaf in leaves:
-            entry = self._entries.get(leaf)
-            if entry is not None:
-                author, sequence = entry.statement.author, entry.statement.sequence
-                highest[author] = max(highest.get(author, 0), sequence)
+        for statement in filter(None, map(self.get, leaves)):
+            highest[statement.author] = max(highest.get(statement.author, 0), statement.sequence)
         return tuple(
             entry.statement
             for author, sequence in highest.items()
@@ -286,17 +271,12 @@ class Mempool:
 
     def acknowledge(self, leaves: Iterable[bytes]) -> None:
         """Mark statements as saved to disk, which protects them from eviction until they are mined or invalid."""
-        for leaf in leaves:
-            entry = self._entries.get(leaf)
-            if entry is not None:
-                queue = self._authors[entry.statement.author]
-                queue.protected = max(queue.protected, entry.statement.sequence + 1)
+        for statement in filter(None, map(self.get, leaves)):
+            queue = self._authors[statement.author]
+            queue.protected = max(queue.protected, statement.sequence + 1)
 
     def restore(self, statements: Iterable[Statement], tip: TipState) -> tuple[Drop, ...]:
-        """Add statements that were saved on disk back to the mempool. They must be sorted by sequence number.
-
-        Returns the reason for each statement that is rejected.
-        """
+        """Put statements from disk, sorted by sequence number, back into the mempool. Return why any were rejected."""
         self._check_tip(tip)
         return self._readmit(statements, tip)
 
@@ -316,11 +296,9 @@ class Mempool:
         The blocks may be in any order. `now`, in monotonic seconds, is used to measure the confirmation rate.
         """
         self._tip_hash = tip.hash
-        drops: list[Drop] = []
         confirmed = {item.id for block in connected for item in block.body.statements}
         gone = sorted(disconnected, key=lambda block: block.header.height)
-        returned, lost = self._returned(gone, confirmed, tip)
-        drops += lost
+        returned, drops = self._returned(gone, confirmed, tip)
         for queue in self._authors.values():
             drops += self._remove_confirmed(queue, confirmed, tip)
         if now is not None:
@@ -404,7 +382,7 @@ class Mempool:
         while True:
             again: list[tuple[Statement | CheckedStatement, RuleViolation | MempoolRefusal]] = []
             for item in waiting:
-                statement = item.statement if isinstance(item, CheckedStatement) else item
+                statement = _statement_of(item)
                 if statement.id in self._by_id:
                     continue
                 try:
@@ -417,9 +395,7 @@ class Mempool:
             if not again or len(again) == len(waiting):
                 break
             waiting = [item for item, _ in again]
-        for item, reason in again:
-            statement = item.statement if isinstance(item, CheckedStatement) else item
-            drops.append(self._drop(statement, tip, reason.code, reason.message))
+        drops += (self._drop(_statement_of(item), tip, error.code, error.message) for item, error in again)
         return tuple(drops)
 
     def _drop_invalid(self, queue: AuthorQueue, tip: TipState) -> tuple[Drop, ...]:
@@ -494,19 +470,8 @@ class Mempool:
             del self._authors[author]
 
     def _drop(self, statement: Statement, tip: TipState, code: str, message: str) -> Drop:
-        drop = Drop(
-            id=statement.id,
-            leaf=statement.leaf,
-            author=statement.author,
-            sequence=statement.sequence,
-            code=code,
-            message=message,
-            height=tip.height,
-        )
-        self._drops.pop(statement.id, None)
-        self._drops[statement.id] = drop
-        while len(self._drops) > self.limits.drops:
-            del self._drops[next(iter(self._drops))]
+        drop = Drop.of(statement, code, message, height=tip.height)
+        put_bounded(self._drops, statement.id, drop, self.limits.drops, refresh=True)
         return drop
 
     # For the miner
@@ -528,3 +493,7 @@ class Mempool:
             max_author_bytes=params.max_author_bytes if max_author_bytes is None else max_author_bytes,
         )
         return select_statements(self._authors.values(), PendingChanges(params), tip, room)
+
+
+def _statement_of(item: Statement | CheckedStatement) -> Statement:
+    return item.statement if isinstance(item, CheckedStatement) else item

@@ -124,12 +124,10 @@ class MiningTemplate(Protocol):
     @property
     def header(self) -> Header:
         """The candidate block's header, with its nonce still 0."""
-        ...
 
     @property
     def body(self) -> Body:
         """The statements selected for the block."""
-        ...
 
 
 class MiningChain(Protocol):
@@ -137,15 +135,12 @@ class MiningChain(Protocol):
 
     async def mining_situation(self, producer: bytes) -> MiningSituation:
         """Return the facts that decide whether and when `producer` mines on the current tip."""
-        ...
 
     async def build_template(self, *, producer: bytes, now_ms: int) -> MiningTemplate:
         """Build a block template on the tip with timestamp `now_ms`. Raises ConsensusError if that is impossible."""
-        ...
 
     async def submit_block(self, block: Block) -> object:
         """Add a mined block to the chain and announce it. Raises ConsensusError if it is rejected."""
-        ...
 
 
 class MultiBlockChain(MiningChain, Protocol):
@@ -157,11 +152,9 @@ class MultiBlockChain(MiningChain, Protocol):
         `before` is the mined block's template, and `sealed` its signed header. Return None if the mined block
         must be submitted before another can be built.
         """
-        ...
 
     async def submit_blocks(self, blocks: Sequence[Block]) -> object:
         """Add consecutive mined blocks to the chain and announce them. Raises ConsensusError if one is rejected."""
-        ...
 
 
 class MiningClock(Protocol):
@@ -169,11 +162,9 @@ class MiningClock(Protocol):
 
     def now_ms(self) -> int:
         """Return Unix time in milliseconds."""
-        ...
 
     async def sleep(self, seconds: float) -> None:
         """Suspend the caller for `seconds`."""
-        ...
 
 
 class NonceSearch(Protocol):
@@ -181,7 +172,6 @@ class NonceSearch(Protocol):
 
     async def mine(self, prefix: bytes, target: int) -> int:
         """Return a nonce that makes the 152-byte header `prefix` hash below `target`. Cancelling stops the search."""
-        ...
 
 
 class MinerController:
@@ -349,7 +339,7 @@ class MinerController:
         )
         try:
             await _wait_for_first(
-                _wait_until_done(search), self._clock.sleep(seconds), self._wait_until_outdated(template)
+                asyncio.wait([search]), self._clock.sleep(seconds), self._wait_until_outdated(template)
             )
             return search.result() if search.done() else None
         finally:
@@ -386,11 +376,6 @@ class MinerController:
                 block.hash.hex(),
                 len(block.body.statements),
             )
-
-
-async def _wait_until_done(search: asyncio.Future[int]) -> None:
-    """Wait for the search to finish, without cancelling it or raising its error."""
-    await asyncio.wait([search])
 
 
 async def _wait_for_first(*waits: Awaitable[object]) -> None:

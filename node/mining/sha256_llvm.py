@@ -21,6 +21,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import reduce
 from typing import Any, Final
 
 from llvmlite import ir
@@ -192,7 +193,7 @@ def _quads(interleaved: int, rounds: Rounds, schedule: Schedule) -> Hashes:
             )
             for half, _ in states
         ]
-        return _any(builder, low_enough)
+        return reduce(builder.or_, low_enough)
 
     return write
 
@@ -202,13 +203,6 @@ def _quad(builder: ir.IRBuilder, words: Sequence[Value]) -> Value:
     for at, word in enumerate(words):
         made = builder.insert_element(made, word, WORD(at))
     return made
-
-
-def _any(builder: ir.IRBuilder, flags: Sequence[Value]) -> Value:
-    found = flags[0]
-    for flag in flags[1:]:
-        found = builder.or_(found, flag)
-    return found
 
 
 def _shuffle(builder: ir.IRBuilder, first: Value, second: Value, order: Sequence[int]) -> Value:

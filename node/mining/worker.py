@@ -136,16 +136,14 @@ class Worker:
             self._compile_when_due(now - begun)
             nonce = (nonce + tried) % NONCE_SPACE
             if found is not None or now - since >= REPORT_SECONDS * 1e9:
-                at = nonce if found is None else found
-                self._report(
-                    WorkerReport(
-                        job=job.number,
-                        found=found is not None,
-                        nonce=at,
-                        hashes=hashes,
-                        nanoseconds=max(1, now - since),
-                    )
+                report = WorkerReport(
+                    job=job.number,
+                    found=found is not None,
+                    nonce=nonce if found is None else found,
+                    hashes=hashes,
+                    nanoseconds=max(1, now - since),
                 )
+                os.write(self._reports, report.encode())  # below PIPE_BUF, so the write is atomic
                 hashes, since = 0, now
             if found is not None:
                 return STOP
@@ -188,9 +186,6 @@ class Worker:
         reason = f"{type(error).__name__}: {error}".encode(errors="replace")[:FAILURE_BYTES_MAX]
         frame = WorkerReport(job=FAILURE, found=False, nonce=len(reason), hashes=0, nanoseconds=1).encode()
         os.write(self._reports, frame + reason)  # below PIPE_BUF, so it cannot interleave with other reports
-
-    def _report(self, report: WorkerReport) -> None:
-        os.write(self._reports, report.encode())  # below PIPE_BUF, so the write is atomic
 
 
 def speed_up(worker: Worker, backend: MiningBackend) -> None:

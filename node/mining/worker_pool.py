@@ -14,7 +14,6 @@ import sys
 from asyncio.subprocess import PIPE, Process
 from contextlib import suppress
 from pathlib import Path
-from types import TracebackType
 from typing import Final, Self
 
 from .backends import MiningBackend, compiler_folder, resolve_backend
@@ -104,9 +103,7 @@ class MiningWorkerPool:
             self._tasks.append(task)
         return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         await self.close()
 
     async def mine(self, prefix: bytes, target: int) -> int:
@@ -231,9 +228,8 @@ class MiningWorkerPool:
         environment = {name: os.environ[name] for name in PASSED_ON if name in os.environ}
         folders, arguments = [IMPORT_ROOT], []
         if self.backend is not MiningBackend.HASHLIB:
-            folders.append(
-                str(compiler_folder(self.backend))
-            )  # workers skip site-packages (-S) to start quickly
+            # Workers skip site-packages (-S) to start quickly, so they are told where the compiler is.
+            folders.append(str(compiler_folder(self.backend)))
             arguments.append(self.backend.value)
         environment["PYTHONPATH"] = os.pathsep.join(folders)
         slot.process = await asyncio.create_subprocess_exec(

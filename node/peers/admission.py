@@ -11,6 +11,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
+from ..bounded_dict import put_bounded
 from ..settings.value_types import PeerPattern
 from ..wire.address_groups import canonical_host, host_and_port, network_group
 from ..wire.connection import PeerConnection
@@ -65,10 +66,7 @@ class PeerAdmission:
 
     def note_key(self, endpoint: Endpoint, node_key: bytes) -> None:
         """Remember the key of the node that answered at an address."""
-        self._keys[endpoint] = node_key
-        self._keys.move_to_end(endpoint)
-        while len(self._keys) > KEYS_MAX:
-            self._keys.popitem(last=False)
+        put_bounded(self._keys, endpoint, node_key, KEYS_MAX, refresh=True)
 
     def endpoints_of(self, node_keys: Iterable[bytes]) -> set[Endpoint]:
         """Return the addresses at which these nodes answered."""

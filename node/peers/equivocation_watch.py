@@ -122,11 +122,7 @@ class EquivocationWatch:
         if not statements:
             return []
         network_id = self._chain.network_id
-
-        def verify() -> list[bool]:
-            return [item.has_valid_signature(network_id) for item in statements]
-
-        good = await asyncio.to_thread(verify)
+        good = await asyncio.to_thread(lambda: [item.has_valid_signature(network_id) for item in statements])
         self._take([item for item, is_good in zip(statements, good, strict=True) if is_good], height)
         return [item for item, is_good in zip(statements, good, strict=True) if not is_good]
 
@@ -139,12 +135,10 @@ class EquivocationWatch:
         _log.warning(
             "key %s signed two conflicting items for one position (%s %d): %s and %s; see "
             "docs/troubleshooting.md, 'Equivocation'",
-            *(
-                evidence.key.hex(),
-                evidence.kind,
-                evidence.number,
-                evidence.first.hex(),
-                evidence.second.hex(),
-            ),
+            evidence.key.hex(),
+            evidence.kind,
+            evidence.number,
+            evidence.first.hex(),
+            evidence.second.hex(),
         )
         self.tell(evidence)

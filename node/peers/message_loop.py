@@ -23,9 +23,10 @@ from ..chain.update_results import ChainUpdate
 from ..image_store.peer_exchange import ImageExchange
 from ..image_store.storage_locations import ImageFolders
 from ..sync.actions import Action, BlockReady, DropPeer, PeerId, Punish, Send, StatementReceived
+from ..sync.limits_and_peer_state import DEFAULT_LIMITS
 from ..sync.low_work_header_check import SALT_BYTES, HeaderRules
 from ..sync.statement_relay import Relay
-from ..sync.synchronizer import DEFAULT_LIMITS, Synchronizer
+from ..sync.synchronizer import Synchronizer
 from ..wire.address_groups import host_and_port
 from ..wire.connection import PeerConnection
 from ..wire.errors import DisconnectReason, WireError
@@ -316,18 +317,15 @@ class PeerHub:
         for action in actions:
             link = self.links.get(action.peer)
             match action:
-                case Send():
-                    if link is not None:
-                        self._send(link, action.message)
+                case Send() if link is not None:
+                    self._send(link, action.message)
                 case BlockReady() | StatementReceived():
                     self.work.backlog.add(action)
-                case Punish():
-                    if link is not None:
-                        self._door.on_offence(link, action.reason, action.detail)
-                        self.end(link, DisconnectReason.MISBEHAVIOUR, f"{action.reason}: {action.detail}")
-                case DropPeer():
-                    if link is not None:
-                        self.end(link, action.reason, action.detail)
+                case Punish() if link is not None:
+                    self._door.on_offence(link, action.reason, action.detail)
+                    self.end(link, DisconnectReason.MISBEHAVIOUR, f"{action.reason}: {action.detail}")
+                case DropPeer() if link is not None:
+                    self.end(link, action.reason, action.detail)
 
     def _send(self, link: PeerLink, message: Message) -> None:
         if not link.queue(message):

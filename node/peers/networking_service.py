@@ -62,6 +62,7 @@ class Peering:
     ) -> None:
         """Load the stored address book and bans and build the components, without starting any task."""
         self._config = config
+        self._limits = ConnectionLimits(max_inbound=config.max_inbound)
         self._store = store
         self._runner = runner
         self._clock_ms = clock_ms
@@ -103,9 +104,6 @@ class Peering:
             door=self.door, links=self.hub.links, end=self.hub.end, clock_ms=clock_ms, save=self.save_now
         )
 
-    def _limits(self) -> ConnectionLimits:
-        return ConnectionLimits(max_inbound=self._config.max_inbound)
-
     def listener(self, local: LocalNode) -> Listener:
         """Return the listener for inbound peers, a context manager that accepts connections while entered."""
         listen = self._config.listen
@@ -118,7 +116,7 @@ class Peering:
             on_refused=self.door.on_refused,
             admits_host=self.door.admits_host,
             make_room=self.hub.make_room,
-            limits=self._limits(),
+            limits=self._limits,
         )
 
     async def run(self, local: LocalNode) -> None:
@@ -132,7 +130,7 @@ class Peering:
             door=self.door,
             hub=self.hub,
             local=local,
-            limits=self._limits(),
+            limits=self._limits,
             manual=self._config.peers,
             clock_ms=self._clock_ms,
         )

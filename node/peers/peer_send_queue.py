@@ -107,7 +107,7 @@ class PeerLink:
     _ended: bool = False
     _is_idle: bool = False
     """Whether the send queue is empty, and the task that sends to this peer is waiting for new messages."""
-    _images: deque[Files] = field(default_factory=deque)
+    _images: deque[Message] = field(default_factory=deque)
     """Low-priority queue of image files, sent only after all other messages have been flushed."""
 
     def __post_init__(self) -> None:
@@ -170,10 +170,7 @@ class PeerLink:
             return True
         if len(self._outbox) + len(self._images) >= OUTBOX_MESSAGES_MAX:
             return False
-        if isinstance(message, Files):
-            self._images.append(message)
-        else:
-            self._outbox.append(message)
+        (self._images if isinstance(message, Files) else self._outbox).append(message)
         self._outbox_bytes += weight
         self._has_work.set()
         return True
@@ -220,5 +217,5 @@ class PeerLink:
         """Dequeue the next message to send, or return None if the queues are empty."""
         if not self._outbox and self._images:
             await self.connection.drained()
-        waiting: deque[Message] | deque[Files] = self._outbox or self._images
+        waiting = self._outbox or self._images
         return waiting.popleft() if waiting else None

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
@@ -76,10 +77,8 @@ def load_stored_peers(store: Store, *, random: RandomSource, new_secret: Callabl
     book.restore(_entries(rows.values()))
     bans = BanList()
     for key, value in ban_rows.items():
-        try:
+        with suppress(DecodeError, ValueError):
             bans.restore(PeerPattern.parse(key.decode()), Ban.decode(value))
-        except (DecodeError, ValueError):
-            continue
     return StoredPeers(book=book, bans=bans, anchors=anchors, trouble=trouble)
 
 
@@ -91,10 +90,8 @@ def _entries(values: Iterable[bytes]) -> list[AddressEntry]:
     """
     entries = []
     for value in values:
-        try:
+        with suppress(DecodeError):
             entries.append(AddressEntry.decode(value))
-        except DecodeError:
-            continue
     return sorted(entries, key=lambda entry: (not entry.tried, entry.endpoint))
 
 
@@ -124,7 +121,7 @@ class PeerSnapshot:
 
     def rows(self) -> Rows:
         """Encode the snapshot as rows of `Table.PEERS` and `Table.BANS`."""
-        peers = {_key(entry): entry.encode() for entry in self.entries}
+        peers = {f"{entry.host}|{entry.port}".encode(): entry.encode() for entry in self.entries}
         peers[SECRET_KEY] = self.secret
         if self.anchors:
             peers[ANCHORS_KEY] = pack([list(item) for item in self.anchors])
@@ -159,7 +156,3 @@ def save_peer_snapshot(store: Store, picture: PeerSnapshot) -> None:
             writer.put_many(table, sorted(rows.items()))
 
     store.transact(change)
-
-
-def _key(entry: AddressEntry) -> bytes:
-    return f"{entry.host}|{entry.port}".encode()

@@ -10,6 +10,7 @@ import contextlib
 import time
 from collections import OrderedDict
 
+from ..bounded_dict import put_bounded
 from ..sync.actions import BlockReady, PeerId, StatementReceived
 
 BACKLOG_BYTES_MAX = 32 * 2**20
@@ -52,9 +53,7 @@ class Backlog:
             size = item.block.body.byte_count()
             self._blocks.append((item, size))
             self._bytes += size
-            self._sources[item.block.hash] = item.peer
-            while len(self._sources) > SOURCES_MAX:
-                self._sources.popitem(last=False)
+            put_bounded(self._sources, item.block.hash, item.peer, SOURCES_MAX)
         else:
             self._statements.append(item)
             self._bytes += item.statement.size_bytes

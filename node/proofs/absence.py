@@ -6,7 +6,6 @@ A proof holds as of one block: the newest checkpoint if possible, otherwise the 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from threading import Lock
 from typing import TYPE_CHECKING, Final
 
@@ -26,7 +25,6 @@ if TYPE_CHECKING:
     from ...consensus.audit.checkpoint_chain import CheckpointLink
     from ...consensus.base.kv import StateReader
     from ...consensus.block import SealedHeader
-    from ...consensus.pixel_hash_index import RootedRun
     from ..store.record_runs.absence_proof_trees import RunTrees
 
 
@@ -75,51 +73,50 @@ class AbsenceProver:
                 raise AbsenceUnprovable("busy", _BUSY)
             if linked is not None and has_v2_rules(linked[0].block.header.version):
                 state, links = linked
-                return _AbsenceCollector(chain, trees, pixel_hash).collect(state, state.block, links)
+                return _collect(chain, trees, pixel_hash, state, state.block, links=links)
             tip = sealed_header(chain, chain.tip_hash())
-            return _AbsenceCollector(chain, trees, pixel_hash).collect(chain.reader, tip, ())
+            return _collect(chain, trees, pixel_hash, chain.reader, tip)
         finally:
             self._lock.release()
 
 
-class _AbsenceCollector:
-    """Collects the proof of absence for one pixel hash from one snapshot of the chain."""
+def _collect(
+    chain: ChainReader,
+    trees: RunTrees,
+    pixel_hash: bytes,
+    state: StateReader,
+    anchor: SealedHeader,
+    *,
+    links: tuple[CheckpointLink, ...] = (),
+) -> bytes:
+    """Return an encoded proof that the image was not registered as of the block `anchor`.
 
-    def __init__(self, chain: ChainReader, trees: RunTrees, pixel_hash: bytes) -> None:
-        self._chain = chain
-        self._trees = trees
-        self._pixel_hash = pixel_hash
-
-    def collect(self, state: StateReader, anchor: SealedHeader, links: tuple[CheckpointLink, ...]) -> bytes:
-        """Return an encoded proof that the image was not registered as of the block `anchor`.
-
-        `state` must be the ledger state after that block. `links` are the checkpoints that lead to it, if
-        any.
-        """
-        if not has_v2_rules(anchor.header.version) or not anchor.height:
-            raise AbsenceUnprovable(
-                "records-not-committed",
-                "a proof of absence needs a mined block of protocol version 2, which commits to all records, "
-                f"but the chain is at block {anchor.height} of version {anchor.header.version}",
-            )
-        runs = record_index(state).runs()
-        file = AbsenceFile(
-            genesis=self._chain.reader.get(Table.META, GENESIS_KEY) or b"",
-            anchor=anchor,
-            sub_roots=sub_roots(state),
-            genesis_path=prove_history(state, 0),
-            anchor_role=prove_role_entry(state, SEALING_ROLE, anchor.header.producer),
-            pixel_hash=self._pixel_hash,
-            proof=AbsenceProof(runs=runs, gaps=tuple(self._gaps(runs))),
-            links=links,
+    `state` must be the ledger state after that block. `links` are the checkpoints that lead to it, if
+    any.
+    """
+    if not has_v2_rules(anchor.header.version) or not anchor.height:
+        raise AbsenceUnprovable(
+            "records-not-committed",
+            "a proof of absence needs a mined block of protocol version 2, which commits to all records, "
+            f"but the chain is at block {anchor.height} of version {anchor.header.version}",
         )
-        return file.encode()
-
-    def _gaps(self, runs: tuple[RootedRun, ...]) -> Iterator[Gap]:
-        for rooted in runs:
-            gap = self._trees.gap(self._chain.reader, rooted.run, self._pixel_hash)
-            if gap is None:
-                raise AbsenceUnprovable(
-                    "registered", f"proof of absence: pixels {self._pixel_hash.hex()} are registered"
-                )
-            yield gap
+    runs = record_index(state).runs()
+    gaps: list[Gap] = []
+    for rooted in runs:
+        gap = trees.gap(chain.reader, rooted.run, pixel_hash)
+        if gap is None:
+            raise AbsenceUnprovable(
+                "registered", f"proof of absence: pixels {pixel_hash.hex()} are registered"
+            )
+        gaps.append(gap)
+    file = AbsenceFile(
+        genesis=chain.reader.get(Table.META, GENESIS_KEY) or b"",
+        anchor=anchor,
+        sub_roots=sub_roots(state),
+        genesis_path=prove_history(state, 0),
+        anchor_role=prove_role_entry(state, SEALING_ROLE, anchor.header.producer),
+        pixel_hash=pixel_hash,
+        proof=AbsenceProof(runs=runs, gaps=tuple(gaps)),
+        links=links,
+    )
+    return file.encode()

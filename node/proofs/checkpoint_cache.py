@@ -34,15 +34,13 @@ _MAX_BYTES = MAX_LINKS * (MAX_LINK_BYTES + MAX_KEYS * HASH_BYTES + 16)
 def read_links(path: Path, genesis: Genesis) -> LinkCache:
     """Load the saved proofs of checkpoints, stopping at the first invalid one. A missing file gives none."""
     found: LinkCache = {}
-    try:
+    with suppress(OSError, ConsensusError):
         for item in as_list(unpack(path.read_bytes(), max_bytes=_MAX_BYTES), "links", max_items=MAX_LINKS):
             keys, encoded = as_array(item, "kept link", 2)
             known = AdministratorSet.decode(as_bytes(keys, "administrators"))
             link = CheckpointLink.decode(as_bytes(encoded, "link"))
             link.check(genesis, known.keys, known.quorum)
             found[link.sealed.hash, known] = link
-    except (OSError, ConsensusError):
-        return found
     return found
 
 

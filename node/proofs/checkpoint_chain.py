@@ -325,9 +325,8 @@ class LinkProver:
             elif step.skipped and not step.is_signed(
                 _genesis(chain), {vote.author for vote in links[step.key].votes}
             ):
-                with suppress(
-                    EvidenceUnavailable
-                ):  # the old link still serves auditors who start from the genesis
+                # If votes are missing, the old link still serves auditors who start from the genesis.
+                with suppress(EvidenceUnavailable):
                     links[step.key] = replace(links[step.key], votes=_votes(chain, step))
                     is_new = is_new or step is not steps[-1]
         self._links = {step.key: links[step.key] for step in steps}

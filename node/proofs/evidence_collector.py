@@ -52,8 +52,6 @@ from .key_names import naming_statements
 from .past_state import PastState, sealed_header
 from .related_statements import PlacedStatement, RelatedStatements
 
-__all__ = ["EvidenceUnavailable", "build_evidence", "collect_evidence", "collect_linked_evidence"]
-
 
 def build_evidence(chain: ChainReader, place: RecordPlace) -> bytes:
     """Return the encoded proof file that shows that the image at `place` is registered as of the current tip.

@@ -16,6 +16,7 @@ from ...consensus.payloads import Stage
 from ...consensus.publication import FileState, Publication
 from ...consensus.state import StateView
 from ...consensus.statement import ABSENT, Statement, StatementHeader
+from ..bounded_dict import put_bounded
 from ..index.chain_index import ChainReader, Place
 from .related_statements import RelatedStatements
 
@@ -137,7 +138,5 @@ class FileStates:
             erased=frozenset(chain.erasures_of(kept.id)),
         )
         with self._lock:
-            self._batches[place] = kept
-            if len(self._batches) > BATCHES_KEPT:
-                del self._batches[next(iter(self._batches))]
+            put_bounded(self._batches, place, kept, BATCHES_KEPT)
         return kept

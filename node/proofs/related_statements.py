@@ -95,14 +95,14 @@ class RelatedStatements:
         own: dict[bytes, PlacedStatement] = {}
         for place, statement in self._naming(batch.id, Kind.ATTESTATION, blocks_max=BLOCKS_OPENED_MAX):
             payload = statement.decode_payload()
-            if not isinstance(payload, Attestation) or (payload.record, payload.pixel_hash) != (
-                record,
-                pixel_hash,
+            if (
+                not isinstance(payload, Attestation)
+                or payload.record != record
+                or payload.pixel_hash != pixel_hash
             ):
                 continue
-            (own if statement.author == batch.author else found).setdefault(
-                statement.author, (place, statement)
-            )
+            by_author = own if statement.author == batch.author else found
+            by_author.setdefault(statement.author, (place, statement))
             if own and len(found) >= ATTESTATIONS_REPORTED:
                 break
         return (*islice(found.values(), ATTESTATIONS_REPORTED), *own.values())

@@ -15,9 +15,7 @@ from ...consensus.block import SealedHeader
 from ...consensus.enums_and_permissions import SEALING_ROLE, Role
 from ...consensus.state import sub_roots
 from ..index.chain_index import ChainReader
-from .past_state import ROOT_KEY, PastState, SavedPastState, sealed_header
-
-__all__ = ["MARK_BLOCKS", "ROOT_KEY", "HeaderProver", "PastState", "prove_role"]
+from .past_state import PastState, SavedPastState, sealed_header
 
 MARK_BLOCKS: Final = 4_096
 """Number of blocks between the cached copies of past ledger states, which speed up proofs for old headers."""

@@ -9,7 +9,6 @@ import errno
 import os
 import weakref
 from pathlib import Path
-from types import TracebackType
 from typing import Final, Self
 
 from ...media.files.locks import FILE_FLAGS
@@ -61,9 +60,7 @@ class InstanceLock:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.release()
 
 

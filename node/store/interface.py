@@ -16,7 +16,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager
-from types import TracebackType
 from typing import Protocol, Self, TypeVar
 
 T = TypeVar("T")
@@ -31,7 +30,6 @@ class Reader(Protocol):
 
     def get(self, bucket: str, key: bytes, /) -> bytes | None:
         """Return the value under `key`, None when there is none."""
-        ...
 
     def scan(
         self,
@@ -48,11 +46,9 @@ class Reader(Protocol):
         At most `limit` rows. A writer may change the bucket while it scans it: rows that it puts or deletes
         meanwhile may or may not be seen, every other row is seen once.
         """
-        ...
 
     def count(self, bucket: str, /) -> int:
         """Return how many keys the bucket holds."""
-        ...
 
 
 class Writer(Reader, Protocol):
@@ -60,15 +56,12 @@ class Writer(Reader, Protocol):
 
     def put(self, bucket: str, key: bytes, value: bytes, /) -> None:
         """Store `value` under `key`, replacing any existing value."""
-        ...
 
     def put_many(self, bucket: str, rows: Iterable[tuple[bytes, bytes]], /) -> None:
         """Store every (key, value) of `rows`. This is fastest if the keys ascend."""
-        ...
 
     def delete(self, bucket: str, key: bytes, /) -> None:
         """Delete `key` if it exists."""
-        ...
 
 
 class Store(Protocol):
@@ -76,18 +69,15 @@ class Store(Protocol):
 
     def read(self) -> AbstractContextManager[Reader]:
         """Return a context manager that yields a consistent snapshot of the store."""
-        ...
 
     def transact(self, change: Callable[[Writer], T], /) -> T:
         """Run `change` in a write transaction, commit durably, and return its result."""
-        ...
 
     def close(self) -> None:
         """Wait for open transactions to end, then close the store. Closing again does nothing."""
-        ...
 
-    def __enter__(self) -> Self: ...
+    def __enter__(self) -> Self:
+        return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None, /
-    ) -> None: ...
+    def __exit__(self, *_: object) -> None:
+        self.close()

@@ -5,6 +5,8 @@ from __future__ import annotations
 import errno
 import shutil
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
@@ -58,6 +60,15 @@ def store_error(error: lmdb.Error, folder: Path) -> StoreError:
         )
     advice = _ADVICE.get(error.code, "check the disk and the folder's permissions")
     return StoreError(f"{folder}: {_text(error)}; {advice}")
+
+
+@contextmanager
+def translated_errors(folder: Path) -> Iterator[None]:
+    """Turn an LMDB exception in the `with` block into a `StoreError` about the database in `folder`."""
+    try:
+        yield
+    except lmdb.Error as error:
+        raise store_error(error, folder) from error
 
 
 def _text(error: lmdb.Error) -> str:

@@ -11,17 +11,17 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
-from types import TracebackType
-from typing import Final, Self, TypeVar
+from typing import Final, TypeVar
 
 import lmdb
 
 from .errors import StoreError, StoreFull, StoreSchema
 from .instance_lock import InstanceLock
-from .interface import Reader, Writer
-from .lmdb_errors import store_error
+from .interface import Reader, Store, Writer
+from .lmdb_errors import store_error, translated_errors
 from .lmdb_file_check import DATA_NAME, check_file
 from .lmdb_transaction import LmdbReader, LmdbWriter, MapIsFull
+from .meta_keys import stored_number
 from .schema import BUCKETS, OLDEST_SCHEMA, RETIRED, SCHEMA_KEY, SCHEMA_VERSION, Table
 from .thread_locks import StoreLocks
 
@@ -49,7 +49,7 @@ _PAGE_BYTES: Final = 64 << 10
 _SCHEMA_BYTES: Final = 4
 
 
-class LmdbStore:
+class LmdbStore(Store):
     """The LMDB implementation of `interface.Store`. Create it with `open`."""
 
     def __init__(
@@ -134,17 +134,9 @@ class LmdbStore:
             self._environment.close()
             self._lock.release()
 
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self.close()
-
     def _migrate(self) -> None:
         with self.read() as reader:
-            found = int.from_bytes(reader.get(Table.META, SCHEMA_KEY) or b"", "big")
+            found = stored_number(reader, SCHEMA_KEY)
             is_current = found == SCHEMA_VERSION and not any(map(reader.count, RETIRED))
         if not is_current:
             from .migrations import bring_up_to_date  # noqa: PLC0415 - only older stores need it
@@ -175,12 +167,9 @@ class LmdbStore:
         if now >= MAP_BYTES_MAX:
             raise StoreFull(f"{self._folder} has reached its limit of {MAP_BYTES_MAX} bytes; prune it")
         step = max(min(now, MAP_STEP_BYTES_MAX), written_bytes)
-        with self._gate.alone():
-            try:
-                self._environment.reader_check()  # stale readers of killed tools would block the reuse of pages
-                self._environment.set_mapsize(min(_round_up(now + step), MAP_BYTES_MAX))
-            except lmdb.Error as error:
-                raise store_error(error, self._folder) from error
+        with self._gate.alone(), translated_errors(self._folder):
+            self._environment.reader_check()  # stale readers of killed tools would block the reuse of pages
+            self._environment.set_mapsize(min(_round_up(now + step), MAP_BYTES_MAX))
 
 
 def _environment(folder: Path, map_bytes: int) -> lmdb.Environment:

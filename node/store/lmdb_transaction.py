@@ -145,23 +145,12 @@ class LmdbReader:
 class LmdbWriter(LmdbReader):
     """Reads and writes all buckets through LMDB's single write transaction."""
 
-    def __init__(
-        self, transaction: lmdb.Transaction[bytes], databases: dict[str, lmdb._Database], folder: Path
-    ) -> None:
-        super().__init__(transaction, databases, folder)
-        self.map_is_full = False
-        self.written_bytes = 0
+    map_is_full = False
+    written_bytes = 0
 
     def put(self, bucket: str, key: bytes, value: bytes, /) -> None:
         """Store `value` under `key` in the table `bucket`, replacing any existing value."""
-        check_key(key)
-        check_value(value)
-        database = self._database(bucket)
-        self.written_bytes += len(key) + len(value)
-        try:
-            self._transaction.put(key, value, db=database)
-        except lmdb.Error as error:
-            raise self._failure(error) from error
+        self.put_many(bucket, ((key, value),))
 
     def put_many(self, bucket: str, rows: Iterable[tuple[bytes, bytes]], /) -> None:
         """Store every (key, value) pair of `rows` in the table `bucket`."""

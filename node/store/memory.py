@@ -12,12 +12,12 @@ from bisect import bisect_left, insort
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from enum import StrEnum
+from itertools import islice
 from threading import Lock
-from types import TracebackType
-from typing import Final, Self, TypeVar
+from typing import Final, TypeVar
 
 from .errors import StoreClosed
-from .interface import Reader, Writer
+from .interface import Reader, Store, Writer
 from .schema import BUCKETS, check_bounds, check_bucket, check_key, check_value
 from .thread_locks import StoreLocks
 
@@ -100,9 +100,9 @@ class _MemoryReader:
         self._ended = False
 
     def get(self, bucket: str, key: bytes, /) -> bytes | None:
-        table = self._table(Operation.GET, bucket)
+        self._table(Operation.GET, bucket)
         check_key(key)
-        return table.rows.get(key)
+        return self._value(bucket, key)
 
     def scan(
         self,
@@ -114,9 +114,9 @@ class _MemoryReader:
         reverse: bool = False,
         limit: int | None = None,
     ) -> Iterator[tuple[bytes, bytes]]:
-        table = self._table(Operation.SCAN, bucket)
+        self._table(Operation.SCAN, bucket)
         check_bounds(start, stop, limit)
-        return self._rows(bucket, table.between(start, stop, reverse=reverse), limit)
+        return islice(self._rows(bucket, self._keys(bucket, start, stop, reverse=reverse)), limit)
 
     def count(self, bucket: str, /) -> int:
         return len(self._table(Operation.COUNT, bucket).rows)
@@ -125,18 +125,15 @@ class _MemoryReader:
         """Invalidate this reader, so that further use raises StoreClosed."""
         self._ended = True
 
-    def _rows(self, bucket: str, keys: Iterator[bytes], limit: int | None) -> Iterator[tuple[bytes, bytes]]:
-        left = limit
-        while left is None or left > 0:
-            self._check_live()
-            key = next(keys, None)
-            if key is None:
-                return
-            value = self._value(bucket, key)
-            if value is None:
-                continue
-            yield key, value
-            left = None if left is None else left - 1
+    def _keys(self, bucket: str, start: bytes, stop: bytes | None, *, reverse: bool) -> Iterator[bytes]:
+        return self._tables[bucket].between(start, stop, reverse=reverse)
+
+    def _rows(self, bucket: str, keys: Iterator[bytes]) -> Iterator[tuple[bytes, bytes]]:
+        self._check_live()
+        for key in keys:
+            if (value := self._value(bucket, key)) is not None:
+                yield key, value
+                self._check_live()
 
     def _value(self, bucket: str, key: bytes) -> bytes | None:
         return self._tables[bucket].rows.get(key)
@@ -159,27 +156,10 @@ class _MemoryWriter(_MemoryReader):
         super().__init__(tables, hook)
         self.changes: dict[str, dict[bytes, bytes | None]] = {bucket: {} for bucket in BUCKETS}
 
-    def get(self, bucket: str, key: bytes, /) -> bytes | None:
-        self._table(Operation.GET, bucket)
-        check_key(key)
-        return self._value(bucket, key)
-
-    def scan(
-        self,
-        bucket: str,
-        /,
-        *,
-        start: bytes = b"",
-        stop: bytes | None = None,
-        reverse: bool = False,
-        limit: int | None = None,
-    ) -> Iterator[tuple[bytes, bytes]]:
-        table = self._table(Operation.SCAN, bucket)
-        check_bounds(start, stop, limit)
-        new = [key for key in self.changes[bucket] if key not in table.rows]
+    def _keys(self, bucket: str, start: bytes, stop: bytes | None, *, reverse: bool) -> Iterator[bytes]:
+        new = [key for key in self.changes[bucket] if key not in self._tables[bucket].rows]
         fresh = (key for key in sorted(new, reverse=reverse) if start <= key and (stop is None or key < stop))
-        known = table.between(start, stop, reverse=reverse)
-        return self._rows(bucket, heapq.merge(known, fresh, reverse=reverse), limit)
+        return heapq.merge(super()._keys(bucket, start, stop, reverse=reverse), fresh, reverse=reverse)
 
     def count(self, bucket: str, /) -> int:
         table = self._table(Operation.COUNT, bucket)
@@ -210,7 +190,7 @@ def _no_fault(operation: Operation) -> None:
     """Do nothing: the default hook, which injects no failure."""
 
 
-class MemoryStore:
+class MemoryStore(Store):
     """The node's key-value store, kept in memory.
 
     After it is closed, the method `reopen` returns a new store with the same contents, to simulate a restart.
@@ -272,11 +252,3 @@ class MemoryStore:
     def close(self) -> None:
         """Wait for open transactions to end, then refuse new ones."""
         self._gate.close()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self.close()

@@ -2,6 +2,9 @@
 
 from typing import Final
 
+from .interface import Reader
+from .schema import Table
+
 NETWORK_KEY: Final = b"network"
 """The database key under which the node stores the id of its network."""
 GENESIS_KEY: Final = b"genesis"
@@ -23,3 +26,8 @@ WORK_PREFIX: Final = b"work-"
 
 The block's height (u64) follows the prefix. The value is the block's hash and the work (u256).
 """
+
+
+def stored_number(reader: Reader, key: bytes) -> int:
+    """Return the number, such as a block height, that the table `META` has under `key`, or 0 if it has none."""
+    return int.from_bytes(reader.get(Table.META, key) or b"", "big")

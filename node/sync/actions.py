@@ -41,9 +41,6 @@ class DropPeer:
     detail: str
 
 
-Drop = DropPeer  # the released name
-
-
 @dataclass(frozen=True, slots=True)
 class BlockReady:
     """Pass a downloaded block to the chain to be connected. Its body is complete and matches its header."""

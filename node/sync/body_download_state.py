@@ -103,19 +103,6 @@ class _AttributeView(Mapping[bytes, T], Generic[T]):
         return sum(1 for _ in self)
 
     def items(self) -> ItemsView[bytes, T]:
-        """Return the (block hash, attribute value) pairs, without the second lookup per key that `Mapping.items` does."""
-        return _Items(self)
-
-    def each(self) -> Iterator[tuple[bytes, T]]:
-        """Yield this view's (block hash, value) pairs, skipping the block downloads whose value is None."""
-        for block_hash, download in self._downloads.items():
-            value = self._pick(download)
-            if value is not None:
-                yield block_hash, value
-
-
-class _Items(ItemsView[bytes, T]):
-    _mapping: _AttributeView[T]
-
-    def __iter__(self) -> Iterator[tuple[bytes, T]]:
-        return self._mapping.each()
+        """Return the (block hash, attribute value) pairs as they are now, leaving out those whose value is None."""
+        picked = ((block_hash, self._pick(download)) for block_hash, download in self._downloads.items())
+        return {block_hash: value for block_hash, value in picked if value is not None}.items()

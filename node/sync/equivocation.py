@@ -23,6 +23,7 @@ from enum import StrEnum
 from ...consensus.chain import HeaderNode
 from ...consensus.enums_and_permissions import Kind
 from ...consensus.statement import Statement
+from ..bounded_dict import put_bounded
 from ..wire.limits import MAX_EQUIVOCATIONS_PER_KEY, MAX_EQUIVOCATORS, MAX_STATEMENTS_SEEN
 
 
@@ -214,10 +215,8 @@ class Equivocations:
         Two different statements conflict if they have the same author and sequence number, and neither had
         expired when the other was first seen.
         """
-        if statement.header.kind is Kind.CANCEL:
-            return None
         seen = self._seen.get((statement.author, statement.sequence))
-        if seen is None or seen.id == statement.id:
+        if seen is None or seen.id == statement.id or statement.header.kind is Kind.CANCEL:
             return None
         return seen if seen.overlaps(_seen(statement, height)) else None
 
@@ -226,10 +225,7 @@ class Equivocations:
         old, new = self._seen.get(key), _seen(statement, height)
         if old is not None and (old.id == new.id or old.valid_until > new.valid_until):
             return  # keep the statement that expires later
-        self._seen[key] = new
-        self._seen.move_to_end(key)
-        while len(self._seen) > self._limits.seen:
-            self._seen.popitem(last=False)
+        put_bounded(self._seen, key, new, self._limits.seen, refresh=True)
 
     # Recording.
 
@@ -241,10 +237,8 @@ class Equivocations:
         place = (evidence.kind, evidence.number, evidence.parent)
         if not self._has_room(evidence.key, place):
             return None
-        self._keys.setdefault(evidence.key, {})[place] = evidence
-        self._keys.move_to_end(evidence.key)
-        while len(self._keys) > self._limits.keys:
-            self._keys.popitem(last=False)
+        cases = self._keys.get(evidence.key, {}) | {place: evidence}
+        put_bounded(self._keys, evidence.key, cases, self._limits.keys, refresh=True)
         is_block = evidence.kind is EquivocationKind.BLOCK
         self.counts = EquivocationCounts(
             blocks=self.counts.blocks + is_block, statements=self.counts.statements + (not is_block)

@@ -10,22 +10,12 @@ from typing import Protocol
 from ...consensus.base.errors import ConsensusError, RuleViolation
 from ...consensus.block import Block, SealedHeader
 from ...consensus.chain import BlockTree, HeaderNode
+from ..bounded_dict import put_bounded
 from ..wire.limits import MAX_ANNOUNCERS, MAX_HEADERS_AHEAD, MAX_IN_FLIGHT, MAX_IN_FLIGHT_BYTES
 from .actions import Action, DropPeer, PeerId, Punish
-from .body_download_state import Download, ReadyBlock
+from .body_download_state import Download
 from .low_work_header_check import Presync
 from .request_timeouts import ReplyClock
-
-__all__ = [
-    "DEFAULT_LIMITS",
-    "BodyRequest",
-    "ChainPort",
-    "ReadyBlock",
-    "SyncLimits",
-    "SyncPeer",
-    "blame",
-    "is_ancestor",
-]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,12 +45,10 @@ class ChainPort(Protocol):
     @property
     def pruned_below(self) -> int:
         """Height below which this node has pruned block bodies."""
-        ...
 
     @property
     def lowest_fork(self) -> int:
         """Lowest height at which a branch may fork from the active chain and still be followed."""
-        ...
 
     @property
     def call(self) -> PendingCheckpoint | None:
@@ -69,26 +57,21 @@ class ChainPort(Protocol):
         None if no such block is missing from this node's chain. The node downloads that block's branch even
         if it has less work than its own.
         """
-        ...
 
     def accept_header(self, sealed: SealedHeader, *, now_ms: int, seal_checked: bool = False) -> HeaderNode:
         """Validate a block header, add it to the tree of known headers, and return its entry there.
 
         `seal_checked` means that the caller has already verified the producer's signature.
         """
-        ...
 
     def block(self, block_hash: bytes) -> Block | None:
         """Return a block by its hash, or None if its body is not stored."""
-        ...
 
     def sealed_header(self, block_hash: bytes) -> SealedHeader | None:
         """Return a signed header by its hash, or None if it is unknown."""
-        ...
 
     def sealed_headers(self, nodes: Sequence[HeaderNode]) -> tuple[bytes, ...]:
         """Return the signed, encoded headers of the blocks `nodes`, for sending to a peer."""
-        ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -306,9 +289,7 @@ class SyncPeer:
         ask = self.in_flight.pop(block_hash)
         if ask.start is not None:
             chunk = block_hash, ask.start
-            self.overdue[chunk] = self.overdue.pop(chunk, 0) + 1
-            while len(self.overdue) > limits.overdue:
-                self.overdue.popitem(last=False)
+            put_bounded(self.overdue, chunk, self.overdue.pop(chunk, 0) + 1, limits.overdue)
 
     def take_overdue(self, block_hash: bytes, start: int) -> bool:
         """Return whether a received piece of a block body is a late answer to a request that was cancelled.
@@ -337,10 +318,7 @@ class SyncPeer:
 
     def note_known(self, block_hash: bytes, limit: int) -> None:
         """Record that the peer knows a block, keeping only the latest `limit` hashes."""
-        self.known[block_hash] = None
-        self.known.move_to_end(block_hash)
-        while len(self.known) > limit:
-            self.known.popitem(last=False)
+        put_bounded(self.known, block_hash, None, limit, refresh=True)
 
 
 def blame(peer: PeerId, error: ConsensusError) -> Action:

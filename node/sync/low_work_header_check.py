@@ -253,15 +253,12 @@ class Presync:
             self._last_hash = sealed.hash
             self.height += 1
             self._work += block_work(sealed.header.bits)
-            if not self._releases_all and self._commitments.is_due(self.height):
-                self._compare(sealed.hash)
+            is_sampled = not self._releases_all and self._commitments.is_due(self.height)
+            if is_sampled and not self._commitments.agrees(sealed.hash):
+                raise ChainChanged(f"expected the header of the first pass at height {self.height}")
             self._releases_all = self._releases_all or self._work >= self._enough_work
             self._buffered.append(sealed)
         if not (is_full or self._releases_all):
             raise ChainChanged(f"expected chainwork {self._enough_work} again, got {self._work}")
         keep = 0 if self._releases_all else self._rules.limits.held_back
         return tuple(self._buffered.popleft() for _ in range(max(len(self._buffered) - keep, 0)))
-
-    def _compare(self, block_hash: bytes) -> None:
-        if not self._commitments.agrees(block_hash):
-            raise ChainChanged(f"expected the header of the first pass at height {self.height}")

@@ -30,6 +30,7 @@ from typing import Final
 from ...consensus.base.errors import ConsensusError, DecodeError, RuleViolation
 from ...consensus.statement import Statement
 from ...consensus.validation import check_payload_hash
+from ..bounded_dict import put_bounded
 from ..wire.limits import MAX_INVENTORY
 from ..wire.messages import GetStatements, Inventory, Missing, NotFound
 from ..wire.reply_packing import cut_statements
@@ -211,7 +212,7 @@ class Relay:
         answer = cut_statements([item.encode() for item in statements])
         for item in statements[: len(answer.statements)]:
             self.counts.statements_sent_again += item.leaf in state.sent
-            self._note_sent(state, item.leaf)
+            put_bounded(state.sent, item.leaf, None, self._limits.known_per_peer)
             self._note_known(state, item.leaf)
         self.counts.statements_sent += len(answer.statements)
         return [Send(peer, answer)]
@@ -317,11 +318,8 @@ class Relay:
                 self._announce(state, leaf)
 
     def _announce(self, state: _RelayPeer, leaf: bytes) -> None:
-        if state.blocks_only:
-            return
-        state.announce[leaf] = None
-        while len(state.announce) > self._limits.announce_per_peer:
-            del state.announce[next(iter(state.announce))]
+        if not state.blocks_only:
+            put_bounded(state.announce, leaf, None, self._limits.announce_per_peer)
 
     def has_news(self, peer: PeerId) -> bool:
         """Return whether any statement announcements are queued for a peer."""
@@ -367,15 +365,8 @@ class Relay:
         """Count the peers that have the statement with Merkle leaf hash `leaf`, or to which it was announced."""
         return sum(leaf in state.known for state in self._peers.values())
 
-    def _note_sent(self, state: _RelayPeer, leaf: bytes) -> None:
-        state.sent[leaf] = None
-        while len(state.sent) > self._limits.known_per_peer:
-            state.sent.popitem(last=False)
-
     def _note_known(self, state: _RelayPeer, leaf: bytes) -> None:
-        state.known[leaf] = None
-        while len(state.known) > self._limits.known_per_peer:
-            state.known.popitem(last=False)
+        put_bounded(state.known, leaf, None, self._limits.known_per_peer)
 
     def _release(self, peer: PeerId, leaves: Iterable[bytes]) -> None:
         """Mark the statements with these hashes as no longer requested from `peer`, so that others can be asked."""

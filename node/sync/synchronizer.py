@@ -62,8 +62,6 @@ Finding these errors requires the chain's state, and an honest peer may announce
 the block against that state.
 """
 
-__all__ = ["DEFAULT_LIMITS", "ChainPort", "HeaderRules", "SyncLimits", "Synchronizer"]
-
 
 class Synchronizer:
     """Downloads the best chain that peers offer, and announces new blocks to them."""

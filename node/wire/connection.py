@@ -101,7 +101,7 @@ class PeerConnection:
         The reference is kept only so that the task is not garbage collected.
         """
         self._idle_deadline = Deadline(timeouts.idle_seconds, self._on_silence)
-        self._send_deadline = Deadline(timeouts.send_seconds, self._on_stuck)
+        self._send_deadline = Deadline(timeouts.send_seconds, lambda: self._fail(self._slow_reader()))
         self._tasks = [
             asyncio.create_task(self._write(), name="wire writer"),
             asyncio.create_task(self._keep_alive(), name="wire ping"),
@@ -290,9 +290,6 @@ class PeerConnection:
         if received.type is WSMsgType.BINARY:
             return bytes(received.data)
         raise await self._end(self._error_for(received))
-
-    def _on_stuck(self) -> None:
-        self._fail(self._slow_reader())
 
     def _on_silence(self) -> None:
         """Start closing the connection after an idle timeout. The pending `receive` then raises the error."""

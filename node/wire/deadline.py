@@ -16,7 +16,7 @@ class Deadline:
 
     __slots__ = ("_due", "_loop", "_on_due", "_seconds", "_timer")
 
-    def __init__(self, seconds: float, on_due: Callable[[], None]) -> None:
+    def __init__(self, seconds: float, on_due: Callable[[], object]) -> None:
         """Create a countdown of `seconds` that calls `on_due` when it runs out.
 
         The countdown does not run until `begin` starts it. Calling `begin` again restarts it, and `end` stops

@@ -71,28 +71,27 @@ class Uint(_Scalar):
 
 
 @dataclass(frozen=True, slots=True)
-class Fixed(_Scalar):
-    """The type of a peer message field that holds a byte string of exactly `size` bytes."""
+class _Sized(_Scalar):
+    """Base class for the types of peer message fields that hold one string of up to `size` bytes."""
 
     size: int
 
     @property
     def max_bytes(self) -> int:
         return _prefix(self.size) + self.size
+
+
+@dataclass(frozen=True, slots=True)
+class Fixed(_Sized):
+    """The type of a peer message field that holds a byte string of exactly `size` bytes."""
 
     def take(self, value: object, name: str) -> bytes:
         return as_bytes(value, name, size=self.size)
 
 
 @dataclass(frozen=True, slots=True)
-class Octets(_Scalar):
+class Octets(_Sized):
     """The type of a peer message field that holds a byte string of at most `size` bytes."""
-
-    size: int
-
-    @property
-    def max_bytes(self) -> int:
-        return _prefix(self.size) + self.size
 
     def take(self, value: object, name: str) -> bytes:
         return as_bytes(value, name, max_size=self.size)
@@ -158,14 +157,8 @@ class Blobs:
 
 
 @dataclass(frozen=True, slots=True)
-class Text(_Scalar):
+class Text(_Sized):
     """The type of a peer message field that holds printable text of at most `size` bytes in UTF-8."""
-
-    size: int
-
-    @property
-    def max_bytes(self) -> int:
-        return _prefix(self.size) + self.size
 
     def take(self, value: object, name: str) -> str:
         return as_text(value, name, max_bytes=self.size)

@@ -7,6 +7,7 @@ statement. It can be larger only if it also lists the hashes of all statements i
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 from .codec import encode
 from .length_prefixed_files import LENGTH_BYTES, join_objects
@@ -36,13 +37,7 @@ def cut_body_chunk(
         statements=(),
     )
     count = _count_fitting(statements, start, CHUNK_BYTES - len(encode(empty)))
-    return BodyChunk(
-        block_hash=block_hash,
-        leaves=empty.leaves,
-        byte_count=byte_count,
-        start=start,
-        statements=tuple(statements[start : start + count]),
-    )
+    return replace(empty, statements=tuple(statements[start : start + count]))
 
 
 def cut_statements(statements: Sequence[bytes]) -> Statements:

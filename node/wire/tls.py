@@ -50,7 +50,8 @@ def open_identity(directory: Path) -> TlsIdentity:
     """
     path = directory / CERTIFICATE_FILE
     if not path.exists() or not path.stat().st_size:  # a full disk or a power cut can leave an empty file
-        _write_private(path, _make_pem())
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        write_file(path, _make_pem(), mode=0o600)
     if not make_private(path, found := path.stat()):
         raise TlsError(describe_open(path, found.st_mode & 0o777))
     try:
@@ -108,9 +109,3 @@ def _make_pem() -> bytes:
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
     return private + certificate.public_bytes(serialization.Encoding.PEM)
-
-
-def _write_private(path: Path, content: bytes) -> None:
-    """Write a file atomically, with mode 0600."""
-    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    write_file(path, content, mode=0o600)

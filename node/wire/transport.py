@@ -16,7 +16,7 @@ import ssl
 import weakref
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from types import SimpleNamespace, TracebackType
+from types import SimpleNamespace
 from typing import Final, Self
 
 import aiohttp
@@ -119,14 +119,6 @@ async def connect(
     )
 
 
-def _admit_all(_host: str) -> bool:
-    return True
-
-
-def _evict_nobody(_newcomer: PeerConnection) -> bool:
-    return False
-
-
 @dataclass(slots=True, eq=False)
 class _Pending:
     """An accepted socket whose peer has not completed the handshake yet."""
@@ -152,8 +144,8 @@ class Listener:
         local: LocalNode,
         on_connection: OnConnection,
         on_refused: OnRefused | None = None,
-        admits_host: Callable[[str], bool] = _admit_all,
-        make_room: Callable[[PeerConnection], bool] = _evict_nobody,
+        admits_host: Callable[[str], bool] = lambda _host: True,
+        make_room: Callable[[PeerConnection], bool] = lambda _newcomer: False,
         limits: ConnectionLimits = DEFAULT_LIMITS,
         timeouts: Timeouts = DEFAULT_TIMEOUTS,
     ) -> None:
@@ -216,9 +208,7 @@ class Listener:
         )
         return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    async def __aexit__(self, *_exception: object) -> None:
         if self._accepting is None or self._server is None or self._socket is None:
             return
         # Otherwise a peer that connects in this iteration of the loop would complete a cancelled future.

@@ -14,7 +14,7 @@ from pathlib import Path
 from ....media.files.atomic_write import sync_folder
 from ...index.chain_index import TIP_KEY
 from ...settings.data_dir import DataDir
-from ...settings.service_user import Access, access_to, current_access
+from ...settings.service_user import access_to, current_access
 from ...store.errors import INTACT
 from ...store.lmdb_file_check import DATA_NAME, find_damage
 from ...store.schema import Table, height_key
@@ -51,52 +51,43 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent) -> Backup:
     Raises MaintenanceRefused (no store, `out` is not empty, no room), StoreError or StoreDamage.
     """
     size = require_store(layout.store).stat().st_size
+    # `reading` switches back to the user with whose rights the data directory is read.
     needed, reading = size + size_of_files(layout.root), current_access()
     with access_to(out)():
-        return _write_backup(layout, out, progress, size=size, needed=needed, reading=reading)
-
-
-def _write_backup(
-    layout: DataDir, out: Path, progress: Progress, *, size: int, needed: int, reading: Access
-) -> Backup:
-    """Write a backup of `needed` bytes, of which the store takes `size`, into the folder `out`.
-
-    `reading` switches to the user with whose rights the data directory is read.
-    """
-    if out.exists() and any(out.iterdir()):
-        raise MaintenanceRefused(f"{out} is not empty; choose a new or empty folder")
-    copy = DataDir(root=out)
-    out.mkdir(mode=0o700, parents=True, exist_ok=True)
-    require_disk_space(out, needed)
-    copy.store.mkdir(mode=0o700)
-    try:
-        progress("copy", 0, size)
-        with reading():
-            genesis = layout.genesis_file.read_bytes() if layout.genesis_file.exists() else None
-            image_store = image_store_of(layout)
-            store = ReadOnlyStore.open(layout.store)
-        with store:
-            store.copy_to(copy.store)
-        if genesis is not None:
-            copy.genesis_file.write_bytes(genesis)
-        sync_file(copy.store / DATA_NAME)
-        sync_folder(copy.store)
-        sync_folder(out)
-        # After the store, so that its batches find their images.
-        files = save_files(layout.root, out, reading=reading)
-        return replace(
-            check_copy(copy),
-            files=files,
-            left_out=files_left_out(layout.root, out),
-            image_store=image_store,
-        )
-    except BaseException:
-        for path in out.iterdir():  # `out` was empty before
-            if path.is_dir():
-                shutil.rmtree(path, ignore_errors=True)
-            else:
-                path.unlink()
-        raise
+        if out.exists() and any(out.iterdir()):
+            raise MaintenanceRefused(f"{out} is not empty; choose a new or empty folder")
+        copy = DataDir(root=out)
+        out.mkdir(mode=0o700, parents=True, exist_ok=True)
+        require_disk_space(out, needed)
+        copy.store.mkdir(mode=0o700)
+        try:
+            progress("copy", 0, size)
+            with reading():
+                genesis = layout.genesis_file.read_bytes() if layout.genesis_file.exists() else None
+                image_store = image_store_of(layout)
+                store = ReadOnlyStore.open(layout.store)
+            with store:
+                store.copy_to(copy.store)
+            if genesis is not None:
+                copy.genesis_file.write_bytes(genesis)
+            sync_file(copy.store / DATA_NAME)
+            sync_folder(copy.store)
+            sync_folder(out)
+            # After the store, so that its batches find their images.
+            files = save_files(layout.root, out, reading=reading)
+            return replace(
+                check_copy(copy),
+                files=files,
+                left_out=files_left_out(layout.root, out),
+                image_store=image_store,
+            )
+        except BaseException:
+            for path in out.iterdir():  # `out` was empty before
+                if path.is_dir():
+                    shutil.rmtree(path, ignore_errors=True)
+                else:
+                    path.unlink()
+            raise
 
 
 def check_copy(copy: DataDir) -> Backup:

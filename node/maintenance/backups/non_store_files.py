@@ -42,9 +42,8 @@ ITEMS: Final = (
     BackupItem(name="references", is_merged=True),
     BackupItem(name="erasures"),
     BackupItem(name="images", is_merged=True),
-    BackupItem(
-        name="config.toml", saved_as="saved-config.toml"
-    ),  # a node started on the backup must not use it
+    # Saved under another name, because a node started on the backup must not use it.
+    BackupItem(name="config.toml", saved_as="saved-config.toml"),
     BackupItem(name="api-token"),
     BackupItem(name="admin-token"),
     BackupItem(name="tokens"),

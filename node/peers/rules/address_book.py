@@ -271,11 +271,7 @@ class AddressBook:
 
         Addresses that the operator added are kept.
         """
-        terrible = [
-            entry.endpoint
-            for entry in self._entries.values()
-            if not entry.manual and entry.is_terrible(now_ms, self.policy)
-        ]
+        terrible = [endpoint for endpoint in self._entries if self._is_terrible(endpoint, now_ms)]
         for endpoint in terrible:
             self.forget(*endpoint)
         return len(terrible)

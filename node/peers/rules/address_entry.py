@@ -34,11 +34,9 @@ class RandomSource(Protocol):
 
     def random(self) -> float:
         """Return a number from 0 up to, but not including, 1."""
-        ...
 
     def randrange(self, stop: int, /) -> int:
         """Return a whole number from 0 up to, but not including, ``stop``."""
-        ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

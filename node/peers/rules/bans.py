@@ -17,6 +17,7 @@ from types import MappingProxyType
 from typing import Final
 
 from ....consensus.base.encoding import U64, as_array, as_bool, as_text, as_uint, pack, unpack
+from ...bounded_dict import put_bounded
 from ...settings.value_types import PeerPattern
 from ...wire.errors import DisconnectReason
 from ...wire.limits import (
@@ -130,14 +131,9 @@ class BanList:
         An automatic ban never replaces an unexpired ban that the node's operator set.
         """
         known = self._bans.get(pattern)
-        ban = Ban(
-            reason=_cut(reason),
-            until_ms=now_ms + ban_ms,
-            since_ms=now_ms,
-            by_operator=by_operator,
-        )
         if known is not None and known.by_operator and not by_operator and known.until_ms > now_ms:
             return known
+        ban = Ban(reason=_cut(reason), until_ms=now_ms + ban_ms, since_ms=now_ms, by_operator=by_operator)
         self._put(pattern, ban)
         return ban
 
@@ -171,9 +167,7 @@ class BanList:
         lapses = [item for item in self._offences.pop(node_key, []) if item[0] > now_ms]
         lapses.append((now_ms + OFFENCE_SECONDS * 1_000, offence.points))
         if sum(points for _, points in lapses) < BAN_SCORE:
-            self._offences[node_key] = lapses
-            while len(self._offences) > self._scored_max:
-                self._offences.popitem(last=False)
+            put_bounded(self._offences, node_key, lapses, self._scored_max)
             return None
         self.discourage(host, now_ms + offence.ban_ms)
         return self.ban(
@@ -190,9 +184,7 @@ class BanList:
 
     def discourage(self, host: str, until_ms: int) -> None:
         """Make connections from an address the first to be evicted, until `until_ms`."""
-        self._discouraged[host] = max(until_ms, self._discouraged.pop(host, 0))
-        while len(self._discouraged) > self._scored_max:
-            self._discouraged.popitem(last=False)
+        put_bounded(self._discouraged, host, max(until_ms, self._discouraged.pop(host, 0)), self._scored_max)
 
     def _put(self, pattern: PeerPattern, ban: Ban) -> None:
         self._bans[pattern] = ban

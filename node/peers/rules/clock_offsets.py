@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections import OrderedDict
 from statistics import median
 
+from ...bounded_dict import put_bounded
+
 CLOCK_PEERS_MIN = 3
 """Minimum number of peers that must report their time before the local clock is judged."""
 
@@ -26,10 +28,7 @@ class ClockOffsets:
 
     def add(self, node_key: bytes, their_ms: int, now_ms: int) -> None:
         """Record the time that a peer reported, `their_ms`, which was received at local time `now_ms`."""
-        self._offsets.pop(node_key, None)
-        self._offsets[node_key] = their_ms - now_ms
-        while len(self._offsets) > CLOCK_PEERS_MAX:
-            self._offsets.popitem(last=False)
+        put_bounded(self._offsets, node_key, their_ms - now_ms, CLOCK_PEERS_MAX, refresh=True)
 
     def median_ms(self, at_least: int = CLOCK_PEERS_MIN) -> int | None:
         """Return the median clock offset, or None if fewer than `at_least` peers have reported their time."""

@@ -13,7 +13,8 @@ from types import MappingProxyType
 from typing import Final
 
 from ..interface import Store
-from ..schema import RETIRED, SCHEMA_KEY, SCHEMA_VERSION, Table
+from ..meta_keys import stored_number
+from ..schema import RETIRED, SCHEMA_KEY, SCHEMA_VERSION
 from .record_runs import build_runs, remove_retired
 
 MIGRATIONS: Final[Mapping[int, Callable[[Store], None]]] = MappingProxyType({1: build_runs})
@@ -28,7 +29,7 @@ def bring_up_to_date(store: Store) -> None:
     Raises StoreError if the migration fails. A failed migration resumes when the store is opened again.
     """
     with store.read() as reader:
-        found = int.from_bytes(reader.get(Table.META, SCHEMA_KEY) or b"", "big")
+        found = stored_number(reader, SCHEMA_KEY)
     for version in range(found, SCHEMA_VERSION):
         _log.warning("migrating the store from schema %d to %d; this may take minutes", version, version + 1)
         MIGRATIONS[version](store)

@@ -21,6 +21,7 @@ from ....consensus.audit.absence import Gap, find_gap
 from ....consensus.base import merkle
 from ....consensus.base.kv import MissingNode
 from ....consensus.pixel_hash_index import LEAF_HASHES, Run, leaf_hashes
+from ...bounded_dict import put_bounded
 from ..interface import Reader
 from ..schema import Table, height_key
 from .row_layout import HASH_BYTES
@@ -90,9 +91,7 @@ class RunTrees:
                 return found
         made = RunTree.of(rows_of(reader, run))
         with self._lock:
-            self._kept[key] = made
-            if len(self._kept) > TREES_KEPT:
-                self._kept.popitem(last=False)
+            put_bounded(self._kept, key, made, TREES_KEPT)
         return made
 
     def gap(self, reader: Reader, run: Run, pixel_hash: bytes) -> Gap | None:

@@ -1,8 +1,8 @@
 """Maintains the list of the *runs* that make up the index of registered images.
 
 A run is a sorted list of the image hashes in a range of blocks. Its level is the number of rounds of merging
-that produced it. Each block with images appends a run of level 0. Whenever the last `FAN` runs have the same
-level and few enough rows in total, they are merged into one run of the next level. The list thus depends only
+that produced it. Each block with images appends a run of level 0. Whenever the last `MERGE_FAN_IN` runs have the
+same level and few enough rows in total, they are merged into one run of the next level. The list thus depends only
 on how many images each block of the active chain has.
 
 Entries of merged runs are kept, so that disconnecting a block can undo a merge exactly. Since protocol
@@ -19,14 +19,6 @@ from ....consensus import pixel_hash_index as rules
 from ..errors import StoreError, describe_damage
 from ..interface import Reader, Writer
 from ..schema import Table, height_key, prefix_stop
-
-FAN: Final = rules.MERGE_FAN_IN
-MAX_RUN_ROWS: Final = rules.MAX_RUN_ROWS
-is_due = rules.is_merge_due
-"""Former name of `is_merge_due`, kept for programs written for release 0.1.0.
-
-That consensus rule decides when sorted lists of image hashes are merged.
-"""
 
 LIVE: Final = b"\x00"
 """First byte of the store keys that list the image index's current runs (sorted lists of image hashes).

@@ -21,7 +21,6 @@ from .run_list import (
     DirectoryRun,
     RunsDamaged,
     due_runs,
-    is_due,
     live_runs,
     newest_runs,
     put_live,
@@ -58,7 +57,7 @@ def add_block(writer: Writer, height: int, batches: Sequence[PlacedRecords]) -> 
         writer.put_many(table, _block_chunks(height, batches, column, count))
     group.append(DirectoryRun.of_block(height, count))
     put_live(writer, group[-1])
-    due = group if is_due(group) else []
+    due = group if rules.is_merge_due(group) else []
     while due:
         _merge(writer, due)
         due = due_runs(writer)
