@@ -1,12 +1,7 @@
-"""Builds the anonymiser's face generator for export, from its two trained networks.
+"""Builds the anonymiser's face generator for export, from its trained parts.
 
-The painter network draws a small face, and the enlarger network scales it up. The painter's inputs include
-face attributes such as age ("steering values") and a latent code. The exported network computes that code
-from standard normal random numbers.
-
-The codes of real faces are only roughly standard normal, and codes outside their range give odd faces. So a
-Gaussian is fitted to them, with a mean that depends on the attributes (Ghosh et al. 2020). No single face's
-code is kept.
+The prior turns random numbers into a latent vector, the painter network draws a small face from that and from
+attributes such as age ("steering values"), and the enlarger network scales the face up.
 """
 
 from __future__ import annotations
@@ -17,18 +12,11 @@ from typing import Final, cast
 import numpy as np
 import torch
 from torch import Tensor, nn
-from torch.nn import functional
 
-from .batches import draw_faces, painter_chances
+from .networks import CONDITIONS
 from .training import Training
 from .training_data import Examples
 
-FITTED_FACES: Final = 8192
-CODE_SPREAD: Final = 0.7
-"""The spread of the generator's random latent codes, relative to the spread of real faces' codes.
-
-It is below 1 because unlikely codes give odd faces.
-"""
 SHARPNESS: Final = 0.3
 """The sharpness that the exported generator is asked to give every face, on a scale from -1 to 1."""
 
@@ -40,36 +28,22 @@ class FaceSampler(nn.Module):
     The output is in the anonymiser's relative colours, not in 8-bit RGB.
     """
 
-    @torch.no_grad()
     def __init__(self, training: Training, examples: Examples) -> None:
         super().__init__()
-        plan, rng = training.plan, np.random.default_rng([training.plan.seed, training.done])
+        plan = training.plan
         has_started = training.done > plan.probe_steps + plan.painter_steps
-        self.painter, self.enlarger = copy.deepcopy(training.enlarging.networks(has_started=has_started))
-        chances, parts = painter_chances(examples, sharpness_min=-0.2), []
-        for _ in range(0, min(FITTED_FACES, len(examples.crops)), 64):
-            batch = draw_faces(examples, chances, 64, rng)
-            parts.append((batch.conditions, *training.painting.encode(batch)))
-        conditions, means, log_variances = map(torch.cat, zip(*parts, strict=True))
-        known = functional.pad(conditions, (0, 1), value=1)
-        fit = torch.linalg.solve(known.T @ known + torch.eye(known.shape[1]), known.T @ means)
-        covariance = (means - known @ fit).T.cov() + log_variances.exp().mean(dim=0).diag()
-        self.centre, self.mixing = (
-            _linear(fit[:-1].T, fit[-1]),
-            _linear(CODE_SPREAD * torch.linalg.cholesky(covariance)),
+        self.prior, self.painter, self.enlarger = copy.deepcopy(
+            training.enlarging.networks(has_started=has_started)
         )
-        count = conditions.shape[1]
-        self.with_sharpness = _linear(torch.eye(count)[:, :-1], SHARPNESS * torch.eye(count)[-1])
+        if not has_started:
+            self.prior.fit(
+                training.painting.encode, examples, np.random.default_rng([plan.seed, training.done])
+            )
+        self.with_sharpness, identity = nn.Linear(CONDITIONS - 1, CONDITIONS), torch.eye(CONDITIONS)
+        self.with_sharpness.load_state_dict({"weight": identity[:, :-1], "bias": SHARPNESS * identity[-1]})
         self.eval().requires_grad_(requires_grad=False)
 
     def forward(self, values: Tensor, code: Tensor, background: Tensor) -> Tensor:
         conditions = self.with_sharpness(values)
-        face = self.painter(conditions, self.centre(conditions) + self.mixing(code))
+        face = self.painter(conditions, self.prior(conditions, code))
         return cast("Tensor", self.enlarger(background, *face))
-
-
-def _linear(weight: Tensor, bias: Tensor | None = None) -> nn.Linear:
-    layer = nn.Linear(1, 1)
-    layer.weight = nn.Parameter(weight.contiguous())
-    layer.bias = nn.Parameter(torch.zeros(len(weight)) if bias is None else bias.clone())
-    return layer

@@ -12,7 +12,6 @@ from typing import Any, Final
 import torch
 from torch import Tensor, nn
 
-MOMENTUM: Final = 0.9
 _POLYNOMIAL: Final = (3.4445, -4.7750, 2.0315)
 """Coefficients of the Newton-Schulz iteration that moves all singular values towards 1."""
 _ITERATIONS: Final = 4
@@ -33,16 +32,16 @@ class Muon(torch.optim.Optimizer):
     An update's spectral norm therefore roughly equals the learning rate.
     """
 
-    def __init__(self, kernels: Iterable[nn.Parameter], *, decay: float) -> None:
-        super().__init__(kernels, {"lr": 0.0, "decay": decay})
+    def __init__(self, kernels: Iterable[nn.Parameter], *, decay: float, momentum: float = 0.9) -> None:
+        super().__init__(kernels, {"lr": 0.0, "decay": decay, "momentum": momentum})
 
     @torch.no_grad()
     def step(self, closure: Any = None) -> Any:
         group = self.param_groups[0]
         for kernel in group["params"]:
             momentum = self.state[kernel].setdefault("momentum", torch.zeros_like(kernel))
-            momentum.lerp_(kernel.grad, 1 - MOMENTUM)
-            direction = _orthogonalised(kernel.grad.lerp(momentum, MOMENTUM).flatten(1))
+            momentum.lerp_(kernel.grad, 1 - group["momentum"])
+            direction = _orthogonalised(kernel.grad.lerp(momentum, group["momentum"]).flatten(1))
             kernel.mul_(1 - group["lr"] * group["decay"]).sub_(
                 direction.view(kernel.shape), alpha=group["lr"]
             )

@@ -35,6 +35,7 @@ from ...media.anonymization.face_crop import (
 from ...media.anonymization.model_v2 import CODE
 from ..model.ema import AveragedModel
 from .batches import Chances, FaceBatch, draw_faces, draw_for_probe
+from .code_prior import CodePrior
 from .muon_optimizer import Muon, is_hidden_kernel
 from .networks import (
     OUTSIDE,
@@ -57,15 +58,15 @@ PROBE_BLIND: Final = 6
 """Number of faces per batch that are erased, so that the probe learns to guess from their surroundings alone."""
 BATCH: Final = 24
 ENLARGER_BATCH: Final = 6
-REBUILT: Final = 3
+REBUILT: Final = 2
 """Number of faces in each of the enlarger's batches that are reconstructions of real faces.
 
 The other faces are painted from random latent vectors, as they are when a photograph is anonymised.
 """
 RIM_STEPS: Final = 2000
 """The last stage of training begins with up to this many cheap steps, which train only the edge of the face."""
-ENLARGER_RATES: Final = (2.5e-4, 8e-4, 6e-4)
-"""Learning rates in the last training stage, for the painter, the enlarger and the critic (discriminator)."""
+GAN_MOMENTUM: Final = 0.6
+"""Momentum of the optimizers in the last training stage. With more, generator and discriminator oscillate."""
 CODE_NATS: Final = 55.0
 """Target for how much information a face's latent vector carries: its KL divergence from the prior, in nats.
 
@@ -74,8 +75,8 @@ With more, random vectors give odd faces. With less, faces are blurred and simil
 PAINTER_WEIGHTS: Final = {"pixels": 4.0, "edges": 6.0, "features": 1.0, "code": 0.0004, "rim": 0.4}
 ENLARGER_WEIGHTS: Final = {
     "pixels": 4.0,
-    "features": 1.0,
-    "critic": 0.1,
+    "features": 0.7,
+    "critic": 0.15,
     "values": 0.05,
     "seam": 6.0,
     "grid": 3.0,
@@ -105,7 +106,9 @@ class _Optimizers:
     updates all other parameters.
     """
 
-    def __init__(self, *networks: nn.Module, muon: float, adam: float, decay: float = 0.02) -> None:
+    def __init__(
+        self, *networks: nn.Module, muon: float, adam: float, decay: float = 0.02, momentum: float = 0.9
+    ) -> None:
         self.parameters = [
             item
             for network in networks
@@ -113,29 +116,28 @@ class _Optimizers:
         ]
         others = [item for item in self.parameters if not is_hidden_kernel(item)]
         self._rates: dict[torch.optim.Optimizer, float] = {
-            Muon(filter(is_hidden_kernel, self.parameters), decay=decay): muon,
-            torch.optim.AdamW(others, betas=(0.9, 0.99), weight_decay=decay, fused=True): adam,
+            Muon(filter(is_hidden_kernel, self.parameters), decay=decay, momentum=momentum): muon,
+            torch.optim.AdamW(others, betas=(momentum, 0.99), weight_decay=decay, fused=True): adam,
         }
 
     def parts(self, name: str) -> Parts:
         return dict(zip((f"{name}_muon", f"{name}_adam"), self._rates, strict=True))
 
-    def step(self, loss: Tensor, progress: float) -> None:
-        torch.autograd.backward(loss, inputs=self.parameters)
+    def backward(self, loss: Tensor, *, retain_graph: bool = False) -> None:
+        torch.autograd.backward(loss, inputs=self.parameters, retain_graph=retain_graph)
         nn.utils.clip_grad_norm_(self.parameters, 5.0, foreach=True)
+
+    def step(self, progress: float) -> None:
+        """Update the networks with the gradients that `backward` computed.
+
+        `progress` is the completed fraction of the training stage. The learning rates rise over the first 2%
+        of the stage, and fall to a twentieth over the last 60%.
+        """
+        share = min(0.05 + 50 * progress, 1, 0.05 + (1 - progress) / 0.63)
         for optimizer, rate in self._rates.items():
-            _step(optimizer, rate, progress)
-
-
-def _step(optimizer: torch.optim.Optimizer, rate: float, progress: float) -> None:
-    """Take one optimizer step with a scheduled learning rate that peaks at `rate`.
-
-    `progress` is the completed fraction of the training stage. The learning rate rises over the first 2% of
-    the stage, and falls to a twentieth of `rate` over the last 60%.
-    """
-    optimizer.param_groups[0]["lr"] = rate * min(0.05 + 50 * progress, 1, 0.05 + (1 - progress) / 0.63)
-    optimizer.step()
-    optimizer.zero_grad()
+            optimizer.param_groups[0]["lr"] = rate * share
+            optimizer.step()
+            optimizer.zero_grad()
 
 
 def _weighted(losses: dict[str, Tensor], weights: dict[str, float]) -> Tensor:
@@ -203,7 +205,8 @@ class ProbeTrainer:
     ) -> dict[str, float]:
         faces, values = draw_for_probe(examples, chances, PROBE_BATCH, rng, blind=PROBE_BLIND)
         loss = (_estimate_errors(self.probe(faces), values) @ _ESTIMATE_WEIGHTS).mean()
-        self._optimizers.step(loss, done / steps)
+        self._optimizers.backward(loss)
+        self._optimizers.step(done / steps)
         return {"probe": loss.item()}
 
 
@@ -248,7 +251,8 @@ class PainterTrainer:
             "code": functional.smooth_l1_loss(nats, torch.tensor(CODE_NATS), beta=20) * 40,
             "rim": (opacity * _RIM).mean(),
         }
-        self._optimizers.step(_weighted(losses, PAINTER_WEIGHTS), done / steps)
+        self._optimizers.backward(_weighted(losses, PAINTER_WEIGHTS))
+        self._optimizers.step(done / steps)
         return _figures(losses | {"code": nats})
 
 
@@ -262,28 +266,31 @@ class EnlargerTrainer:
         self._painting, self._probe = painting, probe
         self._generator = nn.ModuleList([Painter(), Enlarger()])
         self._critics = nn.ModuleList([Critic(), *([FeatureCritic()] if perceptual else [])])
-        networks = [net.to(memory_format=torch.channels_last) for net in (*self._generator, self._critics)]
-        self._optimizers = [
-            torch.optim.Adam(net.parameters(), betas=(0.5, 0.99), fused=True) for net in networks
-        ]
+        self._prior = CodePrior()
+        self._generator_optimizers = _Optimizers(
+            self._generator, muon=0.004, adam=3e-4, momentum=GAN_MOMENTUM
+        )
+        self._critic_optimizers = _Optimizers(self._critics, muon=0.005, adam=6e-4, momentum=GAN_MOMENTUM)
         self._rim_optimizers = _Optimizers(cast("Enlarger", self._generator[1]).rim, muon=0.01, adam=2e-3)
-        self._average = AveragedModel(self._generator, half_life_images=1500, ramp=0.05)
+        self._average = AveragedModel(self._generator, half_life_images=2500, ramp=0.05)
         self.parts: Parts = {
+            "prior": self._prior,
             "generator": self._generator,
             "average": self._average.module,
             "critics": self._critics,
             **self._rim_optimizers.parts("rim"),
-            **{f"gan_adam_{number}": optimizer for number, optimizer in enumerate(self._optimizers)},
+            **self._generator_optimizers.parts("generator"),
+            **self._critic_optimizers.parts("critics"),
         }
 
-    def networks(self, *, has_started: bool) -> tuple[Painter, Enlarger]:
-        """Return the two networks to export, each with a moving average of its recent weights.
+    def networks(self, *, has_started: bool) -> tuple[CodePrior, Painter, Enlarger]:
+        """Return the three parts of the face generator to export. The networks' weights are moving averages.
 
-        `has_started` says whether this last training stage has begun. If not, the previous stage's painter is
-        returned.
+        `has_started` says whether this last training stage has begun. If not, the painter is that of the
+        previous stage, and the prior is not fitted yet.
         """
         painter, enlarger = cast("tuple[Painter, Enlarger]", self._average.module)
-        return painter if has_started else self._painting.painter, enlarger
+        return self._prior, painter if has_started else self._painting.painter, enlarger
 
     def _rim_step(self, batch: FaceBatch, rng: np.random.Generator, progress: float) -> dict[str, float]:
         """Do one training step that makes a painted face's edge match the real hair, jaw and background.
@@ -292,11 +299,14 @@ class EnlargerTrainer:
         """
         painter, enlarger = cast("tuple[Painter, Enlarger]", self._generator)
         with torch.no_grad():
-            colours, opacity, _ = painter(batch.conditions, 0.85 * _normal(BATCH, rng))
+            colours, opacity, _ = painter(
+                batch.conditions, self._prior(batch.conditions, _normal(BATCH, rng))
+            )
         joined = batch.real.lerp(enlarger.joined(batch.context, colours, opacity)[0], batch.counted)
         error = joined - batch.blended(colours, opacity).lerp(batch.real, _SEAM)
         loss = error.abs().mean() + error.diff(dim=2).abs().mean() + error.diff(dim=3).abs().mean()
-        self._rim_optimizers.step(loss, progress)
+        self._rim_optimizers.backward(loss)
+        self._rim_optimizers.step(progress)
         return {"rim": loss.item(), "seam": ((joined - batch.real) * _SEAM).abs().mean().item()}
 
     def _judge(
@@ -320,6 +330,7 @@ class EnlargerTrainer:
         painter, enlarger = self._generator
         if not done:
             painter.load_state_dict(self._painting.painter.state_dict())
+            self._prior.fit(self._painting.encode, examples, rng)
         if done < (rim_steps := min(RIM_STEPS, steps // 4)):
             return self._rim_step(draw_faces(examples, chances, BATCH, rng), rng, done / rim_steps)
         done, steps = done - rim_steps, steps - rim_steps
@@ -327,7 +338,8 @@ class EnlargerTrainer:
         with torch.no_grad():
             mean, log_variance = self._painting.encode(batch)
             noise = _normal(ENLARGER_BATCH, rng)
-            code = torch.cat([(mean + (log_variance / 2).exp() * noise)[:REBUILT], 0.85 * noise[REBUILT:]])
+            code = self._prior(batch.conditions, noise)
+            code[:REBUILT] = (mean + (log_variance / 2).exp() * noise)[:REBUILT]
         real = batch.detailed(examples)
         weight = functional.interpolate(batch.counted, scale_factor=DETAIL, mode="bilinear") * _DETAILED_FADE
         change = weight * (enlarger(batch.context, *painter(batch.conditions, code)) - face_box(real, DETAIL))
@@ -349,13 +361,11 @@ class EnlargerTrainer:
             "grid": _grid_pattern(fake),
             "seam": ((small - batch.real)[REBUILT:] * _SEAM).abs().mean(),
         }
-        torch.autograd.backward(
-            _weighted(losses, ENLARGER_WEIGHTS), inputs=list(self._generator.parameters()), retain_graph=True
-        )
+        self._generator_optimizers.backward(_weighted(losses, ENLARGER_WEIGHTS), retain_graph=True)
         # The second term keeps the critic's scores, and with them its gradients, from growing without bound.
         fooled = [(functional.softplus(-margin) + 0.02 * margin**2).mean() for margin in margins]
-        torch.autograd.backward(torch.stack(fooled).sum(), inputs=list(self._critics.parameters()))
-        for optimizer, rate in zip(self._optimizers, ENLARGER_RATES, strict=True):
-            _step(optimizer, rate, done / steps)
+        self._critic_optimizers.backward(torch.stack(fooled).sum())
+        self._generator_optimizers.step(done / steps)
+        self._critic_optimizers.step(done / steps)
         self._average.update(self._generator, images_seen=(done + 1) * ENLARGER_BATCH, batch=ENLARGER_BATCH)
         return _figures(losses)
