@@ -11,7 +11,7 @@ If a new face fails the checks in the module `quality`, the area gets a cover in
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from functools import cache
@@ -122,6 +122,11 @@ class _Patch:
         fallback = CoverArea.of(image, union(face.box, _erased_box(box, weight)), cover, is_oval=True)
         return cls(aligned=placement, placement=padded, box=box, weight=weight, fallback=fallback)
 
+    def erase(self, image: Array, kept: Array) -> None:
+        """Set the real face's pixels to 0, both in `image` and in `kept`, the mask of untouched pixels."""
+        erased = self.weight == 1
+        within(image, self.box)[erased] = within(kept, self.box)[erased] = 0
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _FaceMaker:
@@ -133,13 +138,25 @@ class _FaceMaker:
     network: Network | None
     stand_ins: StandIns | None
 
-    def without(self, boxes: Sequence[Box]) -> _FaceMaker:
-        """Return a copy in whose image the real faces in `boxes` are erased, so that kept faces cannot shape new ones."""
-        if not boxes:
+    def beside(
+        self, spared: Sequence[Box], areas: Sequence[CoverArea], patches: Collection[_Patch]
+    ) -> _FaceMaker:
+        """Return a copy whose image shows what the new faces in `patches` may take their surroundings from.
+
+        The real faces in `spared`, which the result keeps, are erased so that they cannot shape new ones. The
+        `areas` that get a cover are filled with the colours around them. Left erased, they would count as
+        skin, and a new face would seem to float on its neighbour's cover.
+        """
+        if not (patches and (spared or areas)):
             return self
         image, kept = self.image.copy(), self.kept.copy()
-        for box in boxes:
+        for box in spared:
             within(image, box)[:] = within(kept, box)[:] = 0
+        for area in areas:
+            replace(area, cover=Cover.FILL, colours=None, weight=np.floor(area.weight)).draw(image, kept)
+            within(kept, area.outer)[area.weight == 1] = 255
+        for patch in patches:
+            patch.erase(image, kept)
         return replace(self, image=image, kept=kept)
 
     def make(
@@ -265,9 +282,11 @@ def apply_treatments(
             at: painter.describe(patch.aligned.cut(image, SIDE)[None])[0] for at, patch in patches.items()
         }
 
-    kept = _erase(image, patches.values(), [area for area, _ in covers.values()])
+    kept, areas = np.full(image.shape[:2], 255, np.uint8), [area for area, _ in covers.values()]
+    for erased in (*areas, *patches.values()):
+        erased.erase(image, kept)
     maker = _FaceMaker(image=image, kept=kept, painter=painter, network=network, stand_ins=stand_ins)
-    maker = maker.without(spared)
+    maker = maker.beside(spared, areas, patches.values())
     accepted = []
     for number, patch in patches.items():
         seed = treatments[number].seed
@@ -312,17 +331,6 @@ def _cover_area(image: Array, target: Face | Box, cover: Cover) -> CoverArea:
     if isinstance(target, Face):
         return CoverArea.of(image, target.box, cover, is_oval=not target.is_distorted)
     return CoverArea.of(image, target, cover, is_oval=False)
-
-
-def _erase(image: Array, patches: Iterable[_Patch], areas: Iterable[CoverArea]) -> Array:
-    """Blacken the faces of an image. Return a mask that is 0 where pixels were erased, and 255 elsewhere."""
-    kept = np.full(image.shape[:2], 255, np.uint8)
-    for area in areas:
-        area.erase(image, kept)
-    for patch in patches:
-        erased = patch.weight == 1
-        within(image, patch.box)[erased] = within(kept, patch.box)[erased] = 0
-    return kept
 
 
 def _surroundings(image: Array, kept: Array, placement: Placement, fill: Array | int) -> Array:

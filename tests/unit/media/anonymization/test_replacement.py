@@ -96,3 +96,12 @@ def test_a_black_and_white_photograph_gets_no_coloured_face():
     image = np.repeat(scene(300, 260)[..., :1], 3, axis=2)
     result, _, _ = replaced(image, LAYOUTS["overlapping"], shipped_painter(), steer=False)
     assert not np.ptp(result, axis=2).any()
+
+
+def test_a_new_face_spreads_no_skin_colour_over_a_neighbouring_cover():
+    image, painter = np.full((260, 300, 3), (20, 60, 160), np.uint8), Watched()
+    painter.values = np.array([[0, 0, 0, 220, 160, 130, 0, 0, 0, 0]], np.float32)
+    faces = [face(80 + 60j, 1.5), Face(box=(60, 20, 220, 220), placement=None)]
+    result, covered, _ = replaced(image, faces, painter, steer=True)
+    left, top, right, bottom = next(item.box for item in covered if item.is_replaced)
+    assert np.abs(result[(top + bottom) // 2, [left - 1, right]] - image[0, 0].astype(int)).max() < 20
