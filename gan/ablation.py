@@ -17,9 +17,9 @@ import numpy as np
 
 from ..media.files.atomic_write import write_atomically
 from .clusters.clustering import Clustering, ClusteringOptions, cluster_images
-from .clusters.feature_space import Floats
+from .clusters.feature_space import Floats, pixel_rows
 from .clusters.kmeans import KMeansBackend, find_centroids, nearest_centroids
-from .clusters.quality import measure_quality
+from .clusters.quality import measure_quality, rounded_score
 from .data.datasets import FaceSet, Pixels, split_by_identity
 from .device import Device
 from .errors import ConfigError
@@ -90,8 +90,8 @@ class ClusterRow:
         return {
             "space": self.space,
             "dimensions": self.dimensions,
-            "silhouette_here": _rounded(self.silhouette_here),
-            "silhouette_pixels": _rounded(self.silhouette_pixels),
+            "silhouette_here": rounded_score(self.silhouette_here),
+            "silhouette_pixels": rounded_score(self.silhouette_pixels),
             "agreement": round(self.agreement, 4),
         }
 
@@ -156,10 +156,9 @@ def compare_spaces(images: Pixels, network: FeatureNetwork, *, clusters: int) ->
     from threadpoolctl import threadpool_limits
 
     base = cluster_images(images, options=ClusteringOptions(clusters=clusters), seed=RENDER_SEED)
-    pixels = images.reshape(len(images), -1).astype(np.float32) / np.float32(255)
     spaces: dict[str, Floats] = {
         "principal components of pixels": base.points,
-        "pixels": pixels,
+        "pixels": pixel_rows(images),
         network.name: network.features(images).pooled.astype(np.float32),
     }
     rows = []
@@ -247,7 +246,3 @@ def _means(points: Floats, labels: np.ndarray[tuple[int], np.dtype[np.int64]]) -
 
 def _silhouette(clustering: Clustering) -> float | None:
     return measure_quality(clustering, seed=RENDER_SEED).silhouette
-
-
-def _rounded(value: float | None) -> float | None:
-    return None if value is None else round(value, 4)

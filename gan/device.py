@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
 
 import torch
@@ -53,6 +54,17 @@ def open_device(name: str, *, bf16: bool, number: int = 0) -> Device:
     if kind == "cpu":
         keep_freed_memory()
     return Device(torch_device=where, bf16=bf16 and _supports_bf16(kind))
+
+
+@contextmanager
+def torch_threads(count: int) -> Iterator[None]:
+    """Make torch compute on `count` CPU threads inside a `with` block."""
+    before = torch.get_num_threads()
+    torch.set_num_threads(count)
+    try:
+        yield
+    finally:
+        torch.set_num_threads(before)
 
 
 def _supports_bf16(kind: str) -> bool:

@@ -56,3 +56,9 @@ class BatchFolderError(ProducerError):
 
 class ReportError(ProducerError):
     """An input file of a report is missing, damaged or belongs to another run."""
+
+
+def check_range(name: str, value: int, least: int, most: int) -> None:
+    """Raise `ConfigError` unless `least` <= `value` <= `most`. The message calls the setting `name`."""
+    if not least <= value <= most:
+        raise ConfigError(f"{name} must be from {least} to {most}, not {value}")

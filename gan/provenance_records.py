@@ -99,6 +99,25 @@ class StageRecord:
             raise StageError(f"a stage record cannot be read ({type(error).__name__}: {error})") from error
 
 
+def make_record(
+    kind: StageType,
+    name: str,
+    facts: Mapping[str, object],
+    *,
+    source: str | None,
+    artifact: bytes = ZERO_HASH,
+) -> StageRecord:
+    """Build the provenance record of one pipeline step, labelled with the name of its type, such as "training".
+
+    `facts` become the record's details. `source` is the label or statement id of the step that this one builds
+    on, if there is one. `artifact` is the SHA-256 of what the step produced.
+    """
+    inputs, details = (source,) if source else (), make_details(facts)
+    return StageRecord(
+        label=kind.label, stage_type=kind, artifact=artifact, inputs=inputs, name=name, details=details
+    )
+
+
 def make_details(facts: Mapping[str, object]) -> tuple[tuple[str, str], ...]:
     """Convert a dict to the form in which a provenance record stores its details: sorted pairs of strings.
 

@@ -67,12 +67,8 @@ def choose_framing(faces: FaceSet) -> Framing:
     Raises:
         FilterError: fewer than two people have two images, and the faces do not have CelebA's framing.
     """
-    people: dict[str, list[int]] = {}
-    for number, who in enumerate(faces.identities):
-        people.setdefault(who, []).append(number)
-    pairs = np.array(
-        [images[:2] for who, images in people.items() if who and len(images) > 1][:FRAMING_PEOPLE]
-    )
+    people = faces.images_by_person().values()
+    pairs = np.array([images[:2] for images in people if len(images) > 1][:FRAMING_PEOPLE])
     if len(pairs) < 2 and is_aligned(faces):
         return CELEBA_CROP
     if len(pairs) < 2:

@@ -78,9 +78,7 @@ class ImageStore:
             ) from error
         except OSError:
             return  # credentials may allow writing objects but not inspecting the bucket
-        except (
-            Exception
-        ) as error:  # storage libraries raise their own types for missing credentials or connections
+        except Exception as error:  # each storage library has its own errors for credentials and connections
             raise ImageStoreError(
                 f"cannot reach the image store {self.url}: {error}", hint="check its address and credentials"
             ) from error
@@ -119,7 +117,7 @@ class ImageStore:
     def _put_file(self, final: str, data: bytes) -> None:
         """Write `data` to a temporary file and rename it to `final`, so that a crash leaves no partial file."""
         self._files.makedirs(final.rsplit("/", 1)[0], exist_ok=True)
-        temporary = _temporary_name(final)
+        temporary = f"{final}.{os.getpid()}-{secrets.token_hex(4)}.tmp"
         try:
             self._files.pipe_file(temporary, data)
             self._files.mv(temporary, final)
@@ -155,7 +153,3 @@ def _write_local(final: str, data: bytes) -> None:
     except FileNotFoundError:  # the first object of its folder
         os.makedirs(os.path.dirname(final), exist_ok=True)
         write_file(final, data, durability=Durability.NONE)
-
-
-def _temporary_name(final: str) -> str:
-    return f"{final}.{os.getpid()}-{secrets.token_hex(4)}.tmp"

@@ -18,7 +18,7 @@ from ..data.generated_duplicates import DEFAULT_RMS_LEVELS
 from ..device import Device
 from ..faces.generation import DEFAULT_MICRO_BATCH, Renderer, WrittenImages
 from ..model.checkpoints import LoadedGenerator
-from ..provenance_records import StageRecord, extend, find_label, make_details
+from ..provenance_records import StageRecord, extend, find_label, make_record
 from .folder import EncodedImages
 from .release_filter import ReleaseFilter
 from .selection import Selection
@@ -60,13 +60,20 @@ def describe_batch(
     filtering and clustering the images follow.
     """
     known = () if options.model_statement else model_stages
+    facts = {
+        **_rendering_facts(loaded, options.seed, options.micro_batch, device),
+        "candidates": selection.candidates,
+        "kept": len(selection.indices),
+        "duplicates_removed": selection.duplicates,
+        "withheld": selection.withheld,
+        "duplicate_rms_levels": options.duplicate_rms,
+    }
     model = options.model_statement or find_label(known, StageType.TRAINING)
-    generation = _generation_record(
-        encoded=encoded, selection=selection, loaded=loaded, options=options, device=device, model=model
-    )
-    added = [generation]
+    name, manifest = f"{selection.candidates} candidates", hashlib.sha256(encoded.manifest()).digest()
+    added = [make_record(StageType.GENERATION, name, facts, source=model, artifact=manifest)]
     if release_filter is not None:
-        added.append(_filter_record(selection, release_filter, generation.label))
+        facts = {**release_filter.facts(), "candidates": selection.candidates, "rejected": selection.rejected}
+        added.append(make_record(StageType.FILTER, release_filter.name, facts, source=added[-1].label))
     added.append(clustering_record(clustering, options.clustering, added[-1].label))
     return extend(known, *added)
 
@@ -80,21 +87,10 @@ def generation_only(
     device: Device,
 ) -> tuple[StageRecord, ...]:
     """Return the provenance records of images that were only generated, and neither filtered nor clustered."""
-    model = find_label(model_stages, StageType.TRAINING)
-    record = StageRecord(
-        label="generation",
-        stage_type=StageType.GENERATION,
-        artifact=written.manifest_digest,
-        inputs=(model,) if model else (),
-        name=f"{written.count} images",
-        details=make_details(
-            {
-                **_rendering_facts(loaded, renderer.seed, renderer.micro_batch, device),
-                "count": written.count,
-                "first_index": written.first,
-            }
-        ),
-    )
+    facts = _rendering_facts(loaded, renderer.seed, renderer.micro_batch, device)
+    facts |= {"count": written.count, "first_index": written.first}
+    name, model = f"{written.count} images", find_label(model_stages, StageType.TRAINING)
+    record = make_record(StageType.GENERATION, name, facts, source=model, artifact=written.manifest_digest)
     return extend(model_stages, record)
 
 
@@ -110,79 +106,30 @@ def _rendering_facts(
     }
 
 
-def _generation_record(
-    *,
-    encoded: EncodedImages,
-    selection: Selection,
-    loaded: LoadedGenerator,
-    options: ProduceOptions,
-    device: Device,
-    model: str | None,
-) -> StageRecord:
-    return StageRecord(
-        label="generation",
-        stage_type=StageType.GENERATION,
-        artifact=hashlib.sha256(encoded.manifest()).digest(),
-        inputs=(model,) if model else (),
-        name=f"{selection.candidates} candidates",
-        details=make_details(
-            {
-                **_rendering_facts(loaded, options.seed, options.micro_batch, device),
-                "candidates": selection.candidates,
-                "kept": len(selection.indices),
-                "duplicates_removed": selection.duplicates,
-                "withheld": selection.withheld,
-                "duplicate_rms_levels": options.duplicate_rms,
-            }
-        ),
-    )
-
-
-def _filter_record(selection: Selection, release_filter: ReleaseFilter, source: str) -> StageRecord:
-    return StageRecord(
-        label="filter",
-        stage_type=StageType.FILTER,
-        inputs=(source,),
-        name=release_filter.name,
-        details=make_details(
-            {**release_filter.facts(), "candidates": selection.candidates, "rejected": selection.rejected}
-        ),
-    )
-
-
 def clustering_record(clustering: Clustering, options: ClusteringOptions, source: str | None) -> StageRecord:
     """Return the provenance record that describes how a batch's images were clustered.
 
     `source` is the label of the record for the earlier step that produced the images, or None if there is
     none.
     """
-    sizes = clustering.sizes
-    quality = measure_quality(clustering, seed=hashlib.sha256(clustering.encode()).digest())
-    return StageRecord(
-        label="clustering",
-        stage_type=StageType.CLUSTERING,
-        artifact=hashlib.sha256(clustering.encode()).digest(),
-        inputs=(source,) if source else (),
-        name="mini-batch k-means",
-        details=make_details(
-            {
-                "feature_space": FEATURE_SPACE,
-                "components": clustering.basis.shape[0],
-                "variance_kept": clustering.explained,
-                "clusters_asked": options.clusters,
-                "clusters": len(sizes),
-                "k_min_cluster_size": options.k_min_cluster_size,
-                "small_clusters": options.small,
-                "backend": options.backend,
-                "images": int(sizes.sum()),
-                "centroids_sha256": hashlib.sha256(clustering.centroids.tobytes()).hexdigest(),
-                "sizes": histogram(sizes),
-                "smallest": int(sizes.min()),
-                "largest": int(sizes.max()),
-                **quality.to_json(),
-            }
-        ),
-    )
+    sizes, model = clustering.sizes, hashlib.sha256(clustering.encode()).digest()
+    facts = {
+        "feature_space": FEATURE_SPACE,
+        "components": clustering.basis.shape[0],
+        "variance_kept": clustering.explained,
+        "clusters_asked": options.clusters,
+        "clusters": len(sizes),
+        "k_min_cluster_size": options.k_min_cluster_size,
+        "small_clusters": options.small,
+        "backend": options.backend,
+        "images": int(sizes.sum()),
+        "centroids_sha256": hashlib.sha256(clustering.centroids.tobytes()).hexdigest(),
+        "sizes": histogram(sizes),
+        "smallest": int(sizes.min()),
+        "largest": int(sizes.max()),
+        **measure_quality(clustering, seed=model).to_json(),
+    }
+    return make_record(StageType.CLUSTERING, "mini-batch k-means", facts, source=source, artifact=model)
 
 
 def histogram(sizes: NDArray[np.int64]) -> str:

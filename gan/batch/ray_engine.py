@@ -88,17 +88,11 @@ class RayEngine:
         import ray
 
         starts = range(0, len(indices), ENCODE_IMAGES)
-        numbers = np.asarray(indices, dtype=np.int64)
-        parts: list[dict[str, Any]] = [
-            {
-                "start": start,
-                "indices": numbers[start : start + ENCODE_IMAGES],
-                "images": images[start : start + ENCODE_IMAGES],
-            }
-            for start in starts
-        ]
         remote = ray.remote(num_cpus=1, max_retries=-1)(_encode_part)
-        pending = {remote.remote(self._work, part): part["start"] for part in parts}
+        pending = {}
+        for start in starts:
+            part = slice(start, start + ENCODE_IMAGES)
+            pending[remote.remote(self._work, indices[part], images[part])] = start
         encoded: dict[int, EncodedImages] = {}
         while pending:
             (ready, *_), _ = ray.wait(list(pending))
@@ -136,8 +130,8 @@ class _RenderingWorker:
         return {"block": rows["block"], "images": images, "accepted": accepted}
 
 
-def _encode_part(work: RayWork, part: dict[str, Any]) -> EncodedImages:
-    encoded = encode_images(tuple(int(index) for index in part["indices"]), part["images"])
+def _encode_part(work: RayWork, indices: Sequence[int], images: Pixels) -> EncodedImages:
+    encoded = encode_images([int(index) for index in indices], images)
     if work.store_url is not None:
         store = ImageStore(work.store_url)
         for data in encoded.files:

@@ -19,6 +19,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...consensus.audit.privacy_claims import UNNAMED
+from ..clusters.feature_space import pixel_rows
 from ..data.datasets import FaceSet, Pixels, people_of
 from ..errors import FilterError
 
@@ -101,7 +102,7 @@ class PixelEmbedder:
         People with two or more images show how photographs of the same person vary. If there are none, all
         principal components get the same weight.
         """
-        flat = _flatten(faces.images).astype(np.float64)
+        flat = pixel_rows(faces.images).astype(np.float64)
         mean = flat.mean(axis=0)
         centred = flat - mean
         variances, directions = np.linalg.eigh(centred.T @ centred / len(centred))
@@ -114,7 +115,7 @@ class PixelEmbedder:
 
     def embed(self, images: Pixels) -> Floats:
         """Map N uint8 images (N, H, W, 3) to N feature vectors of length 1, one per row."""
-        points = (_flatten(images) - self.mean) @ self.matrix
+        points = (pixel_rows(images) - self.mean) @ self.matrix
         lengths = np.linalg.norm(points, axis=1, keepdims=True)
         unit: Floats = (points / np.maximum(lengths, 1e-12)).astype(np.float32)
         return unit
@@ -231,7 +232,7 @@ class ReferenceFilter:
         impostors = np.sort((spread @ plain.T).ravel())
         allowed = int(len(impostors) * target)
         threshold = float(np.nextafter(impostors[len(impostors) - 1 - allowed], np.float32(2)))
-        genuine = _genuine_scores(probes, held_out.identities)
+        genuine = _genuine_scores(probes, held_out)
         nearest = (spread @ self._references.T).max(axis=1)
         return FilterCalibration(
             threshold=threshold,
@@ -309,18 +310,9 @@ def _within_class_whitening(points: NDArray[np.float64], person: NDArray[np.int6
     return whitening
 
 
-def _genuine_scores(probes: Floats, identities: tuple[str, ...]) -> Floats:
-    people: dict[str, list[int]] = {}
-    for number, who in enumerate(identities):
-        if who:
-            people.setdefault(who, []).append(number)
+def _genuine_scores(probes: Floats, faces: FaceSet) -> Floats:
     scores = []
-    for members in people.values():
+    for members in faces.images_by_person().values():
         upper = np.triu_indices(len(members), 1)
         scores.append((probes[members] @ probes[members].T)[upper])
     return np.concatenate(scores).astype(np.float32) if scores else np.empty(0, dtype=np.float32)
-
-
-def _flatten(images: Pixels) -> Floats:
-    flat: Floats = images.reshape(len(images), -1).astype(np.float32) / np.float32(255)
-    return flat

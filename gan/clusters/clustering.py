@@ -15,7 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..data.datasets import Pixels
-from ..errors import ConfigError
+from ..errors import ConfigError, check_range
 from ..model.latents import derive_seed
 from .feature_space import Floats, principal_components, project
 from .kmeans import KMeansBackend, choose_clusters, find_centroids, nearest_centroids
@@ -49,8 +49,7 @@ class ClusteringOptions:
     backend: KMeansBackend = KMeansBackend.SKLEARN
 
     def __post_init__(self) -> None:
-        if not 0 <= self.clusters <= MAX_CLUSTERS:
-            raise ConfigError(f"clusters must be from 0 to {MAX_CLUSTERS}, not {self.clusters}")
+        check_range("clusters", self.clusters, 0, MAX_CLUSTERS)
         if self.k_min_cluster_size < 1 or self.components < 1:
             raise ConfigError(
                 f"k_min_cluster_size ({self.k_min_cluster_size}) and components ({self.components}) must be "
@@ -140,10 +139,8 @@ def cluster_images(images: Pixels, *, options: ClusteringOptions, seed: bytes) -
         count = options.clusters or choose_clusters(points, random_state=random_state)
         centroids = find_centroids(points, count, backend=options.backend, random_state=random_state)
         labels = nearest_centroids(points, centroids)
-    if options.small is SmallClusters.MERGE:
-        labels, centroids = merge_small(labels, centroids, least=options.k_min_cluster_size)
-    else:
-        labels, centroids = withhold_small(labels, centroids, least=options.k_min_cluster_size)
+    treat_small = merge_small if options.small is SmallClusters.MERGE else withhold_small
+    labels, centroids = treat_small(labels, centroids, least=options.k_min_cluster_size)
     if not len(centroids):
         raise ConfigError(
             f"every cluster is withheld: none of the {count} has {options.k_min_cluster_size} faces",

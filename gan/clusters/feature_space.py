@@ -32,13 +32,13 @@ def project(images: Pixels, mean: Floats, basis: Floats) -> Floats:
     """Project images onto the principal components, reading them in chunks. The result has shape (N, C)."""
     points = _allocate_points(len(images), len(basis))
     for start in range(0, len(images), CHUNK_IMAGES):
-        centred = _flat(images[start : start + CHUNK_IMAGES])
+        centred = pixel_rows(images[start : start + CHUNK_IMAGES])
         centred -= mean
         points[start : start + len(centred)] = centred @ basis.T
     return points
 
 
-def _flat(images: Pixels) -> Floats:
+def pixel_rows(images: Pixels) -> Floats:
     """Return a new array (N, D) with one row of pixel values per image, scaled to [0, 1].
 
     The array can be huge, so callers modify it in place.
@@ -57,7 +57,7 @@ def _allocate_points(count: int, components: int) -> Floats:
 def principal_components(images: Pixels, components: int) -> tuple[Floats, Floats, float]:
     """Fit PCA to at most `FIT_SAMPLE` images. Return mean (D,), basis (C, D) and the share of variance explained."""
     step = max(1, -(-len(images) // FIT_SAMPLE))
-    centred = _flat(images[::step])
+    centred = pixel_rows(images[::step])
     mean = centred.mean(axis=0, dtype=np.float64).astype(np.float32)
     centred -= mean
     kept = min(components, *centred.shape)

@@ -29,9 +29,9 @@ class ClusterQuality:
 
     def to_json(self) -> dict[str, object]:
         return {
-            "silhouette": _rounded(self.silhouette),
+            "silhouette": rounded_score(self.silhouette),
             "silhouette_points": self.silhouette_points,
-            "davies_bouldin": _rounded(self.davies_bouldin),
+            "davies_bouldin": rounded_score(self.davies_bouldin),
             "inertia": round(self.inertia, 4),
             "variance_explained": round(self.variance_explained, 4),
         }
@@ -58,5 +58,6 @@ def measure_quality(clustering: Clustering, *, seed: bytes) -> ClusterQuality:
     )
 
 
-def _rounded(value: float | None) -> float | None:
+def rounded_score(value: float | None) -> float | None:
+    """Round a score to four decimals for a report. An undefined score stays None."""
     return None if value is None else round(value, 4)

@@ -14,49 +14,16 @@ from pathlib import Path, PurePosixPath
 import numpy as np
 from numpy.typing import NDArray
 
-from ...media.files.zip_archive import ARCHIVE_SUFFIX, MAX_NESTED_BYTES, MAX_NESTING
 from ...media.formats.identification import SUFFIXES
 from ..errors import DatasetError
 from .decode_dataset import MAX_IMAGES, ImageLoader, Progress
-from .decode_image import MAX_SOURCE_PIXELS, RESIZER, Cut, Pixels, decode_image
-from .identities import (
-    CELEBA_IDENTITIES,
-    LABELS_NAME,
-    IdentityResolver,
-    PeopleRule,
-    PeopleSource,
-    folder_of,
-    normalise_name,
-    people_remarks,
-)
+from .decode_image import Cut
+from .decode_image import Pixels as Pixels  # noqa: PLC0414 - the type of `FaceSet.images`
+from .identities import LABELS_NAME as LABELS_NAME  # noqa: PLC0414 - part of a data set's layout
+from .identities import IdentityResolver, PeopleRule, PeopleSource, folder_of, normalise_name, people_remarks
 from .ingest_statistics import IngestStatistics
-from .list_files import MAX_ENTRY_BYTES, list_files
+from .list_files import list_files
 from .private_records import SourceImage, distinct_records, record_warnings
-
-__all__ = [
-    "ARCHIVE_SUFFIX",
-    "ARRAY_SUFFIX",
-    "CELEBA_IDENTITIES",
-    "CELEBA_IMAGES",
-    "HALF_RANGE",
-    "IMAGE_SUFFIXES",
-    "LABELS_NAME",
-    "MAX_ENTRY_BYTES",
-    "MAX_IMAGES",
-    "MAX_NESTED_BYTES",
-    "MAX_NESTING",
-    "MAX_SOURCE_PIXELS",
-    "RESIZER",
-    "FaceSet",
-    "Pixels",
-    "Progress",
-    "decode_image",
-    "open_array",
-    "open_dataset",
-    "people_of",
-    "read_entries",
-    "split_by_identity",
-]
 
 IMAGE_SUFFIXES = SUFFIXES
 ARRAY_SUFFIX = ".npy"
@@ -146,6 +113,14 @@ class FaceSet:
             files=(),
             record_warnings=record_warnings(records, len(self)),
         )
+
+    def images_by_person(self) -> dict[str, list[int]]:
+        """Map each named person to the indices of their images, in order of first appearance."""
+        people: dict[str, list[int]] = {}
+        for number, who in enumerate(self.identities):
+            if who:
+                people.setdefault(who, []).append(number)
+        return people
 
     def subset(self, chosen: NDArray[np.bool_]) -> FaceSet:
         """Return the images where `chosen` (N,) is true. The subset keeps the whole data set's digest."""

@@ -125,9 +125,8 @@ class ImageLoader:
     def _take_image(self, file: File, ending: str, side: TrainingSplit) -> None:
         data = file.read()
         content = hashlib.sha256(data).digest()
-        line = f"{len(file.name)}:{file.name}".encode(errors="surrogateescape") + content
         if ending in FORMER_SUFFIXES:
-            self._former.update(line)
+            self._former.update(_digest_entry(file.name, content))
         places = self._paths_with(content, side)
         own = f"/{file.inside}"
         is_copy = any(self._once_anywhere or own.endswith(other) or other.endswith(own) for other in places)
@@ -144,9 +143,7 @@ class ImageLoader:
                     self._near_copies[content] = frame
                 self._skip_duplicate(file, content)
                 return
-        self._add(file.name, file.path, frame)
-        self._digest.update(line)
-        self.file_hashes.append(content)
+        self._add(file.name, file.path, frame, content)
 
     def _skip_duplicate(self, file: File, content: bytes) -> None:
         self._census.leave(COPY)
@@ -172,9 +169,7 @@ class ImageLoader:
         name = f"{table.name}/{number:06d}"
         fitted = self._finish(fit(Image.fromarray(frame), self._resolution))
         self._check_fits(name, fitted)
-        self._add(name, name, fitted)
-        self._digest.update(f"{len(name)}:{name}".encode(errors="surrogateescape") + content)
-        self.file_hashes.append(content)
+        self._add(name, name, fitted, content)
         return True
 
     def _check_fits(self, path: str, frame: Pixels) -> None:
@@ -186,7 +181,9 @@ class ImageLoader:
                 f"{self._frames[0].shape[:2]}"
             )
 
-    def _add(self, name: str, path: str, frame: Pixels) -> None:
+    def _add(self, name: str, path: str, frame: Pixels, content: bytes) -> None:
+        self._digest.update(_digest_entry(name, content))
+        self.file_hashes.append(content)
         self._frames.append(frame)
         self.names.append(name)
         self.paths.append(path)
@@ -216,3 +213,7 @@ class ImageLoader:
                 hint=f"the supported formats are {', '.join(item.name for item in PHOTOGRAPHS)}",
             )
         return np.stack(self._frames)
+
+
+def _digest_entry(name: str, content: bytes) -> bytes:
+    return f"{len(name)}:{name}".encode(errors="surrogateescape") + content

@@ -159,11 +159,9 @@ class IdentityResolver:
 
         The result for one path does not depend on the other paths, as differential privacy requires.
         """
-        tables = (
-            [TableValues(folder="", values=self._celeba), *self._tables]
-            if self.source is PeopleSource.TABLE
-            else []
-        )
+        if self.source is not PeopleSource.TABLE:
+            return [""] * len(paths)
+        tables = [TableValues(folder="", values=self._celeba), *self._tables]
         return [who or "" for who in match_each_alone(tables, paths)]
 
     def _by_tables(self, paths: Sequence[str]) -> list[str]:

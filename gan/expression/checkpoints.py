@@ -86,7 +86,8 @@ def load_classifier(path: Path | None) -> LoadedClassifier:
     chosen = EMBEDDED if path is None else path
     if chosen.is_dir():
         chosen = chosen / EXPRESSION_FILE
-    _check_size(chosen)
+    if chosen.is_file() and chosen.stat().st_size > MAX_FILE_BYTES:
+        raise CheckpointError(f"the classifier {chosen} is too large; the limit is {MAX_FILE_BYTES} bytes")
     stored = read_model(chosen, what="expression classifier", form=FORMAT)
     if stored.about.get("classes") != list(CLASSES):
         raise CheckpointError(f"{chosen} was trained for other classes than {', '.join(CLASSES)}")
@@ -106,8 +107,3 @@ def load_classifier(path: Path | None) -> LoadedClassifier:
         digest=stored.digest,
         path=chosen,
     )
-
-
-def _check_size(path: Path) -> None:
-    if path.is_file() and path.stat().st_size > MAX_FILE_BYTES:
-        raise CheckpointError(f"the classifier {path} is too large; the limit is {MAX_FILE_BYTES} bytes")

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-from ..errors import ConfigError
-from ..model.config import MAX_BATCH
-from ..model.json_fields import read_fields
+from ..errors import ConfigError, check_range
+from ..model.config import check_batch
+from ..model.json_fields import parse_fields
 
 MIN_CROP: Final = 16
 MAX_RESOLUTION: Final = 128
@@ -143,16 +143,8 @@ class ExpressionConfig:
     optimizer: Optimizer = Optimizer.SGD
 
     def __post_init__(self) -> None:
-        if not 2 <= self.batch <= MAX_BATCH:
-            raise ConfigError(f"the batch size must be from 2 to {MAX_BATCH}, not {self.batch}")
-        if self.total_images < self.batch:
-            raise ConfigError(
-                f"too few images to train on: {self.total_images} is less than one batch of {self.batch}"
-            )
-        if not MIN_CROP <= self.small_crop <= self.classifier.view:
-            raise ConfigError(
-                f"small_crop must be from {MIN_CROP} to {self.classifier.view}, not {self.small_crop}"
-            )
+        check_batch(self.batch, self.total_images, least=2)
+        check_range("small_crop", self.small_crop, MIN_CROP, self.classifier.view)
         if not 0.0 < self.decay_share <= 1.0:
             raise ConfigError(f"the decay share must be above 0 and at most 1, not {self.decay_share}")
 
@@ -291,8 +283,4 @@ def to_json(config: ExpressionConfig) -> str:
 
 def from_json(text: str) -> ExpressionConfig:
     """Parse a configuration from JSON. Unknown or missing fields raise `ConfigError`."""
-    try:
-        loaded: object = json.loads(text)
-    except (ValueError, RecursionError) as error:
-        raise ConfigError(f"the configuration is not JSON: {error}") from error
-    return ExpressionConfig(**read_fields(ExpressionConfig, loaded))
+    return ExpressionConfig(**parse_fields(ExpressionConfig, text))

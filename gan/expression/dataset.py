@@ -23,31 +23,9 @@ from ..data.list_files import File, list_files, one_file
 from ..errors import DatasetError
 from .classes import CLASS_NUMBERS
 from .csv_faces import TABLE_SUFFIX, read_faces
-from .labels import (
-    ALIASES,
-    SELECTION,
-    TRAINING,
-    UNKNOWN_USAGE,
-    ExpressionLabel,
-    LabelResolver,
-    class_number,
-    read_votes,
-    usage_by_folder,
-)
-
-__all__ = [
-    "ALIASES",
-    "PREPARATION",
-    "SELECTION",
-    "TRAINING",
-    "UNKNOWN_USAGE",
-    "UNLABELLED",
-    "LabelledFaces",
-    "class_number",
-    "open_faces",
-    "to_grey",
-    "with_selection",
-]
+from .labels import SELECTION as SELECTION  # noqa: PLC0414 - a value of `LabelledFaces.usages`
+from .labels import TRAINING as TRAINING  # noqa: PLC0414 - same
+from .labels import UNKNOWN_USAGE, ExpressionLabel, LabelResolver, read_votes, usage_by_folder
 
 UNLABELLED: Final = -1
 SELECTION_BYTES: Final = 26

@@ -9,9 +9,8 @@ same numbers on any number of cores.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from typing import Final
 
 import numpy as np
@@ -21,7 +20,7 @@ from torch import Tensor
 from torch.nn import functional
 
 from ..data.datasets import Pixels
-from ..device import Device
+from ..device import Device, torch_threads
 from ..errors import DatasetError
 from .augment import centre_crop, standardize
 from .classes import CLASSES
@@ -64,7 +63,10 @@ def predict(
 
     batches: list[Probabilities] = []
     workers = torch.get_num_threads() if where.type == "cpu" else 1
-    with _one_thread(), ThreadPoolExecutor(workers, initializer=torch.set_num_threads, initargs=(1,)) as pool:
+    with (
+        torch_threads(1),
+        ThreadPoolExecutor(workers, initializer=torch.set_num_threads, initargs=(1,)) as pool,
+    ):
         for probabilities in pool.map(answer, range(0, len(images), BATCH)):
             batches.append(probabilities)
             on_images(len(probabilities))
@@ -90,13 +92,3 @@ def views(images: Tensor, config: ClassifierConfig) -> list[Tensor]:
         view = view.contiguous(memory_format=torch.channels_last)
         shown += [view, view.flip(3)]
     return shown
-
-
-@contextmanager
-def _one_thread() -> Iterator[None]:
-    before = torch.get_num_threads()
-    torch.set_num_threads(1)
-    try:
-        yield
-    finally:
-        torch.set_num_threads(before)

@@ -12,13 +12,15 @@ from typing import Final
 import numpy as np
 
 from ..batch.folder import BATCH_FILE, IMAGES
-from ..data.datasets import IMAGE_SUFFIXES, MAX_ENTRY_BYTES, decode_image
+from ..data.datasets import IMAGE_SUFFIXES
+from ..data.decode_image import decode_image
 from ..data.ingest_statistics import IngestStatistics
-from ..data.list_files import open_archive
+from ..data.list_files import MAX_ENTRY_BYTES, open_archive
 from ..errors import DatasetError
 from ..faces.generation import MANIFEST_FILE
 from ..provenance_records import STAGE_FILE
-from .dataset import UNKNOWN_USAGE, UNLABELLED, LabelledFaces, open_faces, to_grey
+from .dataset import UNLABELLED, LabelledFaces, open_faces, to_grey
+from .labels import UNKNOWN_USAGE
 
 PRODUCED_FILES: Final = (BATCH_FILE, MANIFEST_FILE, STAGE_FILE)
 """Names of the files that facechain writes beside generated faces, by which a folder of such faces is recognised."""

@@ -7,7 +7,6 @@ module does not need torch.
 from __future__ import annotations
 
 import json
-import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,7 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...media.files.atomic_write import write_atomically
-from ..data.datasets import MAX_IMAGES
+from ..data.decode_dataset import MAX_IMAGES
 from ..errors import DatasetError
 from ..json_files import canonical_json
 from .classes import CLASSES
@@ -174,12 +173,7 @@ def _image(path: Path, number: int, line: dict[str, Any]) -> ImageExpression:
 
 
 def _is_share(value: object) -> bool:
-    return (
-        isinstance(value, int | float)
-        and not isinstance(value, bool)
-        and math.isfinite(value)
-        and 0.0 <= value <= 1.0
-    )
+    return isinstance(value, int | float) and not isinstance(value, bool) and 0 <= value <= 1
 
 
 def _hash(path: Path, number: int, value: object) -> bytes:

@@ -13,10 +13,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..errors import DatasetError
+from ..metrics import results_and_intervals
 from .classes import CLASSES
 from .inference import Probabilities
 
-Z_95: Final = 1.959963984540054
+Z_95: Final = results_and_intervals.NORMAL_QUANTILE
 BOOTSTRAP_DRAWS: Final = 1000
 CALIBRATION_BINS: Final = 15
 
@@ -90,10 +91,7 @@ def macro_f1(confusion: Confusion) -> float:
 
 def wilson(right: int, total: int, *, z: float = Z_95) -> Interval:
     """Return the Wilson confidence interval of the proportion `right / total`, by default at 95%."""
-    share, weight = right / total, z * z / total
-    centre = (share + weight / 2.0) / (1.0 + weight)
-    half = z * float(np.sqrt(share * (1.0 - share) / total + weight / (4.0 * total))) / (1.0 + weight)
-    return max(0.0, centre - half), min(1.0, centre + half)
+    return results_and_intervals.wilson(right, total, z=z)
 
 
 def _ratios(confusion: Confusion) -> tuple[NDArray[np.float64], NDArray[np.float64], NDArray[np.float64]]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import dataclasses
 import hashlib
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 
 import numpy as np
@@ -22,6 +23,7 @@ from ..model.checkpoints import state_tensors
 from ..model.config import differences
 from ..model.ema import AveragedModel
 from ..model.resnet_weights import open_resnet_weights
+from ..training.batch_order import batch_indices
 from .augment import augment, standardize
 from .checkpoints import LoadedClassifier
 from .config import ExpressionConfig, Optimizer, from_json, to_json
@@ -66,8 +68,6 @@ class ExpressionTrainer:
         self._optimizer = self._make_optimizer()
         self._images = torch.from_numpy(np.ascontiguousarray(faces.images)).unsqueeze(1).to(where)
         self._labels = torch.from_numpy(faces.labels).to(where)
-        self._epoch = -1
-        self._order = np.empty(0, dtype=np.int64)
         self._loss = torch.zeros((), device=where)
         self._right = torch.zeros((), device=where)
         self._counted = 0
@@ -99,19 +99,15 @@ class ExpressionTrainer:
         self.inherited_images = parent.images_seen
 
     def _make_optimizer(self) -> torch.optim.Optimizer:
-        config, groups = self.config, self._parameter_groups()
+        """Create the optimiser. Weight decay applies only to matrices and convolution kernels."""
+        config, weights = self.config, list(self.network.parameters())
+        groups = [
+            {"params": [p for p in weights if p.ndim > 1], "weight_decay": config.weight_decay},
+            {"params": [p for p in weights if p.ndim <= 1], "weight_decay": 0.0},
+        ]
         if config.optimizer is Optimizer.ADAMW:
             return torch.optim.AdamW(groups, lr=config.learning_rate, betas=(config.momentum, BETA2))
         return torch.optim.SGD(groups, lr=config.learning_rate, momentum=config.momentum, nesterov=True)
-
-    def _parameter_groups(self) -> list[dict[str, object]]:
-        """Return the optimiser's parameter groups. Weight decay applies only to matrices and kernels."""
-        weights = [p for p in self.network.parameters() if p.ndim > 1]
-        others = [p for p in self.network.parameters() if p.ndim <= 1]
-        return [
-            {"params": weights, "weight_decay": self.config.weight_decay},
-            {"params": others, "weight_decay": 0.0},
-        ]
 
     @property
     def images_seen(self) -> int:
@@ -140,20 +136,12 @@ class ExpressionTrainer:
         self._counted += 1
 
     def _batch(self, draw: torch.Generator) -> tuple[Tensor, Tensor]:
-        chosen = torch.from_numpy(self._next_indices()).to(self.device.torch_device)
+        seed_of = partial(_derive, self.config.seed, "epoch")
+        indices = batch_indices(self.step, images=len(self._images), batch=self.config.batch, seed_of=seed_of)
+        chosen = torch.from_numpy(indices).to(self.device.torch_device)
         side = self.config.side_at(self.images_seen)
         images = augment(standardize(self._images[chosen].float()), self.config, draw, side=side)
         return images.contiguous(memory_format=torch.channels_last), self._labels[chosen]
-
-    def _next_indices(self) -> np.ndarray[tuple[int], np.dtype[np.int64]]:
-        batches = len(self._images) // self.config.batch
-        epoch, position = divmod(self.step, batches)
-        if epoch != self._epoch:
-            shuffle = np.random.Generator(np.random.Philox(_derive(self.config.seed, "epoch", epoch)))
-            self._order = shuffle.permutation(len(self._images))
-            self._epoch = epoch
-        start = position * self.config.batch
-        return self._order[start : start + self.config.batch]
 
     def take_moments(self) -> dict[str, float]:
         """Return the mean loss and accuracy on augmented training images since the last call.

@@ -15,7 +15,6 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -26,8 +25,8 @@ from ...consensus.latent_vectors import MAX_INDEX
 from ...media.files.atomic_write import write_atomically
 from ...media.system.resources import usable_cores
 from ..data.datasets import HALF_RANGE, Pixels
-from ..device import Device
-from ..errors import ConfigError
+from ..device import Device, torch_threads
+from ..errors import ConfigError, check_range
 from ..json_files import canonical_json
 from ..model.checkpoints import LoadedGenerator
 from ..model.latents import latent_batch
@@ -90,8 +89,7 @@ class Renderer:
         workers: int | None = None,
         first_way: bool = False,
     ) -> None:
-        if not 1 <= micro_batch <= MAX_MICRO_BATCH:
-            raise ConfigError(f"the micro-batch size must be from 1 to {MAX_MICRO_BATCH}, not {micro_batch}")
+        check_range("the micro-batch size", micro_batch, 1, MAX_MICRO_BATCH)
         self.seed = seed
         self.micro_batch = micro_batch
         self._device = device
@@ -143,7 +141,7 @@ class Renderer:
         """
         start = block * self.micro_batch
         latents = latent_batch(self.seed, range(start, start + self.micro_batch), self._dimension)
-        with torch.inference_mode(), _fixed_threads():
+        with torch.inference_mode(), torch_threads(GENERATION_THREADS):
             images = self._module(torch.from_numpy(latents).to(self._device.torch_device))
             return quantize(images)
 
@@ -215,13 +213,3 @@ def write_images(
         manifest_digest=hashlib.sha256(manifest).digest(),
         images_per_second=count / max(time.monotonic() - started, 1e-9),
     )
-
-
-@contextmanager
-def _fixed_threads() -> Iterator[None]:
-    before = torch.get_num_threads()
-    torch.set_num_threads(GENERATION_THREADS)
-    try:
-        yield
-    finally:
-        torch.set_num_threads(before)

@@ -82,8 +82,6 @@ def _download() -> Path:
 
     try:
         paths = [Path(hf_hub_download(REPOSITORY, name, revision=REVISION)) for name in SHA256]
-    except (
-        Exception
-    ) as error:  # errors of its HTTP library pass through, and that library changes between releases
+    except Exception as error:  # errors pass through from its HTTP library, which changes between releases
         raise CheckpointError(f"cannot download DINOv2-small: {error!s:.300}", hint=_BY_HAND) from error
     return paths[0].parent

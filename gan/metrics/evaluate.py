@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 import numpy as np
 
 from ...consensus.enums_and_permissions import StageType
 from ...media.files.atomic_write import write_atomically
-from ..data.datasets import RESIZER, FaceSet, Pixels, split_by_identity
+from ..data.datasets import FaceSet, Pixels, split_by_identity
+from ..data.decode_image import RESIZER
 from ..device import Device
 from ..errors import CheckpointError, DatasetError
 from ..faces.generation import Renderer
@@ -72,14 +73,7 @@ class Evaluation:
             **self.facts,
             "measures": [measure.to_json() for measure in self.measures],
             "discriminator": NO_DISCRIMINATOR if self.judgement is None else self.judgement.to_json(),
-            "speed": [
-                {
-                    "batch": item.batch,
-                    "latency_ms": item.latency_ms,
-                    "images_per_second": item.images_per_second,
-                }
-                for item in self.speed
-            ],
+            "speed": [asdict(item) for item in self.speed],
             "codec": self.codec.to_json(),
         }
 

@@ -259,9 +259,8 @@ def _load_inception(weights: Path) -> torch.nn.Module:
             f"torch-fidelity is not installed ({error})", hint=install_hint("evaluation")
         ) from error
     try:
-        torch.load(
-            weights, map_location="cpu", weights_only=True
-        )  # rejects pickled code, which torch-fidelity would run
+        # Loading it once this way rejects pickled code, which torch-fidelity would run.
+        torch.load(weights, map_location="cpu", weights_only=True)
         module: torch.nn.Module = FeatureExtractorInceptionV3(
             "inception", ["2048", "logits_unbiased"], feature_extractor_weights_path=str(weights)
         )

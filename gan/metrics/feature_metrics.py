@@ -127,28 +127,21 @@ def _frechet(common: _Comparison, rounds: int) -> MetricResult:
     left, right = common.both
     value = frechet_distance(left, right)
     draw = np.random.Generator(np.random.Philox(common.seed))
-    deviation = (
-        bootstrap_deviation(
+    interval, method = None, ""
+    if rounds > 1:
+        deviation = bootstrap_deviation(
             lambda i, j: frechet_distance(left[i], right[j]),
             (len(left), len(right)),
             rounds=rounds,
             draw=draw,
         )
-        if rounds > 1
-        else None
-    )
+        interval, method = normal_interval(value, deviation), f"normal, deviation of {rounds} resamples"
     least = min(len(left), len(right))
     stamps = [f"biased upwards: {least} images, {FID_LEAST} are the least"] if least < FID_LEAST else []
     if least <= left.shape[1]:
         stamps.append(f"covariance of {left.shape[1]} values from {least} images")
-    network = common.network
-    return common.measure(
-        "fid" if network.canonical else f"fd_{network.name}",
-        value,
-        normal_interval(value, deviation) if deviation is not None else None,
-        method=f"normal, deviation of {rounds} resamples" if deviation is not None else "",
-        stamp="; ".join(stamps),
-    )
+    name = "fid" if common.network.canonical else f"fd_{common.network.name}"
+    return common.measure(name, value, interval, method=method, stamp="; ".join(stamps))
 
 
 def _kernel(common: _Comparison) -> MetricResult:
@@ -181,14 +174,8 @@ def _precision_recall(common: _Comparison) -> list[MetricResult]:
     for name in ("precision", "recall", "density", "coverage"):
         value = float(result[name])
         interval = wilson(round(value * trials[name]), trials[name]) if name in trials else None
-        measures.append(
-            common.measure(
-                f"{name}_{common.network.name}",
-                value,
-                interval,
-                method=f"k = {NEIGHBOURS}" + (", Wilson" if interval else ""),
-            )
-        )
+        method = f"k = {NEIGHBOURS}" + (", Wilson" if interval else "")
+        measures.append(common.measure(f"{name}_{common.network.name}", value, interval, method=method))
     return measures
 
 

@@ -49,28 +49,13 @@ def compare_statistics(generated: Pixels, real: Pixels) -> list[MetricResult]:
     """
     ours, theirs = image_statistics(generated), image_statistics(real)
     measures = []
+    left, right = f"generated ({len(generated)})", f"real ({len(real)})"
     for name, values in ours.items():
-        for kind, of, sample in (("generated", values, generated), ("real", theirs[name], real)):
-            low, high = normal_interval(float(of.mean()), float(of.std(ddof=1)) / math.sqrt(len(of)))
-            measures.append(
-                MetricResult(
-                    name=f"pixel_{name}",
-                    value=float(of.mean()),
-                    low=low,
-                    high=high,
-                    method="normal",
-                    left=f"{kind} ({len(sample)})",
-                )
-            )
-        measures.append(
-            _effect(
-                f"effect_{name}",
-                values,
-                theirs[name],
-                f"generated ({len(values)})",
-                f"real ({len(real)})",
-            )
-        )
+        measures += [
+            _mean(f"pixel_{name}", values, left),
+            _mean(f"pixel_{name}", theirs[name], right),
+            _effect(f"effect_{name}", values, theirs[name], left, right),
+        ]
     return measures
 
 
@@ -88,25 +73,20 @@ def compare_pairs(generated: Pixels, real: Pixels, *, seed: int) -> list[MetricR
         "fake-fake": (generated, generated),
     }
     by_kind = {kind: _uaci(*pair, draw) for kind, pair in kinds.items()}
-    measures = []
-    for kind, values in by_kind.items():
-        low, high = normal_interval(float(values.mean()), float(values.std(ddof=1)) / math.sqrt(len(values)))
-        measures.append(
-            MetricResult(
-                name="uaci",
-                value=float(values.mean()),
-                low=low,
-                high=high,
-                method="normal",
-                left=f"{kind} pairs ({len(values)})",
-                seed=str(seed),
-            )
-        )
-    base = f"real-real pairs ({len(by_kind['real-real'])})"
-    for kind in ("real-fake", "fake-fake"):
-        label = f"{kind} pairs ({len(by_kind[kind])})"
-        measures.append(_effect("effect_uaci", by_kind[kind], by_kind["real-real"], label, base))
-    return measures
+    labels = {kind: f"{kind} pairs ({len(values)})" for kind, values in by_kind.items()}
+    means = [_mean("uaci", by_kind[kind], labels[kind], seed=str(seed)) for kind in kinds]
+    effects = [
+        _effect("effect_uaci", by_kind[kind], by_kind["real-real"], labels[kind], labels["real-real"])
+        for kind in ("real-fake", "fake-fake")
+    ]
+    return means + effects
+
+
+def _mean(name: str, values: Floats, left: str, *, seed: str = "") -> MetricResult:
+    """Return the mean of `values` with its 95% confidence interval. `left` names the sample in reports."""
+    mean = float(values.mean())
+    low, high = normal_interval(mean, float(values.std(ddof=1)) / math.sqrt(len(values)))
+    return MetricResult(name=name, value=mean, low=low, high=high, method="normal", left=left, seed=seed)
 
 
 def _uaci(left: Pixels, right: Pixels, draw: np.random.Generator) -> Floats:

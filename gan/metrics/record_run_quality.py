@@ -8,19 +8,12 @@ from collections.abc import Callable
 import numpy as np
 
 from ...consensus.enums_and_permissions import StageType
-from ..data.datasets import RESIZER, Pixels
+from ..data.datasets import Pixels
+from ..data.decode_image import RESIZER
 from ..errors import DatasetError
 from ..faces.generation import Renderer
 from ..model.checkpoints import GENERATOR_FILE, load_generator
-from ..provenance_records import (
-    STAGE_FILE,
-    StageRecord,
-    extend,
-    find_label,
-    make_details,
-    read_stages,
-    write_stages,
-)
+from ..provenance_records import STAGE_FILE, find_label, make_record, read_stages, write_stages
 from ..training.runs import TrainingRun
 from .frechet import METRIC, extract_features, frechet_distance, open_extractor
 from .frechet import RESIZER as FEATURE_RESIZER
@@ -65,14 +58,7 @@ def assess_run(
     }
     before = read_stages(run.folder / STAGE_FILE)
     model = find_label(before, StageType.TRAINING)
-    record = StageRecord(
-        label="evaluation",
-        stage_type=StageType.EVALUATION,
-        inputs=(model,) if model else (),
-        name=METRIC,
-        details=make_details(facts),
-    )
-    write_stages(run.folder, extend(before, record))
+    write_stages(run.folder, [*before, make_record(StageType.EVALUATION, METRIC, facts, source=model)])
     return facts
 
 

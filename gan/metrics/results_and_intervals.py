@@ -63,15 +63,13 @@ class MetricResult:
         )
 
 
-def wilson(successes: int, trials: int) -> tuple[float, float]:
-    """Return the 95% interval of a proportion (Wilson 1927), or (0, 1) for zero trials."""
+def wilson(successes: int, trials: int, *, z: float = NORMAL_QUANTILE) -> tuple[float, float]:
+    """Return the confidence interval of a proportion (Wilson 1927), by default at 95%, or (0, 1) for no trials."""
     if trials == 0:
         return 0.0, 1.0
-    share, z2 = successes / trials, NORMAL_QUANTILE**2
-    centre = (share + z2 / (2 * trials)) / (1 + z2 / trials)
-    half = (
-        NORMAL_QUANTILE * math.sqrt(share * (1 - share) / trials + z2 / (4 * trials**2)) / (1 + z2 / trials)
-    )
+    share, weight = successes / trials, z * z / trials
+    centre = (share + weight / 2.0) / (1.0 + weight)
+    half = z * math.sqrt(share * (1.0 - share) / trials + weight / (4.0 * trials)) / (1.0 + weight)
     return max(0.0, centre - half), min(1.0, centre + half)
 
 

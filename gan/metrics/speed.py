@@ -6,8 +6,6 @@ import time
 from dataclasses import dataclass
 from statistics import median
 
-import torch
-
 from ..device import Device
 from ..faces.generation import Renderer
 from ..model.checkpoints import LoadedGenerator
@@ -36,8 +34,7 @@ def measure_speed(loaded: LoadedGenerator, device: Device) -> list[Speed]:
         for number in range(1, CALLS + 1):
             started = time.perf_counter()
             renderer.render_micro_batch(number)
-            if device.torch_device.type == "cuda":
-                torch.cuda.synchronize(device.torch_device)
+            device.synchronize()
             seconds.append(time.perf_counter() - started)
         middle = median(seconds)
         speeds.append(

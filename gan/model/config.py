@@ -15,8 +15,8 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, Any
 
 from ..data.identities import PeopleRule
-from ..errors import ConfigError
-from .json_fields import read_fields
+from ..errors import ConfigError, check_range
+from .json_fields import parse_fields
 
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance
@@ -182,20 +182,12 @@ class OptimizerConfig:
 
     def __post_init__(self) -> None:
         for name in ("beta1", "beta2", "beta2_end"):
-            if not 0 <= getattr(self, name) < 1:
-                raise ConfigError(
-                    f"optimizer.{name} must be at least 0 and below 1, not {getattr(self, name)}"
-                )
-        for name in ("learning_rate", "learning_rate_end"):
-            if not 0 < getattr(self, name) <= LEARNING_RATE_MAX:
-                raise ConfigError(
-                    f"optimizer.{name} must be above 0 and at most {LEARNING_RATE_MAX}, not "
-                    f"{getattr(self, name)}"
-                )
-        if not 0 < self.generator_share <= 1:
-            raise ConfigError(
-                f"optimizer.generator_share must be above 0 and at most 1, not {self.generator_share}"
-            )
+            if not 0 <= (value := getattr(self, name)) < 1:
+                raise ConfigError(f"optimizer.{name} must be at least 0 and below 1, not {value}")
+        rates = dict.fromkeys(("learning_rate", "learning_rate_end"), LEARNING_RATE_MAX)
+        for name, most in (*rates.items(), ("generator_share", 1)):
+            if not 0 < (value := getattr(self, name)) <= most:
+                raise ConfigError(f"optimizer.{name} must be above 0 and at most {most}, not {value}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -304,14 +296,8 @@ class TrainingConfig:
     def __post_init__(self) -> None:
         self._check_start()
         self._check_matching()
-        if not 1 <= self.batch <= MAX_BATCH:
-            raise ConfigError(f"the batch size must be from 1 to {MAX_BATCH}, not {self.batch}")
-        if self.total_images < self.batch:
-            raise ConfigError(
-                f"too few images to train on: {self.total_images} is less than one batch of {self.batch}"
-            )
-        if not 0 <= self.shift <= self.generator.resolution // 2:
-            raise ConfigError(f"shift must be from 0 to {self.generator.resolution // 2}, not {self.shift}")
+        check_batch(self.batch, self.total_images, least=1)
+        check_range("shift", self.shift, 0, self.generator.resolution // 2)
         if self.discriminator.family is Family.PERCEPTUAL and (
             self.loss.penalised or not self.loss.single_pass
         ):
@@ -361,6 +347,13 @@ class TrainingConfig:
         return self.total_images // self.batch
 
 
+def check_batch(batch: int, total_images: int, *, least: int) -> None:
+    """Raise `ConfigError` if a batch size is below `least`, too large, or more than a run's `total_images`."""
+    check_range("the batch size", batch, least, MAX_BATCH)
+    if total_images < batch:
+        raise ConfigError(f"too few images to train on: {total_images} is less than one batch of {batch}")
+
+
 def hash_of_parts(parts: str) -> str:
     """Return one hash that identifies a set of generators whose averaged weights a training run starts from.
 
@@ -392,8 +385,7 @@ def _check_layers(resolution: int, attention: tuple[int, ...], depth: int) -> No
 
 
 def _check_resolution(resolution: int, doublings: int) -> None:
-    if not MIN_RESOLUTION <= resolution <= MAX_RESOLUTION:
-        raise ConfigError(f"resolution must be from {MIN_RESOLUTION} to {MAX_RESOLUTION}, not {resolution}")
+    check_range("resolution", resolution, MIN_RESOLUTION, MAX_RESOLUTION)
     if BASE_RESOLUTION << doublings != resolution:
         raise ConfigError(
             f"the widths give a resolution of {BASE_RESOLUTION << doublings}, not {resolution}",
@@ -414,11 +406,7 @@ def from_json(text: str) -> TrainingConfig:
 
     Unknown fields and missing ones without a default raise `ConfigError`.
     """
-    try:
-        loaded: object = json.loads(text)
-    except (ValueError, RecursionError) as error:
-        raise ConfigError(f"the configuration is not JSON: {error}") from error
-    return TrainingConfig(**read_fields(TrainingConfig, loaded))
+    return TrainingConfig(**parse_fields(TrainingConfig, text))
 
 
 def override(config: TrainingConfig, assignments: Sequence[str]) -> TrainingConfig:

@@ -3,11 +3,21 @@
 from __future__ import annotations
 
 import dataclasses
+import json
 from collections.abc import Mapping
 from enum import StrEnum
 from typing import Any, get_type_hints
 
 from ..errors import ConfigError
+
+
+def parse_fields(kind: type, text: str) -> dict[str, Any]:
+    """Parse a JSON object into the constructor arguments of the dataclass `kind`, or raise `ConfigError`."""
+    try:
+        loaded: object = json.loads(text)
+    except (ValueError, RecursionError) as error:
+        raise ConfigError(f"the configuration is not JSON: {error}") from error
+    return read_fields(kind, loaded)
 
 
 def read_fields(kind: type, loaded: object) -> dict[str, Any]:

@@ -48,14 +48,7 @@ PPSA_PAPER = TrainingConfig(
 
 PPSA_PLUS = TrainingConfig(
     preset="ppsa-plus",
-    generator=GeneratorConfig(
-        resolution=32,
-        latent_dimension=100,
-        widths=(512, 256, 128),
-        attention=(8, 16),
-        norm=Norm.GROUP,
-        init=Init.DCGAN,
-    ),
+    generator=replace(PPSA_PAPER.generator, norm=Norm.GROUP),
     discriminator=DiscriminatorConfig(resolution=32, widths=(96, 192, 384), leak=0.2, init=Init.HE),
     loss=LossConfig(kind=LossKind.RPGAN, penalty_start=0.1, penalty_end=0.01, penalty_interval=4),
     optimizer=OptimizerConfig(learning_rate=2e-4, learning_rate_end=5e-5, beta1=0.0, beta2=0.99),

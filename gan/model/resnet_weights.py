@@ -45,7 +45,5 @@ def _download() -> Path:
         ) from error
     try:
         return Path(hf_hub_download(REPOSITORY, FILE, revision=REVISION))
-    except (
-        Exception
-    ) as error:  # errors of its HTTP library pass through, and that library changes between releases
+    except Exception as error:  # errors pass through from its HTTP library, which changes between releases
         raise CheckpointError(f"cannot download ResNet-18: {error!s:.300}", hint=by_hand) from error

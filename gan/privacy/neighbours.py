@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import os
 from dataclasses import dataclass
 from pathlib import Path
 
 import numpy as np
 from PIL import Image, ImageDraw, ImageFont
 
-from ...media.system.file_access import open_descriptor
+from ...media.files.atomic_write import write_file
 from ..data.datasets import FaceSet, Pixels
 from ..faces.generation import encode_png
 from ..faces.sheets import BACKGROUND, CAPTION_HEIGHT, FACE_SIDE, FONT_SIZE, INK, MARGIN
@@ -99,8 +98,5 @@ def write_sheet(run: Path, generated: Pixels, training: FaceSet, neighbours: Nei
     folder = run / FOLDER
     folder.mkdir(mode=0o700, exist_ok=True)
     path = folder / SHEET_FILE
-    path.unlink(missing_ok=True)
-    handle = open_descriptor(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-    with os.fdopen(handle, "wb") as file:
-        file.write(encode_png(np.asarray(sheet, dtype=np.uint8)))
+    write_file(path, encode_png(np.asarray(sheet, dtype=np.uint8)), mode=0o600)
     return path

@@ -36,15 +36,7 @@ from ..model.checkpoints import (
     state_tensors,
 )
 from ..model.networks import make_discriminator
-from ..provenance_records import (
-    STAGE_FILE,
-    StageRecord,
-    extend,
-    find_label,
-    make_details,
-    read_stages,
-    write_stages,
-)
+from ..provenance_records import STAGE_FILE, StageRecord, find_label, make_record, read_stages, write_stages
 from ..training.dp.person_guarantee import PEOPLE, PersonGuarantee, person_guarantee
 from ..training.runs import DATASET_FILE
 from .attack_metrics import FALSE_POSITIVE_RATES, Attack, max_true_positive_rate
@@ -53,7 +45,7 @@ from .membership_attacks import AttackCalibration, calibrate, choose_people, run
 from .neighbours import find_neighbours, write_sheet
 
 REPORT_SEED = hashlib.sha256(b"facechain/privacy-report").digest()
-LABEL = "privacy"
+LABEL = StageType.PRIVACY.label
 NO_GUARANTEE = "no differential privacy"
 UNTESTED_PEOPLE = (
     "held-out images may show training people, and whole people are not tested where names are missing"
@@ -179,12 +171,7 @@ def report_on(
     about = data_of_run(folder)
     loaded = load_generator(folder / GENERATOR_FILE)
     named = faces.named_by(loaded.config.people)
-    _check_split(folder, about, named)
-    if faces.digest != about["digest"]:
-        raise PrivacyError(
-            f"{faces.source} is not the data this generator was trained on: its digest is {faces.digest}, "
-            f"not {about['digest']}"
-        )
+    _check_data(folder, about, named)
     share = float(about["heldout_share"])
     training, held_out = split_by_identity(named, holdout_share=share)
     on_step("generate")
@@ -212,7 +199,8 @@ def report_on(
         **neighbours.facts(),
         **filtered,
         **verified,
-        **_duplicate_facts(generated),
+        "duplicates": int((~unique_images(generated)).sum()),
+        "duplicate_rms_levels": DEFAULT_RMS_LEVELS,
         **unnamed_caveat(training, held_out, UNTESTED_PEOPLE),
     }
     before = read_stages(folder / STAGE_FILE)
@@ -225,24 +213,28 @@ def report_on(
         measured=measured,
         missing=(*uncalibrated, *missing, *more, *unverified),
         sheet=sheet,
-        stage=write_stages(folder, extend(kept, record)),
+        stage=write_stages(folder, [*kept, record]),
         person=person_guarantee(guarantee, faces, training),
     )
 
 
-def _check_split(folder: Path, about: Mapping[str, str], faces: FaceSet) -> None:
-    """Raise `PrivacyError` if the run may have trained on faces that it claims to have held out.
+def _check_data(folder: Path, about: Mapping[str, str], faces: FaceSet) -> None:
+    """Raise `PrivacyError` unless `faces` is the run's data set, and the run really left out its held-out faces.
 
     Release 0.1.0 could split a data set wrongly. Attacks on such a run would give misleading results.
     """
-    fault = describe_split_fault(about, faces)
-    if fault is None:
-        return
-    guarantee = _guarantee(read_stages(folder / STAGE_FILE))
-    epsilon = f", and its ε of {guarantee['dp_epsilon']} is too low" if guarantee else ""
-    raise PrivacyError(
-        f"{fault}{epsilon}", hint="train it again (docs/training-privacy.md, Runs that misread their data)"
-    )
+    if (fault := describe_split_fault(about, faces)) is not None:
+        guarantee = _guarantee(read_stages(folder / STAGE_FILE))
+        epsilon = f", and its ε of {guarantee['dp_epsilon']} is too low" if guarantee else ""
+        raise PrivacyError(
+            f"{fault}{epsilon}",
+            hint="train it again (docs/training-privacy.md, Runs that misread their data)",
+        )
+    if faces.digest != about["digest"]:
+        raise PrivacyError(
+            f"{faces.source} is not the data this generator was trained on: its digest is {faces.digest}, "
+            f"not {about['digest']}"
+        )
 
 
 def _calibration(
@@ -295,20 +287,12 @@ def _verifier_facts(
         return {}, ()
     on_step("face verifier")
     try:
-        return verify_faces(
-            generated, training, held_out, false_match_rate=options.false_match_rate
-        ).facts(), ()
+        rates = verify_faces(generated, training, held_out, false_match_rate=options.false_match_rate)
     except MissingPackageError:
         return {}, (f"face verifier: its weights are not installed; {install_hint('face', for_others=True)}",)
     except FilterError as error:
         return {}, (f"face verifier: {error}",)
-
-
-def _duplicate_facts(generated: Pixels) -> dict[str, object]:
-    return {
-        "duplicates": int((~unique_images(generated)).sum()),
-        "duplicate_rms_levels": DEFAULT_RMS_LEVELS,
-    }
+    return rates.facts(), ()
 
 
 def _guarantee(stages: tuple[StageRecord, ...]) -> dict[str, str]:
@@ -350,11 +334,5 @@ def _record(
         for point in attack.points:
             tpr = point.note if point.true_positive_rate is None else f"{point.true_positive_rate:g}"
             facts[f"{key}_tpr_at_fpr_{point.false_positive_rate:g}"] = tpr
-    model = find_label(stages, StageType.TRAINING)
-    return StageRecord(
-        label=LABEL,
-        stage_type=StageType.PRIVACY,
-        inputs=(model,) if model else (),
-        name=f"differential privacy, ε = {guarantee['dp_epsilon']}" if guarantee else NO_GUARANTEE,
-        details=make_details(facts),
-    )
+    name = f"differential privacy, ε = {guarantee['dp_epsilon']}" if guarantee else NO_GUARANTEE
+    return make_record(StageType.PRIVACY, name, facts, source=find_label(stages, StageType.TRAINING))

@@ -134,11 +134,7 @@ def gather(sources: Sources) -> ReportData:
     folder = sources.evaluation if sources.evaluation is not None else run
     document = read_document(folder / REPORT_FILE)
     batch_json = read_document(batch / BATCH_FILE) if batch is not None else None
-    made = (
-        tuple(StageRecord.from_json(record) for record in batch_json["stages"])
-        if batch_json is not None
-        else ()
-    )
+    made = () if batch_json is None else tuple(map(StageRecord.from_json, batch_json["stages"]))
     stages = _stages(sources, document, made)
     anchored, parts = _receipt(sources.receipt, batch, made)
     stats = read_stats(run)
@@ -289,7 +285,7 @@ def _pictures(sources: Sources, evaluation: Path, parts: Sequence[SubmittedPart]
             "medoids": (clusters / MEDOIDS_FILE, "the face nearest to each centroid"),
         }
     from_files = {
-        name: ReportImage(caption=caption, data=_data_url(read_bounded(path, PNG_BYTES_MAX)))
+        name: _embedded(read_bounded(path, PNG_BYTES_MAX), caption)
         for name, (path, caption) in wanted.items()
         if path is not None and path.is_file()
     }
@@ -301,18 +297,14 @@ def _drawn(sources: Sources, parts: Sequence[SubmittedPart]) -> dict[str, Report
     drawn = {}
     if sources.real is not None:
         grid = sample_grid(sources.real[:REAL_FACES], columns=REAL_COLUMNS)
-        drawn["real"] = ReportImage(
-            caption="photographs of people that training never saw: the data set's terms apply to this page",
-            data=_data_url(grid),
-        )
+        caption = "photographs of people that training never saw: the data set's terms apply to this page"
+        drawn["real"] = _embedded(grid, caption)
     sheet = registered_sheet(sources.batch, parts) if sources.batch is not None and parts else None
     if sheet is not None:
-        drawn["sheet"] = ReportImage(
-            caption="faces spread over the batch, each with its block and the first digits of its pixels' hash",
-            data=_data_url(sheet),
-        )
+        caption = "faces spread over the batch, each with its block and the first digits of its pixels' hash"
+        drawn["sheet"] = _embedded(sheet, caption)
     return drawn
 
 
-def _data_url(data: bytes) -> str:
-    return "data:image/png;base64," + base64.b64encode(data).decode()
+def _embedded(png: bytes, caption: str) -> ReportImage:
+    return ReportImage(caption=caption, data="data:image/png;base64," + base64.b64encode(png).decode())

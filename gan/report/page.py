@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from functools import cache
 from pathlib import Path
-from typing import Final
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
@@ -115,87 +115,43 @@ def present_parts(gathered: ReportData) -> frozenset[str]:
 
 
 def _answers(claim: PaperClaim, gathered: ReportData) -> Iterable[str]:
-    lines: list[str] = []
-    for pattern in claim.figures:
-        lines += _figures(pattern, gathered)
+    lines = [line for pattern in claim.figures for line in _figures(pattern, gathered)]
     return lines or ([NOT_MEASURED] if claim.figures else ["—"])
 
 
-def _figures(pattern: str, gathered: ReportData) -> list[str]:
-    if pattern == "discriminator":
-        return _verdict_words(gathered)
-    if pattern in _WORDS:
-        text = _WORDS[pattern](gathered)
-        return [text] if text else []
-    if pattern == "speed":
-        return [
-            f"{item['latency_ms']} ms a call of {item['batch']} ({item['images_per_second']:,} images/s)"
-            for item in list_of(gathered.evaluation, "speed")
-        ]
-    return [
-        show_measure(measure)
-        for measure in measures_of(gathered.evaluation)
-        if measure["name"] == pattern or (pattern.endswith("*") and measure["name"].startswith(pattern[:-1]))
-    ]
+def _figures(pattern: str, gathered: ReportData) -> Iterator[str]:
+    """Yield this run's results on one topic of the PPSA-GAN paper, one line each, or nothing if it was not measured.
 
-
-def _verdict_words(gathered: ReportData) -> list[str]:
-    results = judgement_of(gathered.evaluation)
-    if results is None:
-        return []
-    return [
-        *(f"{name} {results[name]['value']}" for name in ("accuracy", "precision", "recall")),
-        f"F1 {results['f1']}, area {results['auc']['value']}",
-    ]
-
-
-def _training_words(gathered: ReportData) -> str:
-    cost = gathered.cost
-    if cost is None:
-        return ""
-    return f"{cost.images:,} images in {cost.hours:.2f} h, {cost.images_per_second:,.0f} a second"
-
-
-def _codec_words(gathered: ReportData) -> str:
-    codec = codec_of(gathered.evaluation)
-    if codec is None:
-        return ""
-    return (
-        f"PNG: {codec['png_encode_ms']} ms to encode, {codec['png_decode_ms']} ms to decode; commitment "
-        f"{codec['commit_ms']} ms an image"
-    )
-
-
-def _mining_words(gathered: ReportData) -> str:
-    mined = gathered.mined
-    if mined is None:
-        return ""
-    each = mined.seconds * 1000 / len(mined.block_seconds)
-    return f"{each:.1f} ms a block at {mined.zero_digits} zeros, {mined.hashes_per_second / 1e6:.2f} million hashes/s"
-
-
-def _clustering_words(gathered: ReportData) -> str:
-    timing = gathered.clustered
-    if timing is None:
-        return ""
-    return f"{timing.images:,} images into {timing.clusters} in {timing.seconds:.2f} s ({timing.processor_seconds:.2f} s of processor time)"
-
-
-def _stage_words(kind: StageType, gathered: ReportData) -> str:
-    record = gathered.stage(kind)
-    return record.name if record else ""
-
-
-_WORDS: Final[Mapping[str, Callable[[ReportData], str]]] = {
-    "training": _training_words,
-    "codec": _codec_words,
-    "mining": _mining_words,
-    "clustering": _clustering_words,
-    "privacy": lambda gathered: _stage_words(StageType.PRIVACY, gathered),
-    "expression": lambda gathered: (
-        f"predicted of {gathered.expressions.n} faces: see Expression" if gathered.expressions else ""
-    ),
-}
+    `pattern` is a topic such as "speed", or the name of a metric, in which a trailing * matches any suffix.
+    """
+    evaluation = gathered.evaluation
+    match pattern:
+        case "discriminator" if results := judgement_of(evaluation):
+            yield from (f"{name} {results[name]['value']}" for name in ("accuracy", "precision", "recall"))
+            yield f"F1 {results['f1']}, area {results['auc']['value']}"
+        case "training" if cost := gathered.cost:
+            yield f"{cost.images:,} images in {cost.hours:.2f} h, {cost.images_per_second:,.0f} a second"
+        case "codec" if codec := codec_of(evaluation):
+            yield (
+                f"PNG: {codec['png_encode_ms']} ms to encode, {codec['png_decode_ms']} ms to decode; commitment "
+                f"{codec['commit_ms']} ms an image"
+            )
+        case "mining" if mined := gathered.mined:
+            each = mined.seconds * 1000 / len(mined.block_seconds)
+            yield f"{each:.1f} ms a block at {mined.zero_digits} zeros, {mined.hashes_per_second / 1e6:.2f} million hashes/s"
+        case "clustering" if timing := gathered.clustered:
+            yield f"{timing.images:,} images into {timing.clusters} in {timing.seconds:.2f} s ({timing.processor_seconds:.2f} s of processor time)"
+        case "privacy" if (record := gathered.stage(StageType.PRIVACY)) and record.name:
+            yield record.name
+        case "expression" if gathered.expressions:
+            yield f"predicted of {gathered.expressions.n} faces: see Expression"
+        case "speed":
+            for item in list_of(evaluation, "speed"):
+                yield f"{item['latency_ms']} ms a call of {item['batch']} ({item['images_per_second']:,} images/s)"
+        case _:
+            yield from (
+                show_measure(item) for item in measures_of(evaluation) if fnmatchcase(item["name"], pattern)
+            )
 
 
 def _mining(gathered: ReportData) -> tuple[tuple[str, str], ...]:

@@ -21,9 +21,8 @@ import torch
 from torch import Tensor, nn
 
 from ..data.datasets import HALF_RANGE
-from ..model.checkpoints import state_tensors
 from ..model.efficientnet_features import PooledFeatures
-from .frechet_loss import COVARIANCE_IMAGES, IMAGES_PER_AXIS, LEAST, GeneratedMoments, RealMoments
+from .frechet_loss import COVARIANCE_IMAGES, IMAGES_PER_AXIS, LEAST, RealMoments
 from .moment_matching import MatchingTrainer, Teacher
 from .step import derive
 
@@ -135,16 +134,11 @@ class AdaptingTrainer(MatchingTrainer):
     def _measure(self) -> None:
         config = self.config
         draw = torch.Generator().manual_seed(derive(config.seed, "matching", 0))
-        count = max(IMAGES_PER_AXIS, min(COVARIANCE_IMAGES, config.total_images))
-        latents = torch.randn(count, config.generator.latent_dimension, generator=draw)
-        fake = torch.cat(
-            [self.generator(part) for part in torch.split(latents.to(self.device.torch_device), config.batch)]
-        )
+        fake = self._generate_sample(max(IMAGES_PER_AXIS, min(COVARIANCE_IMAGES, config.total_images)), draw)
         self._features.fit(fake)
         weights, records = self._weights()
         goal = _goal(self._release(self._sum(weights)) / records, self._features.space.axes)
-        points = goal.place(self._teachers[TEACHER].features(fake))
-        self._moments[TEACHER] = goal, GeneratedMoments.of(points, goal, around=points.mean(dim=0))
+        self._set_goal(TEACHER, goal, fake)
 
     def _sum(self, weights: Tensor) -> Tensor:
         """Reduce all real images to the sums from which their features' mean and covariance are estimated.
@@ -179,8 +173,7 @@ class AdaptingTrainer(MatchingTrainer):
         """Resume from a saved training state without reading the real images again."""
         super().restore(state)
         if self._moments:
-            saved = state_tensors(state, "space")
-            fields = {field: value.to(self.device.torch_device) for field, value in saved.items()}
+            fields = self._saved_tensors(state, "space")
             self._features.radii = fields.pop("radii")
             self._features.space = RealMoments(**fields)
 

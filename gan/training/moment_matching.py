@@ -110,10 +110,7 @@ class MatchingTrainer(Trainer):
         if not self._moments:
             self._measure()
         gradient = sum(self._teacher_gradient(name, fake.detach()) for name in self._teachers)
-        self._g_adam.zero_grad(set_to_none=True)
-        fake.backward(gradient / len(fake))  # type: ignore[no-untyped-call]
-        self.group.average_gradients(self.generator.parameters())
-        self._g_adam.step()
+        self._step_generator(fake, torch.div(gradient, len(fake)))
 
     def _teacher_gradient(self, name: str, fake: Tensor) -> Tensor:
         """Return the gradient, with respect to the images `fake`, of the loss in the feature network `name`.
@@ -147,13 +144,20 @@ class MatchingTrainer(Trainer):
         real = self._images[chosen.to(where)] / HALF_RANGE - 1.0
         if self.config.flip:
             real[::2] = real[::2].flip(3)
-        count = min(COVARIANCE_IMAGES, len(real))
-        latents = torch.randn(count, self.config.generator.latent_dimension, generator=draw).to(where)
-        fake = torch.cat([self.generator(part) for part in torch.split(latents, self.config.batch)])
+        fake = self._generate_sample(min(COVARIANCE_IMAGES, len(real)), draw)
         for name, teacher in self._teachers.items():
             goal = RealMoments.of(teacher.features(real), axes_max=teacher.axes_max)
-            points = goal.place(teacher.features(fake))
-            self._moments[name] = goal, GeneratedMoments.of(points, goal, around=points.mean(dim=0))
+            self._set_goal(name, goal, fake)
+
+    def _generate_sample(self, count: int, draw: torch.Generator) -> Tensor:
+        latents = torch.randn(count, self.config.generator.latent_dimension, generator=draw)
+        parts = torch.split(latents.to(self.device.torch_device), self.config.batch)
+        return torch.cat([self.generator(part) for part in parts])
+
+    def _set_goal(self, name: str, goal: RealMoments, fake: Tensor) -> None:
+        """Set the feature statistics to match in the network `name`, and measure those of the images `fake`."""
+        points = goal.place(self._teachers[name].features(fake))
+        self._moments[name] = goal, GeneratedMoments.of(points, goal, around=points.mean(dim=0))
 
     def state(self) -> dict[str, object]:
         """Return the state needed to resume training, including the features' means and covariances once computed."""
@@ -165,11 +169,13 @@ class MatchingTrainer(Trainer):
     def restore(self, state: Mapping[str, object]) -> None:
         """Resume from a saved training state, reusing its feature means and covariances."""
         super().restore(state)
-        where = self.device.torch_device
         for name in self._teachers:
             if f"real_{name}" in state:
-                goal, running = (
-                    {field: value.to(where) for field, value in state_tensors(state, part).items()}
-                    for part in (f"real_{name}", f"generated_{name}")
-                )
-                self._moments[name] = RealMoments(**goal), GeneratedMoments(**running)
+                goal = RealMoments(**self._saved_tensors(state, f"real_{name}"))
+                running = GeneratedMoments(**self._saved_tensors(state, f"generated_{name}"))
+                self._moments[name] = goal, running
+
+    def _saved_tensors(self, state: Mapping[str, object], part: str) -> dict[str, Tensor]:
+        return {
+            name: value.to(self.device.torch_device) for name, value in state_tensors(state, part).items()
+        }

@@ -30,7 +30,8 @@ from PIL import Image
 from ...consensus.enums_and_permissions import StageType
 from ...media.files.atomic_write import write_atomically
 from ..data.dataset_comparison import FILES, describe_split_fault, differences
-from ..data.datasets import RESIZER, FaceSet, Pixels, split_by_identity
+from ..data.datasets import FaceSet, Pixels, split_by_identity
+from ..data.decode_image import RESIZER
 from ..data.identities import PeopleRule, PeopleSource
 from ..data.person_folders import check_folders_are_people
 from ..device import Device
@@ -54,7 +55,7 @@ from ..model.config import PrivacyUnit, TrainingConfig, to_json
 from ..model.latents import latent_batch
 from ..model.networks import parameter_count
 from ..plots import loss_curves
-from ..provenance_records import StageRecord, make_details, write_stages
+from ..provenance_records import StageRecord, make_record, write_stages
 from .collapse import GRACE_IMAGES, CollapseWatch, variety
 from .distributed import ALONE, ProcessGroup
 from .dp.person_guarantee import (
@@ -277,11 +278,10 @@ class TrainingRun:
             )
 
     def _dataset_facts(self) -> dict[str, object]:
-        known = [who for who in self._faces.identities if who]
         return {
             "digest": self._faces.digest,
             "images": len(self._faces),
-            "identities": len(set(known)),
+            "identities": len(set(self._faces.identities) - {""}),
             "training_images": self.training_images,
             "heldout_images": self.heldout_images,
             "heldout_share": self.holdout_share,
@@ -386,11 +386,6 @@ class TrainingRun:
         seconds = sum(duration for _, duration in self._rates)
         return sum(images for images, _ in self._rates) / seconds if seconds > 0 else 0.0
 
-    def _start_facts(self) -> dict[str, object]:
-        """Return the hashes of the weights that the run started from. The result is empty for random weights."""
-        facts = {"start_sha256": self.config.start_sha256, "start_parts": self.config.start_parts}
-        return {name: value for name, value in facts.items() if value}
-
     def _stages(self, model: bytes) -> tuple[StageRecord, ...]:
         facts = self._dataset_facts()
         name = facts.pop("source")
@@ -399,33 +394,22 @@ class TrainingRun:
         if self.config.privacy.active:
             artifact = SecretFolder.of(self.folder).commit(digest)
             facts["artifact"] = "salted commitment"
-        dataset = StageRecord(
-            label="dataset",
-            stage_type=StageType.DATASET,
-            artifact=artifact,
-            name=str(name),
-            details=make_details(facts),
-        )
-        training = StageRecord(
-            label="training",
-            stage_type=StageType.TRAINING,
-            artifact=model,
-            inputs=(dataset.label,),
-            name=self.config.preset,
-            details=make_details(
-                {
-                    "preset": self.config.preset,
-                    "images_seen": self.trainer.images_seen,
-                    "steps": self.trainer.step,
-                    "batch": self.config.batch,
-                    "seed": self.config.seed,
-                    **self._start_facts(),
-                    "config_sha256": hashlib.sha256(to_json(self.config).encode()).hexdigest(),
-                    "generator_parameters": parameter_count(self.trainer.generator),
-                    "discriminator_parameters": parameter_count(self.trainer.discriminator),
-                    **self.privacy_facts(),
-                }
-            ),
+        dataset = make_record(StageType.DATASET, str(name), facts, source=None, artifact=artifact)
+        start = {"start_sha256": self.config.start_sha256, "start_parts": self.config.start_parts}
+        facts = {
+            "preset": self.config.preset,
+            "images_seen": self.trainer.images_seen,
+            "steps": self.trainer.step,
+            "batch": self.config.batch,
+            "seed": self.config.seed,
+            **{key: value for key, value in start.items() if value},
+            "config_sha256": hashlib.sha256(to_json(self.config).encode()).hexdigest(),
+            "generator_parameters": parameter_count(self.trainer.generator),
+            "discriminator_parameters": parameter_count(self.trainer.discriminator),
+            **self.privacy_facts(),
+        }
+        training = make_record(
+            StageType.TRAINING, self.config.preset, facts, source=dataset.label, artifact=model
         )
         return (dataset, training)
 
@@ -433,6 +417,4 @@ class TrainingRun:
 def read_stats(folder: Path) -> list[dict[str, float]]:
     """Return the rows of a run's `stats.jsonl`."""
     path = folder / STATS_FILE
-    if not path.exists():
-        return []
-    return [json.loads(line) for line in path.read_text().splitlines()]
+    return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Mapping
+from functools import partial
 
 import numpy as np
 import torch
@@ -25,6 +26,7 @@ from ..model.losses import discriminator_loss, generator_loss, generator_share, 
 from ..model.matrix_convolutions import use_fast_cpu_layers
 from ..model.networks import make_discriminator, make_generator
 from ..model.schedule import StepHyperparameters, settings_at
+from .batch_order import batch_indices
 from .distributed import ALONE, ProcessGroup
 from .starting_weights import StartingWeights
 
@@ -87,8 +89,6 @@ class Trainer:
         self._g_adam = self._make_adam(self.generator)
         self._d_adam = self._make_adam(self.discriminator)
         self._images = torch.from_numpy(np.ascontiguousarray(images.transpose(0, 3, 1, 2))).to(where)
-        self._epoch = -1
-        self._order = np.empty(0, dtype=np.int64)
         self._sums = {name: torch.zeros((), device=where) for name in MOMENTS}
         self._counted = 0
         self._penalties = 0
@@ -186,10 +186,7 @@ class Trainer:
         if points.grad is None:
             raise RuntimeError("the discriminator's loss does not depend on the generated images")
         share = generator_share(on_real, on_fake)[:, None, None, None]
-        self._g_adam.zero_grad(set_to_none=True)
-        fake.backward(points.grad * share)  # type: ignore[no-untyped-call]
-        self.group.average_gradients(self.generator.parameters())
-        self._g_adam.step()
+        self._step_generator(fake, points.grad * share)
         self._sums["g_loss"] += generator_loss(self.config.loss, on_real, on_fake)
 
     def _update_discriminator(self, real: Tensor, fake: Tensor, noise: Tensor) -> None:
@@ -203,9 +200,8 @@ class Trainer:
         """
         loss_config = self.config.loss
         with self.device.autocast():
-            if (
-                self.config.discriminator.family is Family.PERCEPTUAL
-            ):  # its batch norm would mix real and fake
+            if self.config.discriminator.family is Family.PERCEPTUAL:
+                # Score them separately, because its batch norm would mix real and fake images.
                 on_real, on_fake = self._score(real), self._score(fake)
             else:
                 on_real, on_fake = self._score(torch.cat([real, fake])).chunk(2)
@@ -236,31 +232,27 @@ class Trainer:
             else:
                 on_real = on_fake
         loss = generator_loss(self.config.loss, on_real, on_fake)
-        self._g_adam.zero_grad(set_to_none=True)
-        loss.backward()  # type: ignore[no-untyped-call]
-        self.group.average_gradients(self.generator.parameters())
-        self._g_adam.step()
+        self._step_generator(loss)
         self.discriminator.requires_grad_(requires_grad=True)
         self._sums["g_loss"] += loss.detach()
 
+    def _step_generator(self, output: Tensor, gradient: Tensor | None = None) -> None:
+        """Backpropagate and update the generator. `output` is a loss, or generated images with their `gradient`."""
+        self._g_adam.zero_grad(set_to_none=True)
+        output.backward(gradient)  # type: ignore[no-untyped-call]
+        self.group.average_gradients(self.generator.parameters())
+        self._g_adam.step()
+
     def _real_batch(self, draw: torch.Generator) -> Tensor:
-        chosen = torch.from_numpy(self._next_indices())
+        seed_of = partial(derive, self.config.seed, "epoch")
+        indices = batch_indices(self.step, images=len(self._images), batch=self.config.batch, seed_of=seed_of)
+        chosen = torch.from_numpy(indices[self._share])
         flips = (torch.rand(self.config.batch, generator=draw) < FLIPPED)[self._share]
         where = self.device.torch_device
         batch = self._images[chosen.to(where)].float().div_(HALF_RANGE).sub_(1.0)
         if self.config.flip:
             batch = torch.where(flips.to(where)[:, None, None, None], batch.flip(3), batch)
         return batch.contiguous(memory_format=torch.channels_last)
-
-    def _next_indices(self) -> np.ndarray[tuple[int], np.dtype[np.int64]]:
-        batches = len(self._images) // self.config.batch
-        epoch, position = divmod(self.step, batches)
-        if epoch != self._epoch:
-            shuffle = np.random.Generator(np.random.Philox(derive(self.config.seed, "epoch", epoch)))
-            self._order = shuffle.permutation(len(self._images))
-            self._epoch = epoch
-        start = position * self.config.batch
-        return self._order[start : start + self.config.batch][self._share]
 
     def take_moments(self) -> dict[str, float]:
         """Return the mean losses and scores since the last call, over all processes, and reset them.

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import hashlib
 import hmac
-import os
 import secrets
 from dataclasses import dataclass
 from pathlib import Path
@@ -26,7 +25,7 @@ from cryptography.hazmat.primitives.ciphers.algorithms import ChaCha20
 from numpy.typing import NDArray
 from torch import Tensor
 
-from ....media.system.file_access import open_descriptor, sync_descriptor
+from ....media.files.atomic_write import write_file
 from ...errors import PrivacyError
 
 FOLDER = "secret"
@@ -114,8 +113,8 @@ class SecretFolder:
         Only their owner can read the files. Returns the key.
         """
         self.path.mkdir(parents=True, exist_ok=True, mode=0o700)
-        self._write(SALT_FILE, secrets.token_bytes(KEY_BYTES))
-        self._write(KEY_FILE, secrets.token_bytes(KEY_BYTES))
+        for name in (SALT_FILE, KEY_FILE):
+            write_file(self.path / name, secrets.token_bytes(KEY_BYTES), mode=0o600)
         return Secret(key=(self.path / KEY_FILE).read_bytes())
 
     def read(self) -> Secret | None:
@@ -137,12 +136,3 @@ class SecretFolder:
     def end(self) -> None:
         """Delete the key at the end of the run, because anyone who has it could subtract the noise."""
         (self.path / KEY_FILE).unlink(missing_ok=True)
-
-    def _write(self, name: str, data: bytes) -> None:
-        path = self.path / name
-        path.unlink(missing_ok=True)
-        handle = open_descriptor(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-        with os.fdopen(handle, "wb") as file:
-            file.write(data)
-            file.flush()
-            sync_descriptor(file.fileno())

@@ -79,9 +79,7 @@ def records_of(faces: FaceSet, unit: PrivacyUnit) -> list[Indices]:
             f"a guarantee per person needs the person of every image, but {unnamed} images have none",
             hint="add their identities to labels.csv, or give each person a folder and add --folders-are-people",
         )
-    people: dict[str, list[int]] = {}
-    for number, who in enumerate(faces.identities):
-        people.setdefault(who, []).append(number)
+    people = faces.images_by_person()
     return [np.array(people[who]) for who in sorted(people)]
 
 

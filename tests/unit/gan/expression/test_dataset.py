@@ -9,7 +9,8 @@ from PIL import Image
 from facechain.gan.data.list_files import File
 from facechain.gan.errors import DatasetError
 from facechain.gan.expression.classes import CLASSES
-from facechain.gan.expression.dataset import UNLABELLED, class_number, open_faces, with_selection
+from facechain.gan.expression.dataset import UNLABELLED, open_faces, with_selection
+from facechain.gan.expression.labels import class_number
 from support.expressions import expression_files, grey_png, table, unpacked, zipped
 
 SIDE = 24

@@ -55,6 +55,7 @@ def change(number: int, **values: object) -> Callable[[Lines], Lines]:
         (change(2, probabilities=[1.0]), "line 3: expected 7 probabilities"),
         (change(2, probabilities=[2.0, -1.0, 0, 0, 0, 0, 0]), "line 3: expected 7 probabilities"),
         (change(2, probabilities=[True, 0, 0, 0, 0, 0, 0]), "line 3: expected 7 probabilities"),
+        (change(2, probabilities=[10**400, 0, 0, 0, 0, 0, 0]), "line 3: expected 7 probabilities"),
         (change(2, probabilities=[0.5, 0.1, 0, 0, 0, 0, 0]), "line 3: expected probabilities with sum 1"),
         (change(2, probabilities=[float("nan"), 1.0, 0, 0, 0, 0, 0]), "line 3: expected 7 probabilities"),
         (change(3, confidence=0.999), "line 4: expected"),
