@@ -70,6 +70,9 @@ class MarkError(ExplainedError):
 class WatermarkImpossibleError(MarkError):
     """An image cannot carry a watermark: it is too small, too elongated, too transparent or too noisy."""
 
+    def __init__(self, message: str, *, hint: str = "mark it without a watermark") -> None:
+        super().__init__(message, hint=hint)
+
 
 class WatermarkSizeError(WatermarkImpossibleError):
     """An image is too small or too elongated to carry a watermark."""

@@ -87,7 +87,7 @@ def fingerprint(pixels: Pixels) -> bytes:
 
     Any EXIF rotation must already have been applied to the pixels.
     """
-    return _image_code(Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb))
+    return _image_code(pixels.to_pillow())
 
 
 def _as_displayed(image: Image.Image) -> Image.Image:

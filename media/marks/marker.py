@@ -220,7 +220,7 @@ class Marker:
         replaced = (
             None
             if watermark is None
-            else self._own_watermark(lambda: read_in_edit(_pixels_of(image, encoding)))
+            else self._own_watermark(lambda: read_in_edit(Pixels.from_pillow(image)))
         )
         try:
             written, shown = write_new_file(
@@ -228,7 +228,7 @@ class Marker:
             )
         except WatermarkImpossibleError as error:
             return self._without_watermark(error, lambda marker: marker.mark_image(image, encoding))
-        pixels = _pixels_of(shown, encoding)
+        pixels = Pixels.from_pillow(shown, encoding.format.media_type)
         data, source = written.data, choose_source(written.data, self._options.source_type)
         written = written.then(lambda file: with_source(file, source))
         registration = self._describe(data, pixels, watermark, seed if watermark else None, replaced)
@@ -444,12 +444,6 @@ class Marker:
             and ("time" in signature) == (self._signer.time_stamp_url is not None)
             and expected.items() <= stated.items()
         )
-
-
-def _pixels_of(image: Image, encoding: Encoding) -> Pixels:
-    return Pixels(
-        width=image.width, height=image.height, rgb=image.tobytes(), media_type=encoding.format.media_type
-    )
 
 
 def _seed_of(code: bytes | None, registration: dict[str, Any]) -> bytes | None:

@@ -41,7 +41,7 @@ class WorkingCopy:
     @classmethod
     def of(cls, pixels: Pixels) -> Self:
         """Convert decoded pixels to RGB and greyscale arrays, scaled down if they are too large."""
-        rgb = resized(_samples(pixels), min(1.0, WORKING_SIDE_PIXELS / max(pixels.width, pixels.height)))
+        rgb = resized(pixels.to_array(), min(1.0, WORKING_SIDE_PIXELS / max(pixels.width, pixels.height)))
         return cls(rgb=rgb, luma=cv2.cvtColor(rgb, cv2.COLOR_RGB2GRAY))
 
     @property
@@ -58,10 +58,6 @@ class AlignedImages:
     reference: Array
     shared: Array
     """A mask that is True at the pixels where `image` and `reference` overlap."""
-
-
-def _samples(pixels: Pixels) -> Array:
-    return np.frombuffer(pixels.rgb, np.uint8).reshape(pixels.height, pixels.width, 3)
 
 
 def resized(samples: Array, scale: float) -> Array:
@@ -92,7 +88,7 @@ def antialiased_overlay(
         size = max(1, width), max(1, height)
         return np.asarray(Image.fromarray(samples).resize(size, Image.Resampling.LANCZOS))
 
-    ours, theirs = (_samples(reduced(pixels, ANTIALIASED_PIXELS_MAX)) for pixels in (image, reference))
+    ours, theirs = (reduced(pixels, ANTIALIASED_PIXELS_MAX).to_array() for pixels in (image, reference))
     return SharedGrid(ours, theirs, placement, side_max, resize=filtered).overlay(placement)
 
 

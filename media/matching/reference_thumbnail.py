@@ -23,7 +23,7 @@ def make_reference(pixels: Pixels) -> bytes:
     """Return a JPEG thumbnail without metadata, of at most `REFERENCE_SIDE_PIXELS` a side."""
     from PIL import Image
 
-    image = Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb)
+    image = pixels.to_pillow()
     image.thumbnail((REFERENCE_SIDE_PIXELS, REFERENCE_SIDE_PIXELS), Image.Resampling.BICUBIC)
     file = BytesIO()
     image.save(file, "JPEG", quality=_QUALITY, subsampling=0)

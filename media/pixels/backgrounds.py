@@ -45,16 +45,13 @@ def on_background_of(transparent: Pixels, other: Pixels) -> Pixels | None:
 
     if transparent.alpha is None or other.alpha is not None:
         return None
-    colour = np.median(
-        _edge(np.frombuffer(other.rgb, np.uint8).reshape(other.height, other.width, 3)), axis=0
-    )
+    colour = np.median(_edge(other.to_array()), axis=0)
     if colour.min() == OPAQUE:
         return None
     darkening = np.outer(OPAQUE - np.arange(256), (OPAQUE - colour) / OPAQUE).astype(np.uint8)
     samples = darkening[np.frombuffer(transparent.alpha, np.uint8)].reshape(-1)
-    np.subtract(
-        np.frombuffer(transparent.rgb, np.uint8), samples, out=samples
-    )  # cannot underflow: flattening onto white added at least as much
+    # This cannot underflow, because flattening onto white added at least as much.
+    np.subtract(np.frombuffer(transparent.rgb, np.uint8), samples, out=samples)
     return Pixels(width=transparent.width, height=transparent.height, rgb=samples.tobytes(), media_type="")
 
 

@@ -72,10 +72,7 @@ The results need at most 50 bits, which float64 holds exactly.
 
 def perceptual_hash(pixels: Pixels) -> bytes:
     """Return the 32-byte perceptual hash of an image of any size."""
-    import numpy as np
-
-    samples = np.frombuffer(pixels.rgb, dtype=np.uint8).reshape(1, pixels.height, pixels.width, 3)
-    return perceptual_hashes(samples)[0]
+    return perceptual_hashes(pixels.to_array()[None])[0]
 
 
 def perceptual_hashes(images: NDArray[np.uint8]) -> list[bytes]:

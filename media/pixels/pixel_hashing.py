@@ -13,6 +13,7 @@ import io
 import struct
 from dataclasses import dataclass, replace
 from itertools import groupby
+from typing import TYPE_CHECKING
 
 from ...consensus.base.errors import DecodeError
 from ...consensus.base.hashing import sha256, tagged_hash
@@ -61,6 +62,9 @@ __all__ = [
     "pixel_hash",
 ]
 
+if TYPE_CHECKING:
+    from PIL.Image import Image
+
 PIXEL_HASH_TAG = "facechain/pixels/v1"
 FRAMES_HASH_TAG = "facechain/frames/v1"
 
@@ -97,6 +101,29 @@ class Pixels:
     alpha: bytes | None = None
     """The first frame's alpha channel, one byte per pixel. None if that frame has no transparency."""
 
+    @classmethod
+    def from_array(cls, samples: Samples, media_type: str = "") -> Pixels:
+        """Copy an 8-bit RGB array of the shape (height, width, 3)."""
+        height, width = samples.shape[:2]
+        return cls(width=width, height=height, rgb=samples.tobytes(), media_type=media_type)
+
+    @classmethod
+    def from_pillow(cls, image: Image, media_type: str = "") -> Pixels:
+        """Copy a Pillow image of the mode RGB."""
+        return cls(width=image.width, height=image.height, rgb=image.tobytes(), media_type=media_type)
+
+    def to_array(self) -> Samples:
+        """Return the RGB values as a read-only array of the shape (height, width, 3), without copying them."""
+        import numpy as np
+
+        return np.frombuffer(self.rgb, np.uint8).reshape(self.height, self.width, 3)
+
+    def to_pillow(self) -> Image:
+        """Return the RGB values as a new Pillow image."""
+        from PIL.Image import frombytes
+
+        return frombytes("RGB", (self.width, self.height), self.rgb)
+
 
 def decode_image(data: bytes) -> Pixels:
     """Decode an image file, enforcing the formats and limits that apply to registration.
@@ -115,7 +142,7 @@ def decode_image(data: bytes) -> Pixels:
         hashes = [] if is_plain else [_frame_hash(first)]
         hashes += map(_frame_hash, frames)
     if is_plain and hashes:
-        hashes.insert(0, _frame_hash(_frame_of(pixels)))
+        hashes.insert(0, _frame_hash(Frame.of(pixels.to_array())))
     distinct = [digest for digest, _ in groupby(hashes)]
     found = format_of(data)
     return replace(
@@ -201,12 +228,6 @@ def _pixels_of(frame: Frame) -> Pixels:
         media_type="",
         alpha=None if is_opaque else alpha.getvalue(),
     )
-
-
-def _frame_of(pixels: Pixels) -> Frame:
-    import numpy as np
-
-    return Frame.of(np.frombuffer(pixels.rgb, np.uint8).reshape(pixels.height, pixels.width, 3))
 
 
 def _is_eight_bit(frame: Frame) -> bool:

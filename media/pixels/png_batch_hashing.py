@@ -19,7 +19,5 @@ def hash_png_batch(files: Sequence[bytes]) -> Iterator[tuple[int, Pixels, bytes]
     Files that the bulk decoder does not support are skipped.
     """
     for positions, images in decode_png_batch(files):
-        height, width = images.shape[1:3]
         for position, samples, perceptual in zip(positions, images, perceptual_hashes(images), strict=True):
-            pixels = Pixels(width=width, height=height, rgb=samples.tobytes(), media_type=PNG.media_type)
-            yield position, pixels, perceptual
+            yield position, Pixels.from_array(samples, PNG.media_type), perceptual

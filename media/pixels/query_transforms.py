@@ -92,8 +92,7 @@ def query_hashes(pixels: Pixels, *, shown: bytes | None = None) -> tuple[QueryHa
     """
     import numpy as np
 
-    samples = np.frombuffer(pixels.rgb, dtype=np.uint8).reshape(pixels.height, pixels.width, 3)
-    changes, spectra = zip(*_transformed_spectra(samples), strict=True)
+    changes, spectra = zip(*_transformed_spectra(pixels.to_array()), strict=True)
     hashes = (perceptual_hash(pixels), *_hashes(np.stack(spectra)))
     found = [
         QueryHash(change=change, look=look)

@@ -76,9 +76,7 @@ def add_watermark(
     written = reencode(data, edit)
     shown = decode_as_displayed(written.data)
     if shown is None or watermarks.read(shown) != code:
-        raise WatermarkImpossibleError(
-            "the watermark could not be read from the re-encoded file", hint="mark it without a watermark"
-        )
+        raise WatermarkImpossibleError("the watermark could not be read from the re-encoded file")
     if not edit.frames_without:
         return written
     note = f"{edit.frames_without} of its later frames or pages cannot carry a watermark and have none."
@@ -131,33 +129,24 @@ class _Watermarking:
                 if survival is Survival.STURDY:
                     break
             if survival is Survival.LOST:
-                raise WatermarkImpossibleError(
-                    "too little of the image is opaque to carry a watermark",
-                    hint="mark it without a watermark",
-                )
+                raise WatermarkImpossibleError("too little of the image is opaque to carry a watermark")
             change = stronger
         self._change = change
         return marked
 
     def _is_sturdy(self, pixels: Pixels) -> bool:
-        image = Image.fromarray(_array_of(reduced(pixels, TRIAL_PIXELS)))
+        image = reduced(pixels, TRIAL_PIXELS).to_pillow()
         smaller = image.resize((round(image.width * TRIAL_SCALE), round(image.height * TRIAL_SCALE)))
         file = encoded(smaller, "JPEG", quality=TRIAL_QUALITY)
-        return self._watermarks.read(_pixels_of(np.asarray(Image.open(io.BytesIO(file))))) == self._code
+        return self._watermarks.read(Pixels.from_pillow(Image.open(io.BytesIO(file)))) == self._code
 
 
 def _pixels_of(samples: Samples) -> Pixels:
-    return Pixels(
-        width=samples.shape[1], height=samples.shape[0], rgb=flatten(samples).tobytes(), media_type=""
-    )
-
-
-def _array_of(pixels: Pixels) -> Samples:
-    return np.frombuffer(pixels.rgb, np.uint8).reshape(pixels.height, pixels.width, 3)
+    return Pixels.from_array(flatten(samples))
 
 
 def _difference(after: Pixels, before: Pixels) -> Samples:
-    return np.subtract(_array_of(after), _array_of(before), dtype=np.int16)
+    return np.subtract(after.to_array(), before.to_array(), dtype=np.int16)
 
 
 def _changed(samples: Samples, change: Samples) -> Samples:

@@ -23,7 +23,7 @@ from ..pixels.pixel_hashing import Pixels
 from ..pixels.scaling import reduced
 from .cancellation import cancelling_change
 from .error_correction import encode, nearest_words, word_of
-from .high_pass import LumaPlane, faint_detail, fold, grey_of, unfold, working_copy
+from .high_pass import LumaPlane, faint_detail, fold, grey_of, jpeg_working_copy, unfold, working_copy
 from .reading import local_amplitudes, pilot_correlation, read_unmoved
 from .strength import WatermarkStrength
 from .visibility import busy_share, hidden_amplitude, limited
@@ -127,8 +127,7 @@ def embed_unchecked(
     replaces: bytes | None = None,
 ) -> Image.Image:
     """Embed a watermark in a Pillow RGB image without verifying it. The caller reads it back from the final file."""
-    pixels = Pixels(width=image.width, height=image.height, rgb=image.tobytes(), media_type="")
-    return Image.frombytes("RGB", image.size, _marked(pixels, code, strength, replaces).rgb)
+    return _marked(Pixels.from_pillow(image), code, strength, replaces).to_pillow()
 
 
 def without_watermark(pixels: Pixels, code: bytes) -> Pixels:
@@ -146,8 +145,7 @@ def check_readable(grey: Image.Image, code: bytes) -> None:
     found = read_unmoved(grey)
     if found is None or found.code != code:
         raise WatermarkImpossibleError(
-            "a watermark could not be read back from this image at any strength, because of its texture or edges",
-            hint="mark it without a watermark",
+            "a watermark could not be read back from this image at any strength, because of its texture or edges"
         )
 
 
@@ -156,8 +154,7 @@ def check_size(width: int, height: int) -> None:
     if min(width, height) < LEAST_SIDE or max(width, height) > ASPECT_RATIO_MAX * min(width, height):
         raise WatermarkSizeError(
             f"the image cannot carry a watermark: it is {width} x {height}, but needs at least {LEAST_SIDE} "
-            f"pixels a side and may be at most {ASPECT_RATIO_MAX} times as long as wide",
-            hint="mark it without a watermark",
+            f"pixels a side and may be at most {ASPECT_RATIO_MAX} times as long as wide"
         )
 
 
@@ -223,10 +220,7 @@ def _failed_trials(
 
     @cache
     def detail_of_copy(quality: int, reduction: int) -> LumaPlane:
-        file = io.BytesIO()
-        grey.reduce(reduction).save(file, "JPEG", quality=quality)
-        copy = Image.open(file).resize((shape[1], shape[0]), Image.Resampling.BICUBIC, reducing_gap=1.5)
-        return faint_detail(np.asarray(copy, np.float32))
+        return faint_detail(jpeg_working_copy(grey.reduce(reduction), quality, shape))
 
     def clarity(trial: _Trial) -> float:
         detail = detail_of_copy(trial.quality, trial.reduction)
@@ -256,7 +250,7 @@ def _clarity(measured: Carriers, embedded: Carriers) -> float:
 
 def _add(pixels: Pixels, change: LumaPlane) -> Pixels:
     """Resize a change of brightness to the image's size, and add it equally to R, G and B."""
-    rgb = np.frombuffer(pixels.rgb, np.uint8).reshape(pixels.height, pixels.width, 3)
+    rgb = pixels.to_array()
     tall = cv2.resize(change, (change.shape[1], pixels.height), interpolation=cv2.INTER_CUBIC)
     thresholds = np.tile(DITHER, (STRIP_ROWS // len(DITHER), -(-pixels.width // len(DITHER))))
     changed = io.BytesIO()

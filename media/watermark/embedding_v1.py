@@ -5,7 +5,6 @@ New images are watermarked by `embedding`. Both methods write the same pattern, 
 
 from __future__ import annotations
 
-import io
 import math
 from dataclasses import dataclass
 from itertools import takewhile
@@ -17,7 +16,7 @@ from PIL import Image, ImageChops
 
 from .error_correction import encode, nearest_words, word_of
 from .flat_regions import flatness_of
-from .high_pass import FLAT, LumaPlane, fold, normalized_detail, working_copy
+from .high_pass import FLAT, LumaPlane, fold, jpeg_working_copy, normalized_detail, working_copy
 from .reading import local_amplitudes, pilot_correlation
 from .wave_pattern import SMALL_SIDE, SMALL_TILE, TILE, WAVES, Carriers, carriers_of, signs_of
 
@@ -241,11 +240,7 @@ class _HostImage:
         )
 
     def _detail_of_copy(self, image: Image.Image, quality: int) -> LumaPlane:
-        file = io.BytesIO()
-        image.save(file, "JPEG", quality=quality)
-        height, width = self.light.shape
-        copy = Image.open(file).resize((width, height), Image.Resampling.BICUBIC, reducing_gap=1.5)
-        return normalized_detail(np.asarray(copy, np.float32))[0]
+        return normalized_detail(jpeg_working_copy(image, quality, self.light.shape))[0]
 
     def _wrong_signs(self, carriers: Carriers) -> float:
         return float(np.mean(carriers.view(np.float32) * self.signs <= 0))
@@ -259,10 +254,8 @@ def _carriers(detail: LumaPlane, tile: int, margin: float) -> Carriers:
     """
     height, width = detail.shape
     down, across = round(height * margin), round(width * margin)
-    inner = np.zeros_like(detail)
-    inner[down : height - down, across : width - across] = detail[
-        down : height - down, across : width - across
-    ]
+    part, inner = np.s_[down : height - down, across : width - across], np.zeros_like(detail)
+    inner[part] = detail[part]
     return fold(inner, tile) / np.float32((height - 2 * down) * (width - 2 * across))
 
 

@@ -5,18 +5,18 @@ All working copies have the same area, so the image's size does not matter and i
 
 from __future__ import annotations
 
+import io
 import math
 from typing import TYPE_CHECKING, Final
 
 import cv2
 import numpy as np
 from numpy.typing import NDArray
+from PIL import Image
 
 from .wave_pattern import WAVES, Carriers
 
 if TYPE_CHECKING:
-    from PIL.Image import Image
-
     from ..pixels.pixel_hashing import Pixels
 
 SIDE: Final = 320
@@ -49,21 +49,24 @@ NOISE: Final = 1.3
 """The variance of the differences between neighbouring pixels that compression leaves even in a flat region."""
 
 
-def grey_of(pixels: Pixels) -> Image:
+def grey_of(pixels: Pixels) -> Image.Image:
     """Convert pixels to a greyscale Pillow image."""
-    from PIL import Image
-
-    rgb = np.frombuffer(pixels.rgb, np.uint8).reshape(pixels.height, pixels.width, 3)
-    return Image.fromarray(cv2.cvtColor(rgb, cv2.COLOR_RGB2GRAY))
+    return Image.fromarray(cv2.cvtColor(pixels.to_array(), cv2.COLOR_RGB2GRAY))
 
 
-def working_copy(grey: Image, side: int = SIDE) -> LumaPlane:
+def working_copy(grey: Image.Image, side: int = SIDE) -> LumaPlane:
     """Resize a grey image to an area of `side` squared, keeping its aspect ratio, and return it as a float array."""
-    from PIL.Image import Resampling
-
     scale = side / math.sqrt(grey.width * grey.height)
     size = (max(FINE, round(grey.width * scale)), max(FINE, round(grey.height * scale)))
-    return np.asarray(grey.resize(size, Resampling.BICUBIC, reducing_gap=1.5), np.float32)
+    return np.asarray(grey.resize(size, Image.Resampling.BICUBIC, reducing_gap=1.5), np.float32)
+
+
+def jpeg_working_copy(grey: Image.Image, quality: int, shape: tuple[int, ...]) -> LumaPlane:
+    """Save a grey image as a JPEG, decode it again, and return it resized to `shape` (height, width) as floats."""
+    file = io.BytesIO()
+    grey.save(file, "JPEG", quality=quality)
+    copy = Image.open(file).resize((shape[1], shape[0]), Image.Resampling.BICUBIC, reducing_gap=1.5)
+    return np.asarray(copy, np.float32)
 
 
 def faint_detail(light: LumaPlane) -> LumaPlane:
@@ -102,8 +105,6 @@ def normalized_detail(light: LumaPlane) -> tuple[LumaPlane, LumaPlane]:
 
 def _low_pass(light: LumaPlane) -> LumaPlane:
     """Blur a greyscale image by scaling it down to a quarter of its width and height, and then up again."""
-    from PIL import Image
-
     height, width = light.shape
     small = (-(-width // FINE), -(-height // FINE))
     averaged = Image.fromarray(light).resize(small, Image.Resampling.HAMMING)

@@ -64,6 +64,4 @@ def embed_in(
     image: NDArray[np.uint8], code: bytes, watermarks: Watermarks = BUILT_IN_WATERMARKS
 ) -> NDArray[np.uint8]:
     """Embed a watermark in an array of shape (height, width, 3). See `Watermarks.embed`."""
-    height, width = image.shape[:2]
-    pixels = Pixels(width=width, height=height, rgb=image.tobytes(), media_type="")
-    return np.frombuffer(watermarks.embed(pixels, code).rgb, np.uint8).reshape(image.shape)
+    return watermarks.embed(Pixels.from_array(image), code).to_array()

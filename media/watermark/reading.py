@@ -79,12 +79,15 @@ class Found:
     """
 
 
-def read(pixels: Pixels) -> Found | None:
-    """Return an image's watermark, or None if it has none or too little of it remains."""
+def read(pixels: Pixels, *, sides: tuple[int, ...] = COPY_SIDES) -> Found | None:
+    """Return an image's watermark, or None if it has none or too little of it remains.
+
+    `sides` are the resolutions at which a cropped or rotated watermark is searched for.
+    """
     if min(pixels.width, pixels.height) < READABLE_SIDE:
         return None
     grey = grey_of(pixels)
-    return read_unmoved(grey) or next((found for found, _ in search(grey)), None)
+    return read_unmoved(grey) or next((found for found, _ in search(grey, sides=sides)), None)
 
 
 def read_in_edit(pixels: Pixels) -> Found | None:
@@ -93,10 +96,7 @@ def read_in_edit(pixels: Pixels) -> Found | None:
     This copes with inpainting, enlarging and outpainting. It leaves out the slow searches of `read` for small
     crops and collages, because it runs on every image that is marked.
     """
-    if min(pixels.width, pixels.height) < READABLE_SIDE:
-        return None
-    grey = grey_of(pixels)
-    return read_unmoved(grey) or next((found for found, _ in search(grey, sides=COPY_SIDES[:1])), None)
+    return read(pixels, sides=COPY_SIDES[:1])
 
 
 def read_in_file(data: bytes, pixels: Pixels, reader: Callable[[Pixels], Result | None]) -> Result | None:

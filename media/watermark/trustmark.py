@@ -15,8 +15,6 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
 
-from PIL import Image
-
 from ..errors import MarkError, MissingPackageError, WatermarkImpossibleError, WatermarkSizeError
 from ..pixels.pixel_hashing import Pixels
 from ..system.command_lines import quote_word
@@ -54,8 +52,7 @@ class TrustMarks:
         if min(width, height) < LEAST_SIDE:
             raise WatermarkSizeError(
                 f"the image cannot carry a TrustMark: it is {width} x {height}, "
-                f"but needs at least {LEAST_SIDE} pixels a side",
-                hint="mark it without a watermark",
+                f"but needs at least {LEAST_SIDE} pixels a side"
             )
 
     def embed(self, pixels: Pixels, code: bytes) -> Pixels:
@@ -64,27 +61,20 @@ class TrustMarks:
         earlier = self.read(pixels)
         if earlier is not None:
             raise MarkError(
-                (
-                    f"the image already has a TrustMark ({earlier.hex()}), and a second one would make "
-                    "both unreadable"
-                ),
+                f"the image already has a TrustMark ({earlier.hex()}), and a second one would make both unreadable",
                 hint="mark it without a watermark",
             )
-        image = _to_pillow(pixels)
+        image = pixels.to_pillow()
         for strength in STRENGTHS:
             made = self._model.encode(image, payload_of(code), MODE="binary", WM_STRENGTH=strength)
-            marked = Pixels(
-                width=pixels.width, height=pixels.height, rgb=made.tobytes(), media_type=pixels.media_type
-            )
+            marked = Pixels.from_pillow(made, pixels.media_type)
             if self.read(marked) == code:
                 return marked
-        raise WatermarkImpossibleError(
-            "a TrustMark could not be read back from this image", hint="mark it without a watermark"
-        )
+        raise WatermarkImpossibleError("a TrustMark could not be read back from this image")
 
     def read(self, pixels: Pixels) -> bytes | None:
         """Return the 8-byte code in an image's TrustMark, or None if it has none in facechain's format."""
-        payload, is_found, _ = self._model.decode(_to_pillow(pixels), MODE="binary")
+        payload, is_found, _ = self._model.decode(pixels.to_pillow(), MODE="binary")
         return code_in(payload) if is_found else None
 
 
@@ -155,7 +145,3 @@ def _models_error(folder: Path, content: str) -> MarkError:
         hint="name another folder with --trustmark-models, or have Adobe's package download them into its own: "
         f'{quote_word(sys.executable)} -c "{fetch}"',
     )
-
-
-def _to_pillow(pixels: Pixels) -> Image.Image:
-    return Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb)
