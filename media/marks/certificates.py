@@ -10,14 +10,15 @@ from __future__ import annotations
 import datetime as dt
 import itertools
 import logging
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
-from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
+from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.x509.oid import NameOID, ObjectIdentifier
 
 from ..errors import CertificateError
@@ -26,6 +27,12 @@ from .daily_reminder import log_daily
 RSA_BITS_MIN: Final = 2048
 CURVES: Final = {"secp256r1": "es256", "secp384r1": "es384", "secp521r1": "es512"}
 """The C2PA signature algorithm for each elliptic curve."""
+HASHES: Final = {
+    "es256": hashes.SHA256(),
+    "es384": hashes.SHA384(),
+    "es512": hashes.SHA512(),
+    "ps256": hashes.SHA256(),
+}
 
 E_MAIL: Final = ObjectIdentifier("1.3.6.1.5.5.7.3.4")
 PURPOSES: Final = frozenset(
@@ -74,7 +81,7 @@ class Certificates:
     @property
     def pem(self) -> bytes:
         """The whole chain in PEM format."""
-        return b"".join(item.public_bytes(serialization.Encoding.PEM) for item in self.chain)
+        return pem_of(*self.chain)
 
     @property
     def first_to_expire(self) -> x509.Certificate:
@@ -154,7 +161,7 @@ def read_roots(pem: bytes, source: str) -> bytes:
         found = x509.load_pem_x509_certificates(pem)
     except ValueError as error:
         raise CertificateError(f"{source} has no valid certificate in PEM format ({error})") from error
-    return b"".join(item.public_bytes(serialization.Encoding.PEM) for item in found)
+    return pem_of(*found)
 
 
 def read_key(pem: bytes, certificates: Certificates, source: str) -> bytes:
@@ -172,8 +179,18 @@ def read_key(pem: bytes, certificates: Certificates, source: str) -> bytes:
         ) from None
     except ValueError as error:
         raise CertificateError(f"{source} has no valid private key in PEM format ({error})") from error
-    if _spki(key.public_key()) != _spki(certificates.own.public_key()):
+    if key.public_key() != certificates.own.public_key():
         raise CertificateError(f"{source} is not the key of {certificates.name}'s certificate")
+    return private_pem_of(key)
+
+
+def pem_of(*certificates: x509.Certificate) -> bytes:
+    """Encode certificates in PEM, one after the other."""
+    return b"".join(item.public_bytes(serialization.Encoding.PEM) for item in certificates)
+
+
+def private_pem_of(key: PrivateKeyTypes) -> bytes:
+    """Encode a private key as unencrypted PKCS#8 in PEM."""
     return key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
@@ -229,18 +246,33 @@ def algorithm_of(certificate: x509.Certificate) -> str | None:
     return "ps256" if isinstance(key, rsa.RSAPublicKey) and key.key_size >= RSA_BITS_MIN else None
 
 
-def _spki(key: object) -> bytes:
-    data: bytes = key.public_bytes(  # type: ignore[attr-defined]
-        serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
-    )
-    return data
+def signing_parameters(certificate: x509.Certificate) -> tuple[Any, ...]:
+    """Return the padding and hash arguments that `sign` and `verify` need for the key of a certificate.
+
+    Raise ValueError if C2PA does not support that type of key.
+    """
+    match algorithm_of(certificate):
+        case None:
+            raise ValueError("the certificate has an unsupported type of key")
+        case "ed25519":
+            return ()
+        case "ps256":
+            return padding.PSS(padding.MGF1(HASHES["ps256"]), padding.PSS.DIGEST_LENGTH), HASHES["ps256"]
+        case algorithm:
+            return (ec.ECDSA(HASHES[algorithm]),)
 
 
-def _extensions(certificate: x509.Certificate, kind: type[_Extension]) -> Iterator[_Extension]:
+def is_signed_by(certificate: x509.Certificate, signature: bytes, data: bytes) -> bool:
+    """Return whether `signature` (DER, for ECDSA) is a valid signature of `data` by the key of a certificate."""
     try:
-        yield certificate.extensions.get_extension_for_class(kind).value
-    except x509.ExtensionNotFound:
-        return
+        certificate.public_key().verify(signature, data, *signing_parameters(certificate))  # type: ignore[union-attr]
+    except InvalidSignature:
+        return False
+    return True
+
+
+def _extensions(certificate: x509.Certificate, kind: type[_Extension]) -> list[_Extension]:
+    return [item.value for item in certificate.extensions if isinstance(item.value, kind)]
 
 
 def _is_end_entity(certificate: x509.Certificate) -> bool:
@@ -269,7 +301,7 @@ _RULES: Final[Sequence[tuple[str, Callable[[x509.Certificate], bool]]]] = (
     ("the Basic Constraints of a signer, not of an authority", _is_end_entity),
     (
         "the extension Authority Key Identifier",
-        lambda own: any(True for _ in _extensions(own, x509.AuthorityKeyIdentifier)),
+        lambda own: bool(_extensions(own, x509.AuthorityKeyIdentifier)),
     ),
     ("the extension Key Usage with digitalSignature and without keyCertSign", _may_sign),
     (
@@ -286,10 +318,8 @@ _RULES: Final[Sequence[tuple[str, Callable[[x509.Certificate], bool]]]] = (
 
 def _check_order(chain: Sequence[x509.Certificate], source: str) -> None:
     for below, above in itertools.pairwise(chain):
-        try:
-            below.verify_directly_issued_by(above)
-        except (ValueError, TypeError, InvalidSignature):
+        if not _has_issued(above, below):
             raise CertificateError(
                 f"{source}: {name_of(above)} follows {name_of(below)} in the chain, but is not its issuer",
                 hint="put the signer's certificate first, then each issuer in turn",
-            ) from None
+            )

@@ -107,11 +107,8 @@ class MarkedImageData:
         To avoid computing the hashes again, they are taken from `registration`, the entry that facechain
         wrote into the file's C2PA manifest.
         """
-        look = (
-            bytes.fromhex(registration[PERCEPTUAL_HASH_KEY])
-            if PERCEPTUAL_HASH_KEY in registration
-            else perceptual_hash(pixels)
-        )
+        stated = registration.get(PERCEPTUAL_HASH_KEY)
+        look = perceptual_hash(pixels) if stated is None else bytes.fromhex(stated)
         digest = bytes.fromhex(registration["pixel_hash"])
         return cls(data=data, notes=notes, pixels=pixels, pixel_hash=digest, look=look)
 
@@ -193,13 +190,8 @@ class Marker:
         definition = define_manifest(
             pixels, registration, has_earlier=earlier is not None, file=written.data, source=source
         )
-        marked = self._sign(
-            definition,
-            image_format,
-            written.data,
-            parent=None if earlier is None else data,
-            replaced=replaced,
-        )
+        parent = None if earlier is None else data
+        marked = self._sign(definition, image_format, written.data, parent=parent, replaced=replaced)
         if decode_image(marked) != pixels:  # some releases of the C2PA library damaged TIFF files
             raise MarkError("signing changed the image's pixels", hint="convert it to PNG and mark that")
         if removal is not None:
@@ -217,11 +209,7 @@ class Marker:
         watermarks = self._chosen_watermarks()
         if image.mode != "RGB" or not isinstance(watermarks, BuiltInWatermarks):
             return self.mark_file(encoding.encode(image), watermark, seed=seed)
-        replaced = (
-            None
-            if watermark is None
-            else self._own_watermark(lambda: read_in_edit(Pixels.from_pillow(image)))
-        )
+        replaced = self._own_watermark(lambda: read_in_edit(Pixels.from_pillow(image))) if watermark else None
         try:
             written, shown = write_new_file(
                 image, encoding, watermark, strength=watermarks.strength, replaces=replaced
@@ -286,13 +274,8 @@ class Marker:
         Return None if the manifest states no code for the kind of watermark that this marker uses.
         """
         try:
-            store = read_store(marked, self._context)
-            return (
-                None
-                if store is None
-                else bytes.fromhex(next(store.says(REGISTRATION))[self._watermarks.field])
-            )
-        except (MarkError, StopIteration, KeyError, TypeError, ValueError):
+            return bytes.fromhex(self._registration_in(marked)[self._watermarks.field])
+        except (KeyError, TypeError, ValueError):
             return None
 
     def accepts_without_watermark(self, marked: bytes) -> bool:
@@ -301,11 +284,15 @@ class Marker:
         It is if the option `watermark_optional` is set, and the file's C2PA manifest says why the watermark
         was omitted.
         """
+        return self._options.watermark_optional and OMITTED_WATERMARK in self._registration_in(marked)
+
+    def _registration_in(self, marked: bytes) -> dict[str, Any]:
+        """Return facechain's entry in the C2PA manifest of a file; empty if there is none or it is unreadable."""
         try:
-            store = read_store(marked, self._context) if self._options.watermark_optional else None
+            store = read_store(marked, self._context)
         except MarkError:
-            return False
-        return store is not None and OMITTED_WATERMARK in next(store.says(REGISTRATION), {})
+            return {}
+        return {} if store is None else next(store.says(REGISTRATION), {})
 
     def _chosen_watermarks(self) -> Watermarks:
         strength = self._options.watermark_strength

@@ -11,29 +11,19 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from typing import Any, Final
+from typing import Any
 
-from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature, encode_dss_signature
 
 from ..errors import CertificateError, MarkError, SigningError
 from .c2pa_reader import open_context, read_store
-from .certificates import Certificates, check_not_expired
+from .certificates import Certificates, check_not_expired, is_signed_by, signing_parameters
 from .signatures.finish_manifest import finish_manifest
 from .signatures.sign_command import COMMAND_SECONDS as COMMAND_SECONDS  # noqa: PLC0414 - a released name
 from .signatures.sign_command import run_sign_command, split_command
 from .signatures.time_stamps import TimeStampAuthority
-
-HASHES: Final = {
-    "es256": hashes.SHA256(),
-    "es384": hashes.SHA384(),
-    "es512": hashes.SHA512(),
-    "ps256": hashes.SHA256(),
-}
-
-_PSS: Final = padding.PSS(mgf=padding.MGF1(HASHES["ps256"]), salt_length=padding.PSS.DIGEST_LENGTH)
 
 
 class Signer:
@@ -159,12 +149,8 @@ def _load_key(pem: bytes | None) -> Any:
 
 def _sign_with_key(key: Any, certificates: Certificates, data: bytes) -> bytes:
     """Sign `data` with a private key in memory, and return the signature in the encoding that manifests use."""
-    if isinstance(key, ed25519.Ed25519PrivateKey):
-        return key.sign(data)
-    digest = HASHES[certificates.algorithm]
-    if isinstance(key, rsa.RSAPrivateKey):
-        return key.sign(data, _PSS, digest)
-    return _from_der(key.sign(data, ec.ECDSA(digest)), (key.curve.key_size + 7) // 8)
+    signature: bytes = key.sign(data, *signing_parameters(certificates.own))
+    return _from_der(signature, key.curve) if isinstance(key, ec.EllipticCurvePrivateKey) else signature
 
 
 class CommandKey:
@@ -192,33 +178,17 @@ def to_cose_signature(signature: bytes, data: bytes, certificates: Certificates)
     Manifests store an ECDSA signature as r and s concatenated (RFC 9053, section 2.1), whereas most programs
     write DER.
     """
-    key = certificates.own.public_key()
-    if isinstance(key, ec.EllipticCurvePublicKey):
-        digest = HASHES[certificates.algorithm]
-        size = (key.curve.key_size + 7) // 8
-        for der in (signature, _to_der(signature, size)):
-            if _verifies(key, der, data, ec.ECDSA(digest)):
-                return _from_der(der, size)
-        return None
-    if isinstance(key, ed25519.Ed25519PublicKey):
-        return signature if _verifies(key, signature, data) else None
-    if isinstance(key, rsa.RSAPublicKey):
-        return signature if _verifies(key, signature, data, _PSS, HASHES[certificates.algorithm]) else None
-    return None
+    own = certificates.own
+    if not isinstance(key := own.public_key(), ec.EllipticCurvePublicKey):
+        return signature if is_signed_by(own, signature, data) else None
+    forms = (signature, _to_der(signature, key.curve))
+    return next((_from_der(der, key.curve) for der in forms if is_signed_by(own, der, data)), None)
 
 
-def _from_der(signature: bytes, size: int) -> bytes:
-    return b"".join(number.to_bytes(size, "big") for number in decode_dss_signature(signature))
+def _from_der(signature: bytes, curve: ec.EllipticCurve) -> bytes:
+    return b"".join(number.to_bytes((curve.key_size + 7) // 8) for number in decode_dss_signature(signature))
 
 
-def _to_der(signature: bytes, size: int) -> bytes:
-    first, second = signature[:size], signature[size:]
-    return encode_dss_signature(int.from_bytes(first, "big"), int.from_bytes(second, "big"))
-
-
-def _verifies(key: Any, signature: bytes, data: bytes, *scheme: object) -> bool:
-    try:
-        key.verify(signature, data, *scheme)
-    except InvalidSignature:
-        return False
-    return True
+def _to_der(signature: bytes, curve: ec.EllipticCurve) -> bytes:
+    size = (curve.key_size + 7) // 8
+    return encode_dss_signature(int.from_bytes(signature[:size]), int.from_bytes(signature[size:]))

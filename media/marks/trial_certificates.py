@@ -11,11 +11,11 @@ from dataclasses import dataclass
 from typing import Final
 
 from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from .certificates import E_MAIL
+from .certificates import E_MAIL, pem_of, private_pem_of
 
 ROOT_DAYS: Final = 3_650
 USAGES: Final = (
@@ -53,13 +53,7 @@ def make_trial_chain(name: str, *, days: int) -> TrialChain:
     own = _certify(
         _subject(name, name), key.public_key(), authority, root_key, days=days, usage="digital_signature"
     )
-    return TrialChain(
-        root=_pem(root),
-        certificates=_pem(own) + _pem(root),
-        key=key.private_bytes(
-            serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-        ),
-    )
+    return TrialChain(root=pem_of(root), certificates=pem_of(own, root), key=private_pem_of(key))
 
 
 def _subject(organisation: str, name: str) -> x509.Name:
@@ -100,7 +94,3 @@ def _certify(
     if not is_authority:
         builder = builder.add_extension(x509.ExtendedKeyUsage([E_MAIL]), critical=False)
     return builder.sign(issuer_key, hashes.SHA256())
-
-
-def _pem(certificate: x509.Certificate) -> bytes:
-    return certificate.public_bytes(serialization.Encoding.PEM)

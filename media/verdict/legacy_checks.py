@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from ..marks.facts import Certificate, ManifestFacts, Presence, Step
-from ..marks.facts.origin_from_history import find_origin
+from ..marks.facts.origin_from_history import facts_of
 from ..marks.facts.reader import read_facts, read_manifest_facts
 from ..marks.facts.trust_lists import TrustLists
 from ..marks.source_type_reader import term_of
@@ -55,13 +55,4 @@ def hear_manifest(state: str, *, signer: str, sources: Sequence[str]) -> SignalR
         certificate=Certificate.VALID,
         signer_trusted=state == "trusted",
     )
-    origin, index, named = find_origin([step])
-    manifest = ManifestFacts(
-        presence=Presence.PRESENT,
-        image_unchanged=is_valid,
-        steps=(step,),
-        origin=origin,
-        origin_index=index,
-        sources=named,
-    )
-    return check_manifest(manifest)
+    return check_manifest(facts_of((step,), image_unchanged=is_valid))

@@ -17,14 +17,12 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
+from cryptography.exceptions import UnsupportedAlgorithm
 
 from ...consensus.base.hashing import sha256
 from ...consensus.base.signing import NodeKey, Purpose, signed_message, verify_signature
 from ..errors import ExplainedError
-from ..marks.certificates import algorithm_of, is_for_claims, is_issued_under
+from ..marks.certificates import is_for_claims, is_issued_under, is_signed_by, pem_of, signing_parameters
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
@@ -52,13 +50,6 @@ MEANING: Final = (
     "the answer is right or still current, or that an image without marks is genuine: only marks and registrations "
     "were looked for. The time and the detector's address are the signer's own statement."
 )
-
-_CURVE_HASHES: Final[Mapping[int, hashes.HashAlgorithm]] = {
-    256: hashes.SHA256(),
-    384: hashes.SHA384(),
-    521: hashes.SHA512(),
-}
-_PSS: Final = padding.PSS(padding.MGF1(hashes.SHA256()), padding.PSS.DIGEST_LENGTH)
 
 
 class InvalidResultError(ExplainedError):
@@ -141,12 +132,12 @@ def sign_result(
             "height": detector.height,
         },
         "detection": {key: answer[key] for key in SIGNED_KEYS},
-        "certificates": [item.public_bytes(serialization.Encoding.PEM).decode() for item in chain],
+        "certificates": [pem_of(item).decode() for item in chain],
     }
     if isinstance(signer, NodeKey):
         signature = signer.sign(Purpose.DETECTION_RESULT, detector.network_id, _digest(content))
     else:
-        signature = signer.key.sign(_message(content, detector), *_parameters(chain[0]))  # type: ignore[union-attr]
+        signature = signer.key.sign(_message(content, detector), *signing_parameters(chain[0]))  # type: ignore[union-attr]
     return content | {"signature": signature.hex()}
 
 
@@ -217,24 +208,7 @@ def _is_signed(content: Mapping[str, Any], result: SignedResult, signature: byte
         return verify_signature(
             detector.node_key, signature, Purpose.DETECTION_RESULT, detector.network_id, _digest(content)
         )
-    own = result.certificates[0]
-    try:
-        own.public_key().verify(signature, _message(content, detector), *_parameters(own))  # type: ignore[union-attr]
-    except InvalidSignature:
-        return False
-    return True
-
-
-def _parameters(certificate: x509.Certificate) -> tuple[Any, ...]:
-    """Return the padding and hash arguments with which a certificate's key signs. The type of the key decides."""
-    key = certificate.public_key()
-    if isinstance(key, ed25519.Ed25519PublicKey):
-        return ()
-    if isinstance(key, ec.EllipticCurvePublicKey) and algorithm_of(certificate):
-        return (ec.ECDSA(_CURVE_HASHES[key.curve.key_size]),)
-    if isinstance(key, rsa.RSAPublicKey) and algorithm_of(certificate):
-        return _PSS, hashes.SHA256()
-    raise ValueError("the certificate has an unsupported type of key")
+    return is_signed_by(result.certificates[0], signature, _message(content, detector))
 
 
 def _message(content: Mapping[str, Any], detector: Detector) -> bytes:

@@ -20,7 +20,7 @@ from ....consensus.base.errors import DecodeError
 from ..generator_model import DISCLOSURE, model_label
 from ..manifest_parser import ACTIONS, maps_in
 from ..source_type_reader import term_of
-from .fact_types import ACTIVE, PARENT, Origin, Step
+from .fact_types import ACTIVE, PARENT, ManifestFacts, Origin, Presence, Step
 
 STEPS_MAX: Final = 1000
 ACTIONS_MAX: Final = 2000
@@ -130,6 +130,22 @@ def find_origin(steps: Sequence[Step], index: int = 0) -> StatedOrigin:
     # Early cameras state no source type. They sign their EXIF, in a manifest that has no ingredient.
     unstated = StatedOrigin(Origin.CAMERA, index) if steps[index].camera else StatedOrigin()
     return next((stated for stated in ranked if stated.step is not None), unstated)
+
+
+def facts_of(
+    steps: tuple[Step, ...], *, image_unchanged: bool | None = None, problems: tuple[str, ...] = ()
+) -> ManifestFacts:
+    """Combine an image's C2PA history, the origin that it implies, and the results of verifying the file."""
+    origin, index, sources = find_origin(steps)
+    return ManifestFacts(
+        presence=Presence.PRESENT,
+        image_unchanged=image_unchanged,
+        steps=steps,
+        problems=problems,
+        origin=origin,
+        origin_index=index,
+        sources=sources,
+    )
 
 
 def shorten_name(name: object) -> str | None:

@@ -19,7 +19,7 @@ from ..manifest_parser import embedded_stores, split_store
 from ..source_type_reader import read_source, term_of
 from .fact_types import FileFacts, Label, ManifestFacts, Presence
 from .generator_labels import STEALTH, read_labels, tool_of
-from .origin_from_history import find_origin, follow_chain, shorten_name
+from .origin_from_history import facts_of, follow_chain, shorten_name
 from .trust_lists import NO_TRUST, TrustLists
 from .unverified_manifest import read_unchecked
 from .validation import validate
@@ -69,10 +69,7 @@ def _unchecked(manifests: Mapping[str, bytes]) -> ManifestFacts:
     steps = follow_chain(
         list(manifests)[-1], lambda label: read_unchecked(manifests[label]) if label in manifests else None
     )
-    origin, index, sources = find_origin(steps)
-    return ManifestFacts(
-        presence=Presence.PRESENT, steps=steps, origin=origin, origin_index=index, sources=sources
-    )
+    return facts_of(steps)
 
 
 def _without_store(data: bytes) -> ManifestFacts:

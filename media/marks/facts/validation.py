@@ -22,8 +22,8 @@ from ...errors import MarkError
 from ..c2pa_reader import C2paStore, open_context, read_bare_store, read_store
 from ..certificates import is_for_claims, is_issued_under
 from ..manifest_parser import maps_in, read_assertions, store_of
-from .fact_types import Certificate, ManifestFacts, Presence, Step, TimeStamp
-from .origin_from_history import find_origin, follow_chain, shorten_name
+from .fact_types import Certificate, ManifestFacts, Step, TimeStamp
+from .origin_from_history import facts_of, follow_chain, shorten_name
 from .trust_lists import TrustLists
 from .unverified_manifest import read_signer_chain
 
@@ -78,16 +78,8 @@ def validate(data: bytes, store: bytes, manifests: Mapping[str, bytes], trust: T
             whole=whole, store=store, manifests=manifests, trust=trust, context=context
         )
         steps = follow_chain(whole.content["active_manifest"], reader.read)
-    stated = find_origin(steps)
-    return ManifestFacts(
-        presence=Presence.PRESENT,
-        image_unchanged=_is_unchanged(data, whole, manifests),
-        steps=steps,
-        problems=tuple(dict.fromkeys(whole.problems)),
-        origin=stated.origin,
-        origin_index=stated.step,
-        sources=stated.sources,
-    )
+    problems = tuple(dict.fromkeys(whole.problems))
+    return facts_of(steps, image_unchanged=_is_unchanged(data, whole, manifests), problems=problems)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
