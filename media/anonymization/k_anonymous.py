@@ -10,7 +10,6 @@ time. MDAV takes quadratic time, so a large set is first divided into blocks of 
 
 from __future__ import annotations
 
-import io
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -21,6 +20,7 @@ from PIL import Image
 
 from ..errors import ConfigError
 from ..files.atomic_write import Durability, write_file
+from ..reencoding.edit_helpers import encoded
 from .alignment import Array
 from .anonymize_folder import check_empty
 from .face_crop import SIDE, scaled
@@ -93,11 +93,8 @@ def release_k_anonymous(
         write_file(folder / WARNING_FILE, f"Warning: {warning}.\n".encode(), replace=False)
     groups = []
     for number, group in enumerate(members):
-        file = io.BytesIO()
-        Image.fromarray(painter.synthesize(means[group].mean(axis=0, keepdims=True), rng=rng)[0]).save(
-            file, "PNG"
-        )
-        data, face = file.getvalue(), folder / f"{number:08d}.png"
+        painted = painter.synthesize(means[group].mean(axis=0, keepdims=True), rng=rng)[0]
+        data, face = encoded(Image.fromarray(painted), "PNG"), folder / f"{number:08d}.png"
         write_file(face, marker(data) if marker else data, durability=Durability.NONE, replace=False)
         groups.append(Group(face=face, people=tuple(names[group])))
     rows = "".join(f"{group.face.name},{len(group.people)}\n" for group in groups)

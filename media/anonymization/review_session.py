@@ -5,7 +5,6 @@ It knows nothing of HTTP. Its methods block, and may be called from several thre
 
 from __future__ import annotations
 
-import io
 import json
 import threading
 from dataclasses import replace
@@ -17,6 +16,7 @@ from PIL import Image
 from ...consensus.base.hashing import sha256
 from ..errors import ExplainedError, FileRejected
 from ..formats.identification import JPEG, PNG, format_of
+from ..reencoding.edit_helpers import encoded
 from .fill_reasons import FillReason, explain_fill
 from .photograph_job import finish_photograph
 from .replacement import Action
@@ -171,11 +171,9 @@ class ReviewSession:
 
     def _doubts_about(self, name: str, entry: ResultEntry) -> int:
         states = self.folder.states(name)
-        return (
-            _doubts(states[0])
-            if states
-            else entry.fill_reasons.count(FillReason.UNCERTAIN) + len(entry.warnings)
-        )
+        if states:
+            return _doubts(states[0])
+        return entry.fill_reasons.count(FillReason.UNCERTAIN) + len(entry.warnings)
 
     def _urgency(self, name: str) -> tuple[bool, bool, int, str]:
         summary = self._summary(name)
@@ -237,11 +235,9 @@ def _outdated(name: str) -> OutdatedViewError:
 
 
 def _for_browser(data: bytes) -> tuple[bytes, str]:
-    bare, file = read_bare(data), io.BytesIO()
+    bare = read_bare(data)
     image = Image.fromarray(bare.rgb)
     if bare.alpha is None:
-        image.save(file, "JPEG", quality=SHOWN_QUALITY)
-        return file.getvalue(), JPEG.media_type
+        return encoded(image, "JPEG", quality=SHOWN_QUALITY), JPEG.media_type
     image.putalpha(Image.fromarray(bare.alpha))
-    image.save(file, "PNG", compress_level=1)
-    return file.getvalue(), PNG.media_type
+    return encoded(image, "PNG", compress_level=1), PNG.media_type

@@ -20,6 +20,7 @@ from ..pixels.full_depth_frame import OPAQUE, RGBA, turned
 from ..pixels.limits import ImageRejected, check_container
 from ..pixels.open_image import GREY_16, turn_upright
 from ..pixels.pixel_hashing import is_lossy
+from ..reencoding.edit_helpers import encoded
 from .alignment import Array
 from .kept_metadata import Credit, Projection, read_kept_metadata, xmp_packet
 
@@ -62,22 +63,16 @@ class BareImage:
             image = image.convert("L")
         if self.alpha is not None:
             image.putalpha(Image.fromarray(self.alpha))
-        options = (
-            {"lossless": True} if self.format is WEBP and not self.is_lossy else _OPTIONS.get(self.format, {})
-        )
+        if image.mode == "LA" and self.format not in {PNG, TIFF}:
+            image = image.convert("RGBA")
+        is_lossless_webp = self.format is WEBP and not self.is_lossy
+        options = {"lossless": True} if is_lossless_webp else _OPTIONS.get(self.format, {})
         credit = self.credit if keep_credit else Credit()
         packet = xmp_packet(credit, self.projection)
-        options = (
-            options
-            | credit.save_options()
-            | ({"xmp": packet} if packet and self.format not in PLACES else {})
-        )
-        file = io.BytesIO()
+        metadata = credit.save_options() | ({"xmp": packet} if packet and self.format not in PLACES else {})
         with decoding():
-            (image.convert("RGBA") if image.mode == "LA" and self.format not in {PNG, TIFF} else image).save(
-                file, self.format.decoder, **options
-            )
-        return put_packet(file.getvalue(), packet) if packet and self.format in PLACES else file.getvalue()
+            data = encoded(image, self.format.decoder, **options, **metadata)
+        return put_packet(data, packet) if packet and self.format in PLACES else data
 
 
 def read_bare(data: bytes) -> BareImage:

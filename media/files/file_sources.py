@@ -44,27 +44,22 @@ class Source(Protocol):
     @property
     def names(self) -> tuple[str, ...]:
         """The files' paths relative to the root, sorted, with `/` as the separator."""
-        ...
 
     @property
     def litter(self) -> tuple[str, ...]:
         """The hidden and system files and folders that were left out of `names`, sorted."""
-        ...
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
         """Return a file's bytes. Raise FileRejected if it is missing, damaged or longer than `max_bytes`."""
-        ...
 
     def head(self, name: str) -> bytes:
         """Return the first few bytes of a file, enough to identify its format.
 
         Raise FileRejected if the file is missing or damaged.
         """
-        ...
 
     def describe(self, name: str) -> str:
         """Return a file's full path for messages, including the folder or archive."""
-        ...
 
 
 class FolderSource:

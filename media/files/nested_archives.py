@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import os
-import shutil
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from tempfile import SpooledTemporaryFile
@@ -34,6 +34,7 @@ step names the file itself.
 
 OPEN_ARCHIVES_MAX: Final = 32
 """The most zip files that a process keeps open, given the system's limit. Further ones are reopened for each read."""
+_PIECE_BYTES: Final = 2**16
 _open_archives: Final = threading.Semaphore(OPEN_ARCHIVES_MAX)
 
 
@@ -57,7 +58,9 @@ def open_container(
     `skip` is a subfolder to leave out. `follow_links` allows symbolic links to files.
     """
     with ExitStack() as stack:
-        opener = _ArchiveOpener(path, stack, keep_broken=keep_broken, keep_bombs=keep_bombs, error=error)
+        opener = _ArchiveOpener(
+            root=path, stack=stack, keep_broken=keep_broken, keep_bombs=keep_bombs, error=error
+        )
         yield opener.expand(
             FolderSource(path, skip=skip, follow_links=follow_links, error=error)
             if path.is_dir()
@@ -78,48 +81,40 @@ def walk_container(
     sorted by path components, and files in archives as in `list_members`.
     """
     with ExitStack() as stack:
-        opener = _ArchiveOpener(path, stack, error=error, lenient=True)
+        opener = _ArchiveOpener(root=path, stack=stack, error=error, lenient=True)
         root = FolderSource(path, follow_links=True, error=error) if path.is_dir() else opener.open_root()
         yield from opener.walk(root, (), on_open)
 
 
+@dataclass(kw_only=True)
 class _ArchiveOpener:
     """Opens the zip archives found inside one folder or archive, and limits their combined size.
 
     The opened archives are closed when the caller's ExitStack `stack` is closed.
     """
 
-    def __init__(
-        self,
-        root: Path,
-        stack: ExitStack,
-        *,
-        error: type[FileRejected],
-        keep_broken: bool = False,
-        keep_bombs: bool = False,
-        lenient: bool = False,
-        budget: NestingBudget | None = None,
-    ) -> None:
-        self._lenient = lenient
-        self._root = root
-        self._stack = stack
-        self._keep_broken = keep_broken
-        self._keep_bombs = keep_bombs
-        self._error = error
-        self._budget = budget or NestingBudget()
+    root: Path
+    stack: ExitStack
+    error: type[FileRejected]
+    keep_broken: bool = False
+    keep_bombs: bool = False
+    lenient: bool = False
+    budget: NestingBudget = field(default_factory=NestingBudget)
+
+    def __post_init__(self) -> None:
         # All nested archives are copied into one file, so neither memory nor descriptors grow with their
         # number.
-        self._copies = stack.enter_context(SpooledTemporaryFile(NESTED_MEMORY_BYTES))  # noqa: SIM115
+        self._copies = self.stack.enter_context(SpooledTemporaryFile(NESTED_MEMORY_BYTES))  # noqa: SIM115
         self._lock = threading.Lock()
 
     def open_root(self) -> ZipSource:
         """Open the outermost zip archive, the one at the path that this object was created with."""
         try:
-            return self._open_outer(self._root, self._root.open("rb"))
+            return self._open_outer(self.root, self.root.open("rb"))
         except OSError as cause:
-            raise unreadable(str(self._root), cause, self._error) from cause
+            raise unreadable(str(self.root), cause, self.error) from cause
         except ArchiveUnreadable as cause:
-            raise self._refusal(str(self._root), cause) from cause
+            raise self._refusal(str(self.root), cause) from cause
 
     def expand(self, source: FolderSource | ZipSource, depth: int = 0) -> Source:
         """Return a view of the folder or archive `source` in which the zip files inside it appear as subfolders.
@@ -131,13 +126,13 @@ class _ArchiveOpener:
             try:
                 opened[name] = self._expand_member(source, name, depth)
             except FileRejected as refusal:
-                if not (self._keep_bombs and isinstance(source, FolderSource)):
+                if not (self.keep_bombs and isinstance(source, FolderSource)):
                     raise
                 opened[name] = refusal
         if not opened:
             return source
         nested = NestedSource(source, opened)
-        check_count(self._root, len(nested.names), self._error)
+        check_count(self.root, len(nested.names), self.error)
         return nested
 
     def walk(
@@ -157,9 +152,7 @@ class _ArchiveOpener:
                 yield location
                 continue
             with ExitStack() as stack:
-                opener = _ArchiveOpener(
-                    self._root, stack, error=self._error, lenient=True, budget=self._budget
-                )
+                opener = replace(self, stack=stack)
                 yield from opener.walk(opener.open_member(source, name), location, on_open)
 
     def _archives_in(self, source: FolderSource | ZipSource, depth: int) -> list[str]:
@@ -168,14 +161,14 @@ class _ArchiveOpener:
             name for name in source.names if is_archive_name(name) and not _is_really_an_image(source, name)
         ]
         if names and depth == MAX_NESTING:
-            raise self._error(
+            raise self.error(
                 f"{source.describe(names[0])} is nested in more than {MAX_NESTING} archives", advice=ADVICE
             )
         if isinstance(source, ZipSource):
             try:
-                self._budget.reserve(map(source.size_of, names))
+                self.budget.reserve(map(source.size_of, names))
             except ArchiveUnreadable as cause:
-                raise self._refusal(str(self._root), cause) from cause
+                raise self._refusal(str(self.root), cause) from cause
         return names
 
     def _expand_member(
@@ -187,7 +180,7 @@ class _ArchiveOpener:
             is_bomb = (
                 isinstance(refusal.__cause__, ArchiveUnreadable) and refusal.__cause__.code == "archive-bomb"
             )
-            if is_bomb or not self._keep_broken:
+            if is_bomb or not self.keep_broken:
                 raise
             return refusal
         return self.expand(inner, depth + 1)
@@ -213,36 +206,39 @@ class _ArchiveOpener:
             size = file.seek(0, os.SEEK_END)
             if _open_archives.acquire(blocking=False):
                 stack.callback(_open_archives.release)
-                self._stack.push(stack.pop_all())
+                self.stack.push(stack.pop_all())
             else:
                 file = cast("IO[bytes]", _FileView(partial(_read_at, what.absolute()), size))
-        self._budget.add_outer(size)
-        archive = self._stack.enter_context(open_zip(file, max_members=FILES_MAX))
-        return ZipSource(what, archive, size_bytes=size, lenient=self._lenient, error=self._error)
+        self.budget.add_outer(size)
+        archive = self.stack.enter_context(open_zip(file, max_members=FILES_MAX))
+        return ZipSource(what, archive, size_bytes=size, lenient=self.lenient, error=self.error)
 
     def _open_inner(self, what: Path, source: ZipSource, name: str) -> ZipSource:
         """Copy a nested archive out of its parent and open it, since a compressed stream is not seekable."""
         if source.size_of(name) > MAX_NESTED_BYTES:
-            raise self._error(
+            raise self.error(
                 f"{what} is a nested archive of more than {MAX_NESTED_BYTES:,} bytes", advice=ADVICE
             )
         with self._lock:
-            start = self._copies.seek(0, os.SEEK_END)
-        copy = _FileRegion(self._copies, self._lock, start)
+            start = end = self._copies.seek(0, os.SEEK_END)
         with source.open(name) as file:
-            shutil.copyfileobj(file, copy)
-        archive = self._budget.open_inner(cast("IO[bytes]", copy), max_members=FILES_MAX)
-        return ZipSource(
-            what,
-            self._stack.enter_context(archive),
-            size_bytes=copy.size_bytes,
-            lenient=self._lenient,
-            error=self._error,
-        )
+            while piece := file.read(_PIECE_BYTES):
+                with self._lock:  # reading `source` may have moved the position, since it may be a copy too
+                    self._copies.seek(end)
+                    end += self._copies.write(piece)
+        copy = cast("IO[bytes]", _FileView(partial(self._read_copy, start), end - start))
+        archive = self.stack.enter_context(self.budget.open_inner(copy, max_members=FILES_MAX))
+        return ZipSource(what, archive, size_bytes=end - start, lenient=self.lenient, error=self.error)
+
+    def _read_copy(self, start: int, position: int, size: int) -> bytes:
+        """Read from the unpacked nested archive that begins at `start` in the temporary file. This is thread-safe."""
+        with self._lock:
+            self._copies.seek(start + position)
+            return self._copies.read(size)
 
     def _refusal(self, what: str, cause: ArchiveUnreadable) -> FileRejected:
         advice = ADVICE if cause.code == "archive-bomb" else None
-        return self._error(f"{what}: {cause.message}", advice=advice)
+        return self.error(f"{what}: {cause.message}", advice=advice)
 
 
 def _is_really_an_image(source: Source, name: str) -> bool:
@@ -264,10 +260,10 @@ class _FileView:
     def __init__(self, read_at: Callable[[int, int], bytes], size_bytes: int) -> None:
         self._read_at = read_at
         self._position = 0
-        self.size_bytes = size_bytes
+        self._size_bytes = size_bytes
 
     def read(self, size: int = -1) -> bytes:
-        left = self.size_bytes - self._position
+        left = self._size_bytes - self._position
         if left <= 0:
             return b""
         data = self._read_at(self._position, left if size < 0 else min(size, left))
@@ -275,7 +271,7 @@ class _FileView:
         return data
 
     def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
-        position = offset + (0, self._position, self.size_bytes)[whence]
+        position = offset + (0, self._position, self._size_bytes)[whence]
         if position < 0:
             raise OSError("a position before the start of the archive")
         self._position = position
@@ -286,28 +282,6 @@ class _FileView:
 
     def seekable(self) -> bool:
         return True
-
-
-class _FileRegion(_FileView):
-    """A file-like view of one region of a shared file. It is written once, and then read from any thread."""
-
-    def __init__(self, file: IO[bytes], lock: threading.Lock, start: int) -> None:
-        super().__init__(self._read_shared, 0)
-        self._file = file
-        self._lock = lock
-        self._start = start
-
-    def write(self, data: bytes) -> int:
-        with self._lock:
-            self._file.seek(self._start + self.size_bytes)
-            self._file.write(data)
-        self.size_bytes += len(data)
-        return len(data)
-
-    def _read_shared(self, position: int, size: int) -> bytes:
-        with self._lock:
-            self._file.seek(self._start + position)
-            return self._file.read(size)
 
 
 class NestedSource:

@@ -7,12 +7,12 @@ Source: XMP specification, part 3, section 1.
 
 from __future__ import annotations
 
+import dataclasses
 import hashlib
 import struct
 import zlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from enum import Enum, auto
 from functools import partial
 from itertools import islice
@@ -63,7 +63,7 @@ class Splice(NamedTuple):
     new: bytes
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class MetadataBlock:
     """One XMP packet, EXIF block or text field in an image file."""
 
@@ -158,12 +158,18 @@ def jpeg_packet(packet: bytes) -> bytes:
     return chunks.jpeg_segment(chunks.APP1, JPEG_XMP + packet)
 
 
-def _chunk_replacer(chunk: Chunk, frame: Callable[[bytes], bytes]) -> Callable[[bytes], Sequence[Splice]]:
-    """Return a function that gives the byte edits for replacing one chunk of an image file with new content.
+def _block(
+    kind: MetadataKind, chunk: Chunk, content: bytes, frame: Callable[[bytes], bytes], key: str = ""
+) -> MetadataBlock:
+    """Describe metadata that fills one chunk of an image file. Replacing it with empty content deletes the chunk.
 
-    Empty content deletes the chunk. `frame` wraps the new content in the chunk's header and checksum.
+    `frame` wraps new content in the chunk's header and checksum.
     """
-    return lambda content: [Splice(chunk.start, chunk.end, frame(content) if content else b"")]
+
+    def splices(new: bytes) -> list[Splice]:
+        return [Splice(chunk.start, chunk.end, frame(new) if new else b"")]
+
+    return MetadataBlock(kind=kind, key=key, content=content, replace=splices)
 
 
 def _exif(chunk: Chunk, content: bytes, frame: Callable[[bytes], bytes]) -> MetadataBlock:
@@ -173,8 +179,7 @@ def _exif(chunk: Chunk, content: bytes, frame: Callable[[bytes], bytes]) -> Meta
     requires that prefix, and some programs add it in other formats too.
     """
     name = content[: len(EXIF_NAME)] if content.startswith(EXIF_NAME[:-1]) else b""
-    replace = _chunk_replacer(chunk, lambda new: frame(name + new))
-    return MetadataBlock(kind=MetadataKind.EXIF, content=content[len(name) :], replace=replace)
+    return _block(MetadataKind.EXIF, chunk, content[len(name) :], lambda new: frame(name + new))
 
 
 def _in_png(data: bytes) -> Iterator[MetadataBlock]:
@@ -194,10 +199,8 @@ def _png_text(text: PngText) -> MetadataBlock:
         if text.profile_type != "xmp" and not name:
             return _exif(text.chunk, profile, frame)
         kind, content = MetadataKind.XMP, as_utf8(profile[len(name) :])
-    replace = _chunk_replacer(text.chunk, frame)
-    return MetadataBlock(
-        kind=kind, key=text.keyword, content=content, is_complete=text.is_complete, replace=replace
-    )
+    block = _block(kind, text.chunk, content, frame, text.keyword)
+    return dataclasses.replace(block, is_complete=text.is_complete)
 
 
 def _text_chunk(keyword: str, text: bytes) -> bytes:
@@ -215,11 +218,7 @@ def _in_webp(data: bytes) -> Iterator[MetadataBlock]:
     for chunk in chunks.webp_chunks(data):
         frame = partial(chunks.webp_chunk, chunk.name)
         if chunk.name == b"XMP ":
-            yield MetadataBlock(
-                kind=MetadataKind.XMP,
-                content=as_utf8(bytes(chunk.content)),
-                replace=_chunk_replacer(chunk, frame),
-            )
+            yield _block(MetadataKind.XMP, chunk, as_utf8(bytes(chunk.content)), frame)
         elif chunk.name == b"EXIF":
             yield _exif(chunk, bytes(chunk.content), frame)
 
@@ -229,26 +228,17 @@ def _in_jpeg(data: bytes) -> Iterator[MetadataBlock]:
     for segment in chunks.jpeg_segments(data):
         frame = partial(chunks.jpeg_segment, segment.name)
         if segment.name == chunks.COMMENT:
-            content = bytes(segment.content)
-            yield MetadataBlock(
-                kind=MetadataKind.TEXT,
-                key="Comment",
-                content=content,
-                replace=_chunk_replacer(segment, frame),
-            )
+            yield _block(MetadataKind.TEXT, segment, bytes(segment.content), frame, "Comment")
         elif segment.name != chunks.APP1:
             continue
         elif segment.begins(JPEG_XMP):
             packet = as_utf8(bytes(segment.content[len(JPEG_XMP) :]))
-            yield MetadataBlock(
-                kind=MetadataKind.XMP, content=packet, replace=_chunk_replacer(segment, jpeg_packet)
-            )
+            yield _block(MetadataKind.XMP, segment, packet, jpeg_packet)
         elif segment.begins(EXIF_NAME[:-1]):
             yield _exif(segment, bytes(segment.content), frame)
         elif segment.begins(JPEG_EXTENDED_XMP):
-            extended.setdefault(bytes(segment.content[len(JPEG_EXTENDED_XMP) : _DIGEST_END]), []).append(
-                segment
-            )
+            digest = bytes(segment.content[len(JPEG_EXTENDED_XMP) : _DIGEST_END])
+            extended.setdefault(digest, []).append(segment)
     for digest, parts in extended.items():
         parts.sort(key=lambda part: bytes(part.content[_DIGEST_END + 4 : _DIGEST_END + 8]))
         packet = b"".join(part.content[_DIGEST_END + 8 :] for part in parts)

@@ -17,27 +17,11 @@ ASCII: Final = 2
 SHORT: Final = 3
 LONG: Final = 4
 UNDEFINED: Final = 7
+_TYPES_BY_SIZE: Final = {1: (1, 2, 6, 7, 129), 2: (3, 8), 4: (4, 9, 11, 13), 8: (5, 10, 12, 16, 17, 18)}
 TYPE_BYTES: Final[Mapping[int, int]] = MappingProxyType(
-    {
-        1: 1,
-        2: 1,
-        3: 2,
-        4: 4,
-        5: 8,
-        6: 1,
-        7: 1,
-        8: 2,
-        9: 4,
-        10: 8,
-        11: 4,
-        12: 8,
-        13: 4,
-        16: 8,
-        17: 8,
-        18: 8,
-        129: 1,
-    }
+    {kind: size for size, kinds in _TYPES_BY_SIZE.items() for kind in kinds}
 )
+"""The size in bytes of one value of each TIFF field type, by the type's number."""
 XMP_TAG: Final = 700
 C2PA_TAG: Final = 52_545
 SUBDIRECTORIES: Final = frozenset({0x8769, 0x8825, 0xA005})

@@ -33,6 +33,9 @@ _VALUE: Final = re.compile(
 )
 _RDF: Final = re.compile(rb"<([\w.-]++):RDF\b")
 _RDF_END: Final = re.compile(rb"</[\w.-]++:RDF\s*+>")
+_QUOTES: Final = {"&quot;": '"', "&#34;": '"', "&apos;": "'", "&#39;": "'"}
+_ENTITIES: Final = _QUOTES | {"&#xA;": "\n", "&#10;": "\n", "&lt;": "<", "&gt;": ">", "&amp;": "&"}
+"""The XML entities that are decoded in XMP values. `&amp;` comes last, so that nothing is decoded twice."""
 _PADDING: Final = re.compile(rb"\s++(<\?xpacket end)?")
 
 
@@ -156,12 +159,6 @@ def _text(attribute: re.Match[bytes]) -> str:
 
 def _unescaped(text: bytes) -> str:
     plain = text.decode(errors="replace").strip()
-    for entity, character in (
-        ("&quot;", '"'),
-        ("&#34;", '"'),
-        ("&apos;", "'"),
-        ("&#39;", "'"),
-        ("&#xA;", "\n"),
-    ):
+    for entity, character in _ENTITIES.items():
         plain = plain.replace(entity, character)
-    return plain.replace("&#10;", "\n").replace("&lt;", "<").replace("&gt;", ">").replace("&amp;", "&")
+    return plain

@@ -196,38 +196,30 @@ class Registry(Protocol):
 
         It is None if the caller trusts no particular network, or if a node is searching its own chain.
         """
-        ...
 
     async def judge_exact(self) -> Judgement:
         """Audit the registrations that match the image's pixel hash or file hash exactly."""
-        ...
 
     async def judge_original(self, candidate: Candidate) -> Judgement:
         """Fetch and verify the registrations of `candidate`, a registered image that the checked one may be a copy of."""
-        ...
 
     async def read_watermark(self) -> Watermark | None:
         """Return the image's watermark; None if none is found."""
-        ...
 
     async def named_by(self, code: bytes) -> Sequence[Candidate]:
         """Return the images that were registered with the watermark `code`, oldest first.
 
         This does not compare their pixels with those of the checked image.
         """
-        ...
 
     async def search_visually(self) -> VisualSearch:
         """Search by perceptual hash, compare the candidates with the image, and return the best match."""
-        ...
 
     async def compare(self, candidate: Candidate) -> Comparison | None:
         """Compare the image's pixels with a candidate's. Return None if the candidate's pixels are unavailable."""
-        ...
 
     async def has_manifest_of(self, candidate: Candidate) -> bool:
         """Return whether the image carries the C2PA manifest of the candidate's file."""
-        ...
 
 
 async def compare_nominated(
