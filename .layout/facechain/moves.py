@@ -998,6 +998,9 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     },
     "gan.training.run_lock": {"held": "lock_run_folder"},
     "gan.training.starting_weights": {"Start": "StartingWeights"},
+    "media.anonymization.anonymize_folder": {
+        "check_empty": "media.anonymization.recorded_folder:check_empty",
+    },
     "media.anonymization.detection": {
         "Network": "media.anonymization.quality:Network",
         "SMALLEST_SIDE": "media.anonymization.detection.views:SMALLEST_SIDE",
@@ -1067,8 +1070,16 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "newest_alone": "store_with_newest_manifest",
     },
     "media.marks.marker": {"MarkedFile": "MarkedImageData"},
-    "media.marks.prompt_removal": {"TELLING_BYTES": "DISTINCTIVE_TEXT_BYTES"},
-    "media.marks.signing": {"stored_form": "to_cose_signature"},
+    "media.marks.prompt_removal": {
+        "HIDDEN_HEAD_BITS": "media.marks.facts.hidden_text:HIDDEN_HEAD_BITS",
+        "HIDDEN_NAMES": "media.marks.facts.hidden_text:HIDDEN_NAMES",
+        "TELLING_BYTES": "DISTINCTIVE_TEXT_BYTES",
+    },
+    "media.marks.signing": {
+        "COMMAND_SECONDS": "media.marks.signatures.sign_command:COMMAND_SECONDS",
+        "HASHES": "media.marks.certificates:HASHES",
+        "stored_form": "to_cose_signature",
+    },
     "media.marks.xmp_writer": {
         "JPEG_BYTES_MAX": "media.metadata.blocks:JPEG_XMP_BYTES_MAX",
         "JPEG_NAME": "media.metadata.blocks:JPEG_XMP",
@@ -1083,7 +1094,10 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "media.metadata.jpeg_mpf_index": {"realign": "repair_mpf_index"},
     "media.metadata.tiff": {"Field": "TiffField"},
     "media.pixels.find_inner_image": {"find_framed": "find_inner_images"},
-    "media.pixels.frames": {"stored_turn": "stored_orientation"},
+    "media.pixels.frames": {
+        "flatten": "media.pixels.full_depth_frame:flatten",
+        "stored_turn": "stored_orientation",
+    },
     "media.pixels.open_image": {
         "BMP": "media.formats.identification:BMP",
         "BRAND_BYTES": "media.formats.identification:BRAND_BYTES",
@@ -1102,6 +1116,14 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     },
     "media.pixels.perceptual_hashing": {"is_telling": "is_distinctive"},
     "media.pixels.pixel_hashing": {
+        "AS_STORED": "media.pixels.frames:AS_STORED",
+        "MAX_CHUNKS": "media.pixels.limits:MAX_CHUNKS",
+        "MAX_PIXELS": "media.pixels.limits:MAX_PIXELS",
+        "MAX_SIDE_PIXELS": "media.pixels.limits:MAX_SIDE_PIXELS",
+        "PNG_HEADER_BYTES": "media.pixels.limits:PNG_HEADER_BYTES",
+        "TIFF_REDUCED": "media.pixels.frames:TIFF_REDUCED",
+        "TIFF_SUBFILE": "media.pixels.frames:TIFF_SUBFILE",
+        "WEBP_PIXEL_CHUNKS": "media.pixels.limits:WEBP_PIXEL_CHUNKS",
         "LOOK_FORMATS": "PERCEPTUAL_HASH_FORMATS",
         "decode_for_look": "decode_as_displayed",
         "decode_if_turned": "decode_if_rotated",

@@ -29,7 +29,6 @@ from .parallel.scheduling import Drawn, Workers, draw_all
 from .photograph_job import Anonymizer, FinishedPhotograph, PhotographJob, mark_photograph
 from .record import SHEET_FILE
 from .recorded_folder import RecordedFolder
-from .recorded_folder import check_empty as check_empty  # noqa: PLC0414 - released under this path
 from .replacement import CoveredFace
 from .review.areas import recorded_faces
 from .review.review_folder import ReviewFolder

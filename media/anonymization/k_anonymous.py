@@ -22,9 +22,9 @@ from ..errors import ConfigError
 from ..files.atomic_write import Durability, write_file
 from ..reencoding.edit_helpers import encoded
 from .alignment import Array
-from .anonymize_folder import check_empty
 from .face_crop import SIDE, scaled
 from .painter import shipped_painter
+from .recorded_folder import check_empty
 
 if TYPE_CHECKING:
     from ..marks.marker import Marker

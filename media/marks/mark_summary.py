@@ -15,7 +15,7 @@ from ..watermark import read as read_watermark
 from ..watermark.reading import read_in_file
 from ..watermark.trustmark_reader import TrustMarkReader
 from .c2pa_reader import C2paStore, open_context, read_store
-from .facts import Certificate, ManifestFacts, Presence
+from .facts.fact_types import Certificate, ManifestFacts, Presence
 from .facts.reader import read_facts
 from .facts.trust_lists import NO_TRUST, TrustLists
 from .manifest_parser import ACTIONS, REGISTRATION, SOFT_BINDING, maps_in

@@ -29,8 +29,6 @@ from ..reencoding.reencode import reencode
 from .c2pa_reader import C2paStore
 from .facts.generator_labels import NOVELAI, is_prompt_field, read_labels
 from .facts.harmless_fields import is_harmless, is_harmless_property
-from .facts.hidden_text import HIDDEN_HEAD_BITS as HIDDEN_HEAD_BITS  # noqa: PLC0414 - a released name
-from .facts.hidden_text import HIDDEN_NAMES as HIDDEN_NAMES  # noqa: PLC0414 - same
 from .facts.hidden_text import locate_hidden_text
 from .manifest_parser import find_store
 

@@ -21,7 +21,6 @@ from ..errors import CertificateError, MarkError, SigningError
 from .c2pa_reader import open_context, read_store
 from .certificates import Certificates, check_not_expired, is_signed_by, signing_parameters
 from .signatures.finish_manifest import finish_manifest
-from .signatures.sign_command import COMMAND_SECONDS as COMMAND_SECONDS  # noqa: PLC0414 - a released name
 from .signatures.sign_command import run_sign_command, split_command
 from .signatures.time_stamps import TimeStampAuthority
 

@@ -15,7 +15,7 @@ from ...consensus.base.errors import DecodeError
 from ..formats.chunks import png_chunks, webp_chunks
 from ..formats.identification import GIF, JPEG, PNG, TIFF, WEBP, Format, format_of
 from ..metadata.tiff import Tiff
-from .full_depth_frame import Frame, flatten, frame_of, shallow_frame, turned
+from .full_depth_frame import Frame, frame_of, shallow_frame, turned
 from .limits import ImageRejected, check_animation, check_container, check_size
 from .open_image import ImageUnreadable, exif_orientation, find_orientation, open_with_pillow
 from .png_frames import png_frames
@@ -23,18 +23,6 @@ from .png_frames import png_frames
 if TYPE_CHECKING:
     from PIL.Image import Transpose
     from PIL.ImageFile import ImageFile
-
-__all__ = [
-    "AS_STORED",
-    "Frame",
-    "check_image",
-    "decoding",
-    "first_frame_as_shown",
-    "flatten",
-    "is_large",
-    "read_frames",
-    "stored_orientation",
-]
 
 AS_STORED: Final = frozenset({PNG, WEBP, GIF})
 """The formats whose pixels are hashed as the file stores them, ignoring any rotation that its EXIF asks for.

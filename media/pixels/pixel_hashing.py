@@ -18,49 +18,17 @@ from typing import TYPE_CHECKING
 from ...consensus.base.errors import DecodeError
 from ...consensus.base.hashing import sha256, tagged_hash
 from ..formats.chunks import png_chunks, webp_chunks
-from ..formats.identification import AVIF, FORMATS, HEIC, JPEG, MAX_FILE_BYTES, PNG_SIGNATURE, WEBP, format_of
+from ..formats.identification import AVIF, FORMATS, HEIC, JPEG, PNG_SIGNATURE, WEBP, format_of
+from ..formats.identification import MAX_FILE_BYTES as MAX_FILE_BYTES  # noqa: PLC0414 - the limit of `decode_image`
 from .frames import (
-    AS_STORED,
-    TIFF_REDUCED,
-    TIFF_SUBFILE,
     decoding,
     first_frame_as_shown,
     read_frames,
     stored_orientation,
 )
 from .full_depth_frame import OPAQUE, RGBA, Frame, Samples, flatten, with_alpha
-from .limits import (
-    MAX_CHUNKS,
-    MAX_PIXELS,
-    MAX_SIDE_PIXELS,
-    PNG_HEADER_BYTES,
-    WEBP_PIXEL_CHUNKS,
-    ImageRejected,
-)
+from .limits import ImageRejected as ImageRejected  # noqa: PLC0414 - the error of this module's functions
 from .open_image import PNG_DEPTH_AT
-
-__all__ = [
-    "AS_STORED",
-    "MAX_CHUNKS",
-    "MAX_FILE_BYTES",
-    "MAX_PIXELS",
-    "MAX_SIDE_PIXELS",
-    "OPAQUE",
-    "PNG_HEADER_BYTES",
-    "PNG_SIGNATURE",
-    "TIFF_REDUCED",
-    "TIFF_SUBFILE",
-    "WEBP_PIXEL_CHUNKS",
-    "ImageRejected",
-    "Pixels",
-    "decode_as_displayed",
-    "decode_if_rotated",
-    "decode_image",
-    "file_hash",
-    "is_known_by_file",
-    "is_lossy",
-    "pixel_hash",
-]
 
 if TYPE_CHECKING:
     from PIL.Image import Image

@@ -10,7 +10,7 @@ from types import MappingProxyType
 from typing import Final
 
 from ...consensus.audit.declared_image_kind import claimed_as
-from ..marks.facts import Certificate, FileFacts, ManifestFacts, Origin, Presence, Step
+from ..marks.facts.fact_types import Certificate, FileFacts, ManifestFacts, Origin, Presence, Step
 from ..marks.manifest_parser import FACES_REPLACED
 from .results import Confidence, Finding, Signal, SignalResult
 from .wording import listed, on_date

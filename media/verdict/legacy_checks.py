@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ..marks.facts import Certificate, ManifestFacts, Presence, Step
+from ..marks.facts.fact_types import Certificate, ManifestFacts, Presence, Step
 from ..marks.facts.origin_from_history import facts_of
 from ..marks.facts.reader import read_facts, read_manifest_facts
 from ..marks.facts.trust_lists import TrustLists

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from ...consensus.audit.provenance import erased_by
 from ...consensus.audit.revocation import Cause
 from ...consensus.publication import Publication
-from ..marks.facts import FileFacts, Presence
+from ..marks.facts.fact_types import FileFacts, Presence
 from ..matching.false_match_rate import describe_false_match_chance
 from .file_signals import check_manifest, check_metadata
 from .registry_signals import check_registry, check_watermark, registry_skipped, unregistered_watermark

@@ -9,7 +9,7 @@ import pytest
 
 from facechain.consensus.audit.absence_file import MAGIC as ABSENCE_MAGIC
 from facechain.consensus.payloads import Attestation, Retract
-from facechain.media.pixels.pixel_hashing import MAX_SIDE_PIXELS
+from facechain.media.pixels.limits import MAX_SIDE_PIXELS
 from facechain.node.explorer import search
 from facechain.node.explorer.rendering import ago, count, size, static_files, when
 from support.api import Served, register, serve, write_objects

@@ -13,7 +13,8 @@ from facechain.consensus.payloads import Retract
 from facechain.media.marks import MarkOptions, SourceType
 from facechain.media.marks.source_type_writer import add_source
 from facechain.media.matching.best_match import NOMINATED_MAX
-from facechain.media.pixels.pixel_hashing import MAX_SIDE_PIXELS, decode_image
+from facechain.media.pixels.limits import MAX_SIDE_PIXELS
+from facechain.media.pixels.pixel_hashing import decode_image
 from facechain.media.watermark import read
 from facechain.media.watermark.embedding import embed
 from facechain.media.watermark.registration_code import watermark_code

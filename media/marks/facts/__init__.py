@@ -3,25 +3,3 @@
 `reader.read_facts` is the entry point. The package `media.verdict` combines the result with other evidence,
 such as a watermark.
 """
-
-from .fact_types import (
-    Certificate,
-    FileFacts,
-    Label,
-    ManifestFacts,
-    Origin,
-    Presence,
-    Step,
-    TimeStamp,
-)
-
-__all__ = [
-    "Certificate",
-    "FileFacts",
-    "Label",
-    "ManifestFacts",
-    "Origin",
-    "Presence",
-    "Step",
-    "TimeStamp",
-]

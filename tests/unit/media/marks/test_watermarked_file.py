@@ -18,7 +18,8 @@ from facechain.media.marks.marker import MARKABLE
 from facechain.media.marks.source_type_reader import read_packet
 from facechain.media.marks.xmp_writer import put_packet
 from facechain.media.metadata.jpeg_mpf_index import find_index, first_image_end
-from facechain.media.pixels.frames import flatten, read_frames
+from facechain.media.pixels.frames import read_frames
+from facechain.media.pixels.full_depth_frame import flatten
 from facechain.media.pixels.open_image import ORIENTATION, open_with_pillow
 from facechain.media.pixels.pixel_hashing import Pixels, decode_as_displayed, decode_image, is_lossy
 from facechain.media.watermark.add_to_file import SAVING, add_watermark, watermark_file

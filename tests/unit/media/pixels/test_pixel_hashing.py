@@ -13,7 +13,9 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from facechain.media.pixels import limits, pixel_hashing
+from facechain.media.formats.identification import PNG_SIGNATURE
+from facechain.media.pixels import limits
+from facechain.media.pixels.limits import MAX_SIDE_PIXELS
 from facechain.media.pixels.pixel_hashing import (
     ImageRejected,
     Pixels,
@@ -54,7 +56,7 @@ def raw_png(*, width: int = 4, height: int = 4, depth: int = 8, colour: int = 2,
     row = b"\x00" + bytes((min(width, 64) * samples * depth + 7) // 8)
     pixels = zlib.compress(row * min(height, 64))
     header = chunk(b"IHDR", struct.pack(">IIBBBBB", width, height, depth, colour, 0, 0, 0))
-    return pixel_hashing.PNG_SIGNATURE + header + extra + chunk(b"IDAT", pixels) + chunk(b"IEND", b"")
+    return PNG_SIGNATURE + header + extra + chunk(b"IDAT", pixels) + chunk(b"IEND", b"")
 
 
 def png_16(samples: np.ndarray) -> bytes:
@@ -62,12 +64,7 @@ def png_16(samples: np.ndarray) -> bytes:
     height, width = samples.shape[:2]
     header = struct.pack(">IIBBBBB", width, height, 16, 0 if samples.ndim == 2 else 2, 0, 0, 0)
     rows = b"".join(b"\x00" + row.astype(">u2").tobytes() for row in samples)
-    return (
-        pixel_hashing.PNG_SIGNATURE
-        + chunk(b"IHDR", header)
-        + chunk(b"IDAT", zlib.compress(rows))
-        + chunk(b"IEND", b"")
-    )
+    return PNG_SIGNATURE + chunk(b"IHDR", header) + chunk(b"IDAT", zlib.compress(rows)) + chunk(b"IEND", b"")
 
 
 def riff(*chunks: tuple[bytes, bytes]) -> bytes:
@@ -85,10 +82,10 @@ REFUSED: dict[str, tuple[str, Callable[[], bytes]]] = {
     "nothing": ("image-format", lambda: b""),
     "zip": ("image-format", lambda: b"PK\x03\x04" + bytes(20)),
     "text": ("image-format", lambda: b"not an image"),
-    "png signature alone": ("image-damaged", lambda: pixel_hashing.PNG_SIGNATURE),
+    "png signature alone": ("image-damaged", lambda: PNG_SIGNATURE),
     "png without IHDR first": (
         "image-damaged",
-        lambda: pixel_hashing.PNG_SIGNATURE + chunk(b"tEXt", b"a\x00b") + raw_png()[8:],
+        lambda: PNG_SIGNATURE + chunk(b"tEXt", b"a\x00b") + raw_png()[8:],
     ),
     "truncated png": ("image-damaged", lambda: png()[:-200]),
     "png with a broken checksum": ("image-damaged", lambda: png()[:60] + b"\xff\xff\xff" + png()[63:]),
@@ -286,7 +283,7 @@ def test_any_common_picture_has_a_look(coding: str) -> None:
 def test_what_is_no_picture_or_too_large_has_no_look(monkeypatch: pytest.MonkeyPatch) -> None:
     assert decode_as_displayed(b"no picture") is None
     assert decode_as_displayed(png()[:100]) is None
-    assert decode_as_displayed(coded(Image.new("L", (pixel_hashing.MAX_SIDE_PIXELS + 1, 1)), "BMP")) is None
+    assert decode_as_displayed(coded(Image.new("L", (MAX_SIDE_PIXELS + 1, 1)), "BMP")) is None
     data = png()
     monkeypatch.setattr(limits, "MAX_FILE_BYTES", len(data) - 1)
     assert decode_as_displayed(data) is None

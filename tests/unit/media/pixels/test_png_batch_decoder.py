@@ -6,7 +6,8 @@ import zlib
 
 import pytest
 
-from facechain.media.pixels.pixel_hashing import PNG_SIGNATURE, decode_image
+from facechain.media.formats.identification import PNG_SIGNATURE
+from facechain.media.pixels.pixel_hashing import decode_image
 from facechain.media.pixels.png_batch_decoder import SIDE_PIXELS_MAX, decode_png_batch, is_plain, may_be_plain
 
 

@@ -6,7 +6,7 @@ import brotli
 import pytest
 
 from facechain.media.formats.chunks import png_chunk
-from facechain.media.marks.facts import Origin, Presence
+from facechain.media.marks.facts.fact_types import Origin, Presence
 from facechain.media.marks.facts.origin_from_history import ACTIONS_MAX
 from facechain.media.marks.facts.reader import read_facts
 from facechain.media.marks.manifest_parser import (

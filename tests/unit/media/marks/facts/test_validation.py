@@ -9,7 +9,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from facechain.media.errors import CertificateError
 from facechain.media.formats import jumbf
 from facechain.media.formats.chunks import jpeg_segment
-from facechain.media.marks.facts import Certificate, Origin, TimeStamp
+from facechain.media.marks.facts.fact_types import Certificate, Origin, TimeStamp
 from facechain.media.marks.facts.reader import read_manifest_facts
 from facechain.media.marks.facts.trust_lists import TrustLists, load_trust_lists
 from facechain.media.marks.manifest_parser import find_store, read_assertions, split_store
