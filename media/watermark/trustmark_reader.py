@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from ..errors import MarkError, MissingPackageError
 
 if TYPE_CHECKING:
     from ..pixels.pixel_hashing import Pixels
     from .trustmark import TrustMarks
+
+_loading: Final = threading.Lock()
+"""Held while TrustMark's models load, so that other threads wait for them instead of finding no watermark."""
 
 
 class TrustMarkReader:
@@ -37,12 +41,13 @@ class TrustMarkReader:
         """
         from .trustmark import open_trustmarks
 
-        if not self._is_open:
-            self._is_open = True
-            try:
-                self._opened = open_trustmarks(self._models)
-            except (MarkError, MissingPackageError) as error:
-                self._warn(f"TrustMarks are not checked: {error.diagnostics()}")
+        with _loading:
+            if not self._is_open:
+                self._is_open = True
+                try:
+                    self._opened = open_trustmarks(self._models)
+                except (MarkError, MissingPackageError) as error:
+                    self._warn(f"TrustMarks are not checked: {error.diagnostics()}")
         return self._opened
 
     def read(self, pixels: Pixels) -> bytes | None:

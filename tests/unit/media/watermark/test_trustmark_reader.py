@@ -1,0 +1,27 @@
+"""Several threads may share one reader of TrustMarks."""
+
+import threading
+from concurrent.futures import ThreadPoolExecutor, wait
+
+from facechain.media.watermark import trustmark
+from facechain.media.watermark.trustmark_reader import TrustMarkReader
+
+
+def test_a_second_thread_waits_for_the_models_that_the_first_is_loading(monkeypatch):
+    models, loads, loading, may_finish = object(), [], threading.Event(), threading.Event()
+
+    def load(folder):
+        loads.append(folder)
+        loading.set()
+        may_finish.wait()
+        return models
+
+    monkeypatch.setattr(trustmark, "open_trustmarks", load)
+    reader = TrustMarkReader(None)
+    with ThreadPoolExecutor(2) as threads:
+        first = threads.submit(reader.open)
+        loading.wait()
+        second = threads.submit(reader.open)
+        wait([second], timeout=0.1)  # gives it the chance to return too early
+        may_finish.set()
+    assert (first.result(), second.result(), loads) == (models, models, [None])
