@@ -7,6 +7,7 @@ import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stdout
+from typing import Any
 
 from ..errors import ConfigError, MissingPackageError
 from ..system.packages import install_hint
@@ -30,16 +31,15 @@ def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
         raise MissingPackageError(
             f"Ray is not installed ({error})", hint=f"leave --engine out, or {install_hint('ray')}"
         ) from error
+    # Given no address, Ray would join the cluster that RAY_ADDRESS names, or one that `ray start` left running.
+    cluster: dict[str, Any] = {"address": address}
+    if address is None:
+        cluster = {"address": "local", "num_cpus": workers, "include_dashboard": False}
     try:
-        if address is None:
-            ray.init(
-                num_cpus=workers, include_dashboard=False, log_to_driver=False, logging_level=logging.ERROR
-            )
-        else:
-            ray.init(address=address, log_to_driver=False, logging_level=logging.ERROR)
+        ray.init(**cluster, log_to_driver=False, logging_level=logging.ERROR)
     except Exception as error:  # Ray raises a plain Exception when its processes take too long to start
-        where = address or "started here"
-        raise ConfigError(f"no Ray cluster answers ({where}: {str(error).splitlines()[0]})") from error
+        where, reason = address or "started here", str(error).partition("\n")[0] or type(error).__name__
+        raise ConfigError(f"no Ray cluster answers ({where}: {reason})") from error
     with redirect_stdout(sys.stderr):
         try:
             yield

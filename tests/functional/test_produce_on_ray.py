@@ -51,7 +51,8 @@ def produce(trained: dict[str, Path], out: Path) -> list[str]:
 def start(arguments: list[str]) -> subprocess.Popen[str]:
     return subprocess.Popen(
         [*ONLY_LOOPBACK, sys.executable, "-m", "facechain.cli", *arguments],
-        env=os.environ | {"PYTHONPATH": str(LAYOUT), "OMP_NUM_THREADS": "1"},
+        # Only --ray-address names a cluster. Ray's own variable must not send the work elsewhere.
+        env=os.environ | {"PYTHONPATH": str(LAYOUT), "OMP_NUM_THREADS": "1", "RAY_ADDRESS": "unusable://"},
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
