@@ -6,7 +6,6 @@ Owns these functions, one for each defence, and no names of defences: those are 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Collection
 from dataclasses import replace
 from typing import Any, Final
@@ -225,30 +224,23 @@ def all_statements_are_remembered() -> None:
 
 
 def garbage_is_no_statement() -> None:
-    """Pass over what is no statement, whoever sent it."""
-    from facechain.consensus.base.errors import DecodeError
-    from facechain.consensus.statement import Statement
+    """Ignore bytes that do not decode as a statement, instead of punishing their sender."""
 
-    def on_statements(known: Any, self: Any, peer: int, encoded: Any, now: float) -> Any:
-        good = []
-        for item in encoded:
-            with contextlib.suppress(DecodeError):
-                Statement.decode(item)
-                good.append(item)
-        return known(self, peer, good, now)
+    def on_read(known: Any, self: Any, peer: int, read: Any, now: float) -> Any:
+        read.error = None
+        return known(self, peer, read, now)
 
-    wrapped("node.sync.statement_relay:Relay", "on_statements", on_statements)()
+    wrapped("node.sync.statement_relay:Relay", "on_read", on_read)()
 
 
 def all_statements_were_asked_for() -> None:
     """Take statements whether they were asked for or not."""
-    from facechain.consensus.statement import Statement
 
-    def on_statements(known: Any, self: Any, peer: int, encoded: Any, now: float) -> Any:
-        self._asked.update((Statement.decode(item).leaf, peer) for item in encoded)
-        return known(self, peer, encoded, now)
+    def on_read(known: Any, self: Any, peer: int, read: Any, now: float) -> Any:
+        self._asked.update((statement.leaf, peer) for statement in read.statements)
+        return known(self, peer, read, now)
 
-    wrapped("node.sync.statement_relay:Relay", "on_statements", on_statements)()
+    wrapped("node.sync.statement_relay:Relay", "on_read", on_read)()
 
 
 def nothing_returns() -> None:
