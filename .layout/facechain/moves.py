@@ -914,7 +914,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "DETECTOR_MARGIN": "gan.anonymizer_training.fairface:DETECTOR_MARGIN",
     },
     "gan.anonymizer_training.training_steps": {
-        "FITTED_FACES": "gan.anonymizer_training.exported_generator:FITTED_FACES",
+        "FITTED_FACES": "gan.anonymizer_training.code_prior:FITTED_FACES",
         "WEIGHTS": "PAINTER_WEIGHTS",
     },
     "gan.batch.engine": {"judge": "apply_release_filter"},

@@ -283,8 +283,10 @@ def apply_treatments(
         }
 
     kept, areas = np.full(image.shape[:2], 255, np.uint8), [area for area, _ in covers.values()]
-    for erased in (*areas, *patches.values()):
-        erased.erase(image, kept)
+    for area in areas:
+        area.erase(image, kept)
+    for patch in patches.values():
+        patch.erase(image, kept)
     maker = _FaceMaker(image=image, kept=kept, painter=painter, network=network, stand_ins=stand_ins)
     maker = maker.beside(spared, areas, patches.values())
     accepted = []
