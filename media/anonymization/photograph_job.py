@@ -1,7 +1,7 @@
-"""Brings the anonymised image of one photograph up to date: makes it, corrects it, marks it or leaves it alone.
+"""Does whatever one photograph still needs: anonymising it, applying a reviewer's new decisions, or marking the result.
 
-`finish_photograph` reads and writes no file. Its first step, `draw_photograph`, needs no signing key, and its job
-and answer are plain values, so it can run in another process.
+`finish_photograph` reads and writes no file. Its first step, `draw_photograph`, needs no signing key, and its
+arguments and return value can be pickled, so it can run in another process.
 """
 
 from __future__ import annotations

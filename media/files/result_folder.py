@@ -91,7 +91,11 @@ class ResultFolder:
         return data
 
     def read_result(self, image: FoundImage) -> bytes:
-        """Return the content of the file with an image's output name. Raise TargetExistsError if it is no file."""
+        """Return the content of an image's existing output file.
+
+        Raises:
+            TargetExistsError: something else, such as a folder, has that file's name.
+        """
         target = self.path / image.output_name
         if not target.is_file():
             raise self.taken_error(image)
