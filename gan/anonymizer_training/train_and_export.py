@@ -46,14 +46,11 @@ def train_anonymizer(
 ) -> dict[str, object]:
     """Train the model that replaces real faces with synthetic ones, and write it into the folder `out`.
 
-    `data` is the FairFace data set, or a folder or zip of aligned face crops. Returns the summary of the run
-    that is also saved as `training.json`.
+    `data` is the FairFace data set, or a folder or zip of aligned face crops. Held-out people are never used,
+    and validation faces only for sample images and accuracies. Returns the summary saved as `training.json`.
 
     With `perceptual`, the last stage has a second discriminator, on the features of an ImageNet network. A
     step then takes about twice as long, and the faces become clean much sooner.
-
-    The faces of held-out people are never used. Validation faces are used only for sample images, and to
-    measure how accurately the model recognises attributes such as a smile.
 
     Raises:
         ConfigError: another process is using `out`; or `out` holds a run and `resume` is false; or `resume`
