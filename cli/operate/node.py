@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from ...node.interpreter_tuning import tuned_interpreter
 from ..common.keyring import Passphrases, ledger_key_info, open_key
 from ..common.options import examples, file_option, node_settings_options, passphrase_file_option
 from ..errors import RefusedError, UsageError
@@ -90,6 +91,7 @@ def start(*, config: Path | None, passphrase_file: Path | None, print_config: bo
         _run(settings, Passphrases(file=passphrase_file))
 
 
+@tuned_interpreter()  # already for the imports, which take a tenth less time
 def _run(config: NodeConfig, passphrases: Passphrases) -> None:
     from ...node.node_logs import start_logging
     from ...node.run import run_node
