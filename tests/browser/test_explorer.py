@@ -6,7 +6,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
-from playwright.async_api import FilePayload, Page
+from playwright.async_api import Browser, FilePayload, Page
 
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import Retract
@@ -15,7 +15,7 @@ from support.browser import browse
 from support.chain import SUBMITTER, make_stage
 from support.pictures import altered, make_picture, picture_batch
 
-pytestmark = pytest.mark.browser
+pytestmark = [pytest.mark.browser, pytest.mark.asyncio(loop_scope="module")]
 
 DROP = """([selector, files]) => {
   const transfer = new DataTransfer();
@@ -42,8 +42,10 @@ async def _drop(page: Page, files: dict[str, bytes]) -> str | None:
     return await page.locator("[data-verdict]").get_attribute("data-verdict")
 
 
-async def test_a_dropped_image_is_verified_without_asking_anybody_else(tmp_path: Path) -> None:
-    async with serve(objects=tmp_path) as served, browse() as (context, seen):
+async def test_a_dropped_image_is_verified_without_asking_anybody_else(
+    browser: Browser, tmp_path: Path
+) -> None:
+    async with serve(objects=tmp_path) as served, browse(browser) as (context, seen):
         told = await register(served.node)
         write_objects(tmp_path, told.pictures)
         page = await context.new_page()
@@ -68,8 +70,8 @@ async def test_a_dropped_image_is_verified_without_asking_anybody_else(tmp_path:
         check_own_requests(served, seen)
 
 
-async def test_files_dropped_on_the_detect_page_wait_for_its_button() -> None:
-    async with serve() as served, browse() as (context, seen):
+async def test_files_dropped_on_the_detect_page_wait_for_its_button(browser: Browser) -> None:
+    async with serve() as served, browse(browser) as (context, seen):
         image = (await register(served.node)).pictures[0]
         proof = await served.get_bytes(f"/v1/evidence/{image.pixel_hash.hex()}?version=2")
         files = {
@@ -87,10 +89,10 @@ async def test_files_dropped_on_the_detect_page_wait_for_its_button() -> None:
         assert await page.locator("[data-proof]").get_attribute("data-proof") == "verified"
 
 
-async def test_the_first_page_follows_the_tip_in_place_and_says_when_it_cannot() -> None:
+async def test_the_first_page_follows_the_tip_in_place_and_says_when_it_cannot(browser: Browser) -> None:
     async with AsyncExitStack() as stack:
         served = await stack.enter_async_context(serve())
-        context, seen = await stack.enter_async_context(browse())
+        context, seen = await stack.enter_async_context(browse(browser))
         page = await context.new_page()
         await page.goto(served.server.url)
         genesis = page.locator("#b0 a").first
@@ -105,8 +107,8 @@ async def test_the_first_page_follows_the_tip_in_place_and_says_when_it_cannot()
         await page.wait_for_selector("#lost", state="visible")
 
 
-async def test_everything_works_without_scripts() -> None:
-    async with serve() as served, browse(java_script_enabled=False) as (context, seen):
+async def test_everything_works_without_scripts(browser: Browser) -> None:
+    async with serve() as served, browse(browser, java_script_enabled=False) as (context, seen):
         told = await register(served.node)
         page = await context.new_page()
         await page.goto(f"{served.server.url}/audit")
@@ -122,8 +124,8 @@ async def test_everything_works_without_scripts() -> None:
         check_own_requests(served, seen)
 
 
-async def test_no_page_is_wider_than_a_telephone() -> None:
-    async with serve() as served, browse() as (context, _):
+async def test_no_page_is_wider_than_a_telephone(browser: Browser) -> None:
+    async with serve() as served, browse(browser) as (context, _):
         told = await register(served.node)
         training = make_stage(StageType.TRAINING, told.dataset.id, name="Long" * 30, note="x" * 200)
         model = await served.node.put(SUBMITTER, training)

@@ -7,7 +7,7 @@ from typing import TypedDict
 
 import pytest
 from click.testing import CliRunner
-from playwright.async_api import Page
+from playwright.async_api import Browser, Page
 
 from facechain.cli.production.report import report
 from facechain.gan.device import open_device
@@ -17,7 +17,7 @@ from support.browser import browse
 from support.faces import made_faces
 from support.report_sources import OPTIONS, make_report_sources
 
-pytestmark = pytest.mark.browser
+pytestmark = [pytest.mark.browser, pytest.mark.asyncio(loop_scope="module")]
 
 PAPER_WIDTH = 703
 """CSS pixels between the page's own margins (1.2 cm) on A4."""
@@ -63,8 +63,8 @@ async def _open(page: Page, path: Path) -> None:
     await page.goto(path.as_uri(), wait_until="load")
 
 
-async def test_the_page_needs_no_network_and_every_picture_shows(page_file: Path) -> None:
-    async with browse() as (context, seen):
+async def test_the_page_needs_no_network_and_every_picture_shows(browser: Browser, page_file: Path) -> None:
+    async with browse(browser) as (context, seen):
         await context.set_offline(True)
         page = await context.new_page()
         await _open(page, page_file)
@@ -74,8 +74,8 @@ async def test_the_page_needs_no_network_and_every_picture_shows(page_file: Path
         assert [url for url in seen if not url.startswith("data:")] == [page_file.as_uri()]
 
 
-async def test_every_section_is_reached_from_the_table_of_contents(page_file: Path) -> None:
-    async with browse() as (context, seen):
+async def test_every_section_is_reached_from_the_table_of_contents(browser: Browser, page_file: Path) -> None:
+    async with browse(browser) as (context, seen):
         page = await context.new_page()
         await page.set_viewport_size({"width": 1000, "height": 700})
         await _open(page, page_file)
@@ -92,8 +92,10 @@ async def test_every_section_is_reached_from_the_table_of_contents(page_file: Pa
         assert not [line for line in seen if line.startswith(("console", "error"))]
 
 
-async def test_a_telephone_shows_the_page_without_scrolling_sideways(page_file: Path) -> None:
-    async with browse() as (context, _):
+async def test_a_telephone_shows_the_page_without_scrolling_sideways(
+    browser: Browser, page_file: Path
+) -> None:
+    async with browse(browser) as (context, _):
         page = await context.new_page()
         await page.set_viewport_size({"width": PHONE[0], "height": PHONE[1]})
         await _open(page, page_file)
@@ -106,8 +108,8 @@ async def test_a_telephone_shows_the_page_without_scrolling_sideways(page_file: 
         assert smallest >= 12
 
 
-async def test_paper_shows_whole_tables_on_several_pages(page_file: Path) -> None:
-    async with browse() as (context, _):
+async def test_paper_shows_whole_tables_on_several_pages(browser: Browser, page_file: Path) -> None:
+    async with browse(browser) as (context, _):
         page = await context.new_page()
         await page.set_viewport_size({"width": PAPER_WIDTH, "height": 1000})
         await _open(page, page_file)

@@ -2,10 +2,10 @@
 
 import shutil
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 
 import pytest
-from playwright.async_api import BrowserContext, async_playwright
+from playwright.async_api import Browser, BrowserContext, async_playwright
 
 NAMES = ("chromium", "chromium-browser", "google-chrome")
 
@@ -22,17 +22,30 @@ def chromium_path() -> str:
 
 
 @asynccontextmanager
-async def browse(*, java_script_enabled: bool = True) -> AsyncIterator[tuple[BrowserContext, list[str]]]:
-    """Open a browser; the second value lists every address that is asked for, and every console message."""
+async def launch() -> AsyncIterator[Browser]:
+    """Run Chromium, which takes seconds to start."""
     path = chromium_path()
-    async with async_playwright() as playwright:
-        browser = await playwright.chromium.launch(executable_path=path, args=["--no-sandbox"])
-        context = await browser.new_context(java_script_enabled=java_script_enabled)
+    async with (
+        async_playwright() as playwright,
+        await playwright.chromium.launch(executable_path=path, args=["--no-sandbox"]) as browser,
+    ):
+        yield browser
+
+
+@asynccontextmanager
+async def browse(
+    browser: Browser | None = None, *, java_script_enabled: bool = True
+) -> AsyncIterator[tuple[BrowserContext, list[str]]]:
+    """Open an empty profile in `browser`, or in a new one.
+
+    The second value lists every address that is asked for, and every console message.
+    """
+    async with (
+        nullcontext(browser) if browser else launch() as running,
+        await running.new_context(java_script_enabled=java_script_enabled) as context,
+    ):
         seen: list[str] = []
         context.on("request", lambda request: seen.append(request.url))
         context.on("console", lambda message: seen.append(f"console: {message.text}"))
         context.on("weberror", lambda error: seen.append(f"error: {error.error}"))
-        try:
-            yield context, seen
-        finally:
-            await browser.close()
+        yield context, seen
