@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import tracemalloc
 from collections.abc import Iterator
+from functools import lru_cache
 from random import Random
 
 import pytest
@@ -68,12 +69,17 @@ def test_seeds_are_accepted_and_kept_inputs_hold(name: str) -> None:
         assert finding(target, data) is None
 
 
+@lru_cache(maxsize=1)
+def known_inputs(name: str) -> list[bytes]:
+    return [*TARGETS[name].seeds(), *kept_inputs(name)]
+
+
 @EACH
 @settings(max_examples=12, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
 @given(data=st.data())
 def test_mutations_hold(name: str, data: st.DataObject) -> None:
     target = TARGETS[name]
-    pool = [*target.seeds(), *kept_inputs(name)]
+    pool = known_inputs(name)
     chosen = data.draw(st.integers(0, len(pool) - 1), "input")
     random = Random(data.draw(st.integers(0, 2**32), "seed"))
     assert finding(target, mutate(target.form, pool[chosen], random)[: target.max_bytes]) is None

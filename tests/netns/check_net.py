@@ -187,7 +187,7 @@ def inside(folder: Path, options: argparse.Namespace) -> dict[str, Any]:
         lan = stack.enter_context(
             namespaces.opened(folder / "disks", outside=options.inside, disk_mib=DISK_MIB)
         )
-        old = old_release(ROOT, OLD_VERSION, folder / "old-release")
+        old = old_release(ROOT, OLD_VERSION, folder / "old-release") if Kind.OLD_RELEASE in kinds else None
         if old is None and Kind.OLD_RELEASE in kinds:
             say(
                 f"left out: {Kind.OLD_RELEASE}, as no commit with wire version {OLD_VERSION} is in this clone"

@@ -42,7 +42,7 @@ class Environment:
             "--quiet",
             "--upgrade",
         ]
-        here = ("--no-deps", "--no-index", "--no-build-isolation")
+        here = ("--no-deps", "--no-index", "--no-build-isolation", "--no-compile")
         subprocess.run([*command, *here, str(package)], check=True)
 
     def run(self, *command: str, cwd: Path) -> subprocess.CompletedProcess[str]:

@@ -69,7 +69,7 @@ def read_option(item: click.Parameter, context: click.Context) -> Entries:
 
 def is_read(item: click.Parameter, context: click.Context, variable: str) -> bool:
     """Tell whether an option takes its value from a variable."""
-    with patch.dict(os.environ, {variable: "1"}):
+    with patch.object(os, "environ", {variable: "1"}):  # `patch.dict` would set every variable again
         return isinstance(item, click.Option) and item.resolve_envvar_value(context) is not None
 
 

@@ -6,6 +6,7 @@ import json
 import re
 import tempfile
 import tomllib
+from functools import cache
 from pathlib import Path
 
 from click.testing import CliRunner
@@ -16,6 +17,7 @@ from released.surface.losses import PACKAGE, Entries, Losses
 FREE_DEFAULTS = {"data_dir", "wire_version"}  # the user's own, and the newest that a release knows
 
 
+@cache
 def print_config(line: str = "") -> str | None:
     """Return what `node start --print-config` makes of a settings file, None when it is refused."""
     with tempfile.TemporaryDirectory() as folder:
