@@ -1,16 +1,38 @@
 """What holds for every test: no user's settings leak in, nothing is written to the user's folders."""
 
+import gc
 import os
 import signal
-from collections.abc import Iterator
+import tempfile
+from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
 
+from facechain.node.keys import pkcs8
+from support.warm_start import warm_facechain
+
 # Before anything loads OpenMP, and for child processes, too: threads that wait for each other on cores that other work
-# holds make tiny matrices take minutes.
-os.environ["OMP_NUM_THREADS"] = "1"
+# holds make tiny matrices take minutes. Numba, which UMAP uses, would raise OpenMP's number of threads for torch as well.
+os.environ.update(OMP_NUM_THREADS="1", NUMBA_NUM_THREADS="1", OPENCV_FOR_THREADS_NUM="1")
+os.environ["OMP_WAIT_POLICY"] = "passive"  # for tests that ask for more threads
+
+MEMORY_FOLDER = Path("/dev/shm")
+MEMORY_BYTES_MIN = 6 * 2**30
+"""A whole run leaves 2 GiB, pytest keeps the last run, and a node wants 1 GiB free."""
+
+
+def has_room_in_memory() -> bool:
+    if not os.access(MEMORY_FOLDER, os.W_OK):
+        return False
+    found = os.statvfs(MEMORY_FOLDER)
+    return found.f_bavail * found.f_frsize >= MEMORY_BYTES_MIN and not found.f_flag & os.ST_NOEXEC
+
+
+# In memory, fsync does not wait for a disk. No test cuts the power, so none can tell the difference.
+if "TMPDIR" not in os.environ and has_room_in_memory():
+    os.environ["TMPDIR"] = tempfile.tempdir = str(MEMORY_FOLDER)
 
 settings.register_profile(
     "facechain",
@@ -36,12 +58,34 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 USER_FOLDERS = ("XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME")
 
 
-def pytest_configure() -> None:
+def pytest_configure(config: pytest.Config) -> None:
     """Let Ctrl-C reach what the tests start, even where a shell runs the tests in the background.
 
     Such a shell has its children ignore SIGINT, and they hand that on to their own.
     """
     signal.signal(signal.SIGINT, signal.default_int_handler)
+    if config.getoption("numprocesses", None):
+        warm_facechain()  # before xdist starts its workers, so that they share it
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Keep the garbage collector away from the million objects that imports and collected tests leave for good."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.set_threshold(10_000)
+        gc.enable()
+
+
+@pytest.fixture(autouse=True, scope="session")
+def _cheap_passphrases() -> Iterator[None]:
+    """Encrypt keys in this process at a low scrypt cost, instead of 0.2 s. Commands in child processes pay in full."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(pkcs8, "SCRYPT_N", 16)
+        yield
 
 
 @pytest.fixture(autouse=True, scope="session")

@@ -4,6 +4,7 @@ import os
 import re
 import shutil
 import subprocess
+import tempfile
 import zipfile
 from io import BytesIO
 from pathlib import Path
@@ -82,7 +83,7 @@ async def test_who_may_not_and_what_cannot_be_registered_is_told(tmp_path: Path)
     ]
     texts = [content["detail"] for _, content in answers]
     assert "facechain node token new NAME --key KEY" in texts[0]
-    assert not any(str(Path("/tmp")) in text or "facechain-" in text for text in texts)
+    assert not any(tempfile.gettempdir() in text or "facechain-" in text for text in texts)
 
 
 async def test_every_route_that_writes_refuses_a_privacy_parameter_that_it_does_not_know(

@@ -35,7 +35,7 @@ from support.commands import Capture, failure, output
 from support.deadline import wait_until
 from support.lone_node import LoneNode
 from support.marking import chain
-from support.node_processes import NodeProcess, run_command
+from support.node_processes import WarmNodeProcess, run_command
 from support.pictures import make_picture
 from support.portrait import make_portrait, picture_of
 
@@ -176,7 +176,7 @@ def test_returned_images_are_registered_once_and_without_a_request_after_the_nod
 ) -> None:
     network = create_testnet(tmp_path / "net", count=1, mines=True)
     token, folder = network.signing_token_file.read_text().strip(), network.root / "node-1"
-    with NodeProcess(folder, network.genesis_file) as node:
+    with WarmNodeProcess(folder, network.genesis_file) as node:
         status, marked, headers = ask(
             f"{node.api}{PATH}?model=sdxl&watermark=false", token, make_picture(1).data
         )
@@ -187,7 +187,7 @@ def test_returned_images_are_registered_once_and_without_a_request_after_the_nod
         node.end(signal.SIGKILL)
     assert status == 200
     assert [item.unsent for item in backlogs(folder)] == [3]
-    with NodeProcess(folder, network.genesis_file, "--mine", "--mining-key", "producer") as node:
+    with WarmNodeProcess(folder, network.genesis_file, "--mine", "--mining-key", "producer") as node:
         for file in (marked, *later):
             assert len(wait_for_registration(node.api, file)["claims"]) == 1
         served = f"{node.api}/v1/objects/{hashlib.sha256(later[1]).hexdigest()}"

@@ -32,9 +32,10 @@ from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch
 from facechain.gan.provenance_records import StageRecord
 from facechain.node.client.base.low_level_client import NodeApi
 from support.deadline import wait_until
-from support.node_processes import ANY_PORT, NodeProcess, error_line
+from support.node_processes import ANY_PORT, WarmNodeProcess, error_line
 from support.pictures import make_picture
 from support.ports import free_ports
+from support.warm_start import warm_facechain
 
 PR_CAPBSET_DROP = 24
 CAP_DAC_OVERRIDE, CAP_DAC_READ_SEARCH = 1, 2
@@ -51,7 +52,7 @@ class World:
 
     root: Path
     network: NetworkRecord
-    node: NodeProcess
+    node: WarmNodeProcess
     ended: Path
     registered: Path
     batch: bytes = b""
@@ -93,13 +94,13 @@ class World:
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
     root = tmp_path_factory.mktemp("bad-input")
     network = create_testnet(root / "network", count=2, mines=True)
-    with NodeProcess(network.root / "node-2", network.genesis_file) as other:
+    with WarmNodeProcess(network.root / "node-2", network.genesis_file) as other:
         assert other.end() == 0
     registered = root / "registered"
     registered.mkdir()
     (registered / "face.png").write_bytes(make_picture(1).data)
     mining = ("--mine", "--mining-key", PRODUCER)
-    with NodeProcess(network.root / "node-1", network.genesis_file, *mining) as node:
+    with WarmNodeProcess(network.root / "node-1", network.genesis_file, *mining) as node:
         world = World(root=root, network=network, node=node, ended=other.data_dir, registered=registered)
         done = call(world, world.submit(registered, "--wait", "1", "--json"))
         assert done.returncode == 0, done.stderr
@@ -119,10 +120,10 @@ def call(
     prepare: Callable[[], None] | None = None,
     **variables: str,
 ) -> subprocess.CompletedProcess[str]:
-    """Run a command as the person of the network."""
+    """Run a command as the person of the network. `prepare` changes its process, which then needs a usual start."""
     own = {"FACECHAIN_DATA_DIR": str(world.network.wallet.root), **variables}
     return subprocess.run(
-        facechain_command(*arguments),
+        facechain_command(*arguments) if prepare else [warm_facechain(), *arguments],
         env=clean_environment(own),
         stdin=subprocess.DEVNULL,
         capture_output=True,
@@ -376,7 +377,8 @@ def obey_permissions() -> None:
 @pytest.mark.parametrize("bad", CASES, ids=lambda bad: bad.make.__name__)
 def test_bad_input_is_one_clear_line(world: World, bad: Case) -> None:
     arguments = bad.make(world)
-    done = call(world, arguments, prepare=obey_permissions, FACECHAIN_PASSPHRASE="not the one")
+    prepare = obey_permissions if bad.make in (unreadable, unreadable_part) else None
+    done = call(world, arguments, prepare=prepare, FACECHAIN_PASSPHRASE="not the one")
     assert done.returncode == bad.code, done.stderr
     assert done.stdout == ""
     line = error_line(done)

@@ -24,7 +24,7 @@ from facechain.node.settings.config import load_config
 from facechain.node.settings.genesis_file import read_genesis
 from facechain.node.wire.errors import ListenFailed
 from support.api_thread import ApiThread
-from support.node_processes import NodeProcess
+from support.node_processes import WarmNodeProcess
 from support.pictures import make_picture
 
 DOCKER = Path(__file__).resolve().parents[2] / "docker"
@@ -116,7 +116,7 @@ def test_founding_twice_keeps_the_network(tmp_path: Path) -> None:
     assert tokens[0] == tokens[1]
     submitters = {grant.subject for grant in first.grants if grant.role is Role.SUBMITTER}
     assert {Tokens(nodes / name / "tokens").signer(f"Bearer {shown}").public for name in NODES} == submitters
-    with NodeProcess(nodes / NODES[0], network / "genesis.json") as node:
+    with WarmNodeProcess(nodes / NODES[0], network / "genesis.json") as node:
         request = Request(
             f"{node.api}/v1/marked-images?model=trial&watermark=false",
             make_picture(1).data,

@@ -11,7 +11,7 @@ import pytest
 from facechain.cli.testnet.create import PRODUCER, create_testnet
 from facechain.cli.testnet.state_file import NetworkRecord
 from facechain.node.maintenance.verify import Level, verify_store
-from support.node_processes import NodeProcess, error_line, run_command
+from support.node_processes import WarmNodeProcess, error_line, run_command
 
 MINE = ("--mine", "--mining-key", PRODUCER)
 BLOCKS = 3
@@ -33,7 +33,7 @@ def db(data_dir: Path, *words: str) -> dict[str, Any]:
 def test_tools_beside_a_running_node_and_after_it(network: NetworkRecord, tmp_path: Path) -> None:
     data_dir = network.root / "node-1"
     copy, file, other = tmp_path / "copy", tmp_path / "chain.snapshot", tmp_path / "other"
-    with NodeProcess(data_dir, network.genesis_file, *MINE) as node:
+    with WarmNodeProcess(data_dir, network.genesis_file, *MINE) as node:
         node.wait_for(lambda status: status.height >= BLOCKS, seconds=30, what="some blocks")
         stats = db(data_dir, "stats")
         assert stats["height"] >= BLOCKS
@@ -57,20 +57,20 @@ def test_tools_beside_a_running_node_and_after_it(network: NetworkRecord, tmp_pa
     assert {*levels} == {0, 1, 2, 3, 4}
     imported = db(other, "snapshot", "import", str(file), "--expect", f"0x{exported['hash']}")
     assert imported["state_root"] == exported["state_root"]
-    with NodeProcess(other, network.genesis_file) as again:
+    with WarmNodeProcess(other, network.genesis_file) as again:
         assert again.status().tip.hex() == exported["hash"]
         assert again.end() == 0
 
 
 def test_a_rolled_back_and_a_pruned_node_go_on_and_damage_is_exit_code_2(network: NetworkRecord) -> None:
     data_dir = network.root / "node-1"
-    with NodeProcess(data_dir, network.genesis_file, *MINE) as node:
+    with WarmNodeProcess(data_dir, network.genesis_file, *MINE) as node:
         node.wait_for(lambda status: status.height >= BLOCKS, seconds=30, what="some blocks")
         assert node.end() == 0
     assert db(data_dir, "rollback", "--to", "2")["height"] == 2
     assert db(data_dir, "prune", "--keep", "1", "--compact")["pruned_below"] == 2
     assert db(data_dir, "verify")["pruned_below"] == 2
-    with NodeProcess(data_dir, network.genesis_file, *MINE) as node:
+    with WarmNodeProcess(data_dir, network.genesis_file, *MINE) as node:
         node.wait_for(lambda status: status.height > BLOCKS, seconds=30, what="new blocks")
         assert node.end() == 0
     assert db(data_dir, "verify")["height"] > BLOCKS

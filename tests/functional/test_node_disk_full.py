@@ -22,7 +22,7 @@ from facechain.consensus.statement import BatchHeader, Statement, sign_statement
 from facechain.node.keys.keystore import Keystore, read_key_file
 from support.chain import make_batch
 from support.deadline import wait_until
-from support.node_processes import NodeProcess
+from support.node_processes import WarmNodeProcess
 from support.pictures import make_picture, picture_batch
 
 MINE = ("--mine", "--mining-key", PRODUCER)
@@ -38,7 +38,7 @@ def network(tmp_path: Path) -> NetworkRecord:
 class Client:
     """Asks one node over HTTP."""
 
-    def __init__(self, node: NodeProcess, token: str) -> None:
+    def __init__(self, node: WarmNodeProcess, token: str) -> None:
         self.node = node
         self.headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/octet-stream"}
 
@@ -95,7 +95,7 @@ def signed(network: NetworkRecord, sequence: int, payload: ImageBatch, header: B
 def test_a_full_disk_is_told_reads_go_on_and_work_is_taken_up_again(network: NetworkRecord) -> None:
     token = network.wallet.api_token_file.read_text().strip()
     store_file = network.root / "node-1" / "store" / "data.mdb"
-    with NodeProcess(network.root / "node-1", network.genesis_file, *MINE) as node:
+    with WarmNodeProcess(network.root / "node-1", network.genesis_file, *MINE) as node:
         client, waiting = Client(node, token), batches(network)
         node.wait_for(lambda status: status.height >= 2, seconds=20, what="two blocks")
         assert client.store() == {"state": "ok", "reason": None, "since_ms": None}
@@ -134,7 +134,7 @@ def test_an_image_that_the_disk_has_no_room_for_is_507(network: NetworkRecord) -
     payload, header = picture_batch([picture])
     statement = signed(network, 0, payload, header)
     path = f"/v1/objects/{picture.file_hash.hex()}"
-    with NodeProcess(network.root / "node-1", network.genesis_file, *MINE) as node:
+    with WarmNodeProcess(network.root / "node-1", network.genesis_file, *MINE) as node:
         client = Client(node, network.wallet.api_token_file.read_text().strip())
         assert client.ask("POST", "/v1/statements", statement.encode())[0] == 202
         with file_size_limit(node.pid, len(picture.data) - 1):
@@ -146,7 +146,7 @@ def test_an_image_that_the_disk_has_no_room_for_is_507(network: NetworkRecord) -
 
 def test_a_node_whose_disk_is_full_ends_in_order(network: NetworkRecord) -> None:
     store_file = network.root / "node-1" / "store" / "data.mdb"
-    with NodeProcess(network.root / "node-1", network.genesis_file, *MINE) as node:
+    with WarmNodeProcess(network.root / "node-1", network.genesis_file, *MINE) as node:
         resource.prlimit(node.pid, resource.RLIMIT_FSIZE, (store_file.stat().st_size,) * 2)
         client = Client(node, "")
         wait_until(lambda: client.store()["state"] == "failing", seconds=60, what="the store fails")
@@ -154,7 +154,7 @@ def test_a_node_whose_disk_is_full_ends_in_order(network: NetworkRecord) -> None
         assert "Traceback" not in (node.data_dir / "output.log").read_text()
 
 
-def check_failing(client: Client, node: NodeProcess) -> None:
+def check_failing(client: Client, node: WarmNodeProcess) -> None:
     """The failure is everywhere to be seen, and reads work."""
     told = wait_until(
         lambda: found if (found := client.store())["state"] == "failing" else None,

@@ -12,7 +12,7 @@ from facechain.cli.testnet.state_file import NetworkRecord
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.schema import Table, height_key
 from support.deadline import wait_until
-from support.node_processes import NodeProcess, error_line, run_command
+from support.node_processes import NodeProcess, WarmNodeProcess, error_line, run_command
 
 MINE = ("--mine", "--mining-key", PRODUCER)
 
@@ -23,8 +23,8 @@ def network(tmp_path: Path) -> NetworkRecord:
     return create_testnet(tmp_path / "network", count=2, mines=True)
 
 
-def make_node(network: NetworkRecord, number: int, *options: str) -> NodeProcess:
-    return NodeProcess(network.root / f"node-{number}", network.genesis_file, *options)
+def make_node(network: NetworkRecord, number: int, *options: str) -> WarmNodeProcess:
+    return WarmNodeProcess(network.root / f"node-{number}", network.genesis_file, *options)
 
 
 def test_a_node_that_comes_later_catches_up(network: NetworkRecord) -> None:
@@ -78,7 +78,10 @@ def children(pid: int) -> list[int]:
 
 
 def test_sigterm_ends_a_mining_node_cleanly(network: NetworkRecord) -> None:
-    with make_node(network, 1, *MINE) as miner, make_node(network, 2, "--peers", miner.peer) as follower:
+    with (
+        NodeProcess(network.root / "node-1", network.genesis_file, *MINE) as miner,
+        NodeProcess(network.root / "node-2", network.genesis_file, "--peers", miner.peer) as follower,
+    ):
         follower.wait_for(lambda status: status.height >= 1, seconds=20, what="a block")
         host, _, port = miner.peer.rpartition(":")
         workers = children(miner.pid)
@@ -157,7 +160,7 @@ def test_a_store_of_another_network_is_one_clear_line(network: NetworkRecord, tm
     with make_node(network, 1) as node:
         assert node.end() == 0
     other = create_testnet(tmp_path / "other", count=1, mines=False)
-    done = run_command(*NodeProcess(node.data_dir, other.genesis_file).arguments)
+    done = run_command(*WarmNodeProcess(node.data_dir, other.genesis_file).arguments)
     assert done.returncode == 5
     line = error_line(done)
     assert other.network_id.hex() in line
@@ -170,7 +173,7 @@ def test_a_damaged_store_is_exit_2_and_the_advice_works(network: NetworkRecord) 
         assert node.end() == 0
     with LmdbStore.open(node.data_dir / "store") as store:
         store.transact(lambda writer: writer.delete(Table.ACTIVE, height_key(1)))
-    done = run_command(*NodeProcess(node.data_dir, network.genesis_file).arguments)
+    done = run_command(*WarmNodeProcess(node.data_dir, network.genesis_file).arguments)
     assert done.returncode == 2
     line = error_line(done)
     assert "active chain at height 1 is damaged: found " in line

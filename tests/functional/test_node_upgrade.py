@@ -18,7 +18,7 @@ from facechain.node.service import clock_ms
 from facechain.node.settings import network_presets
 from support.chain import ADMIN, PRODUCER, ChainBuilder, make_genesis
 from support.live import LiveNode, live_node
-from support.node_processes import STOP_SECONDS, NodeProcess, error_line, run_command
+from support.node_processes import STOP_SECONDS, WarmNodeProcess, error_line, run_command
 from support.statements import revoke
 
 MINE = ("--mine", "--mining-key", PRODUCER_NAME)
@@ -28,7 +28,7 @@ def network_of_two(tmp_path: Path) -> NetworkRecord:
     return create_testnet(tmp_path / "network", count=2, mines=True)
 
 
-def schedule(node: NodeProcess, network: NetworkRecord, height: int) -> None:
+def schedule(node: WarmNodeProcess, network: NetworkRecord, height: int) -> None:
     done = run_command(
         *("network", "upgrade", "propose", "--version", "3", "--height", str(height)),
         *("--key", ADMINISTRATOR, "--data-dir", str(network.wallet.root), "--api", node.api, "--wait", "1"),
@@ -41,8 +41,11 @@ def test_a_node_that_does_not_know_the_version_stops_before_it(
 ) -> None:
     monkeypatch.setattr(network_presets, "DEFAULT_VERSION", 1)  # later ones want a day's notice
     network = network_of_two(tmp_path)
-    first = NodeProcess(network.root / "node-1", network.genesis_file, *MINE)
-    with first, NodeProcess(network.root / "node-2", network.genesis_file, "--peers", first.peer) as second:
+    first = WarmNodeProcess(network.root / "node-1", network.genesis_file, *MINE)
+    with (
+        first,
+        WarmNodeProcess(network.root / "node-2", network.genesis_file, "--peers", first.peer) as second,
+    ):
         mark = first.wait_for(lambda status: status.height >= 1, seconds=20, what="a block")
         assert mark.content["upgrade"] is None
         height = mark.height + 15

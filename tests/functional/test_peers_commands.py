@@ -13,7 +13,7 @@ import pytest
 from facechain.cli.testnet.create import create_testnet
 from facechain.cli.testnet.state_file import NetworkRecord
 from support.deadline import wait_until
-from support.node_processes import NodeProcess, error_line, run_command
+from support.node_processes import WarmNodeProcess, error_line, run_command
 
 SECONDS = 120
 
@@ -23,11 +23,11 @@ def network(tmp_path: Path) -> NetworkRecord:
     return create_testnet(tmp_path / "network", count=2, mines=False)
 
 
-def make_node(network: NetworkRecord, number: int, *options: str, listen: str) -> NodeProcess:
-    return NodeProcess(network.root / f"node-{number}", network.genesis_file, *options, listen=listen)
+def make_node(network: NetworkRecord, number: int, *options: str, listen: str) -> WarmNodeProcess:
+    return WarmNodeProcess(network.root / f"node-{number}", network.genesis_file, *options, listen=listen)
 
 
-def peers(node: NodeProcess, *words: str, code: int = 0) -> Any:
+def peers(node: WarmNodeProcess, *words: str, code: int = 0) -> Any:
     """Run a command of `facechain peers` on a node; return its JSON."""
     done = run_command("peers", *words, "--json", "--api", node.api, "--data-dir", str(node.data_dir))
     assert done.returncode == code, done.stderr
@@ -38,7 +38,7 @@ def until(condition: Callable[[], object], what: str) -> None:
     wait_until(condition, seconds=SECONDS, what=what)
 
 
-def connected(node: NodeProcess) -> list[str]:
+def connected(node: WarmNodeProcess) -> list[str]:
     return [peer["address"].rpartition(":")[0] for peer in peers(node, "list")["peers"]]
 
 

@@ -18,7 +18,7 @@ from PIL import Image
 from facechain.cli.testnet.create import create_testnet
 from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
 from support.deadline import wait_until
-from support.node_processes import NodeProcess
+from support.node_processes import WarmNodeProcess
 from support.portrait import make_portrait, picture_of
 from support.ports import free_ports
 
@@ -45,7 +45,7 @@ def proxy(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, Path]
     files = "-keyout key.pem -out fullchain.pem"
     subprocess.run(["openssl", *request.split(), *files.split()], cwd=folder, check=True, capture_output=True)
     (port,) = free_ports(1)
-    with NodeProcess(network.root / "node-1", network.genesis_file) as node:
+    with WarmNodeProcess(network.root / "node-1", network.genesis_file) as node:
         site = CONFIG.replace("127.0.0.1:7441", node.api.removeprefix("http://"))
         site = site.replace("listen 443", f"listen 127.0.0.1:{port}").replace(
             "/etc/ssl/facechain", str(folder)

@@ -18,23 +18,23 @@ from support.chain import PRODUCER, make_genesis
 from support.deadline import eventually
 from support.live import live_node
 from support.long_chain import LongChain
-from support.node_processes import NodeProcess
+from support.node_processes import WarmNodeProcess
 
 BLOCKS = 2_000
 SECONDS = 60
 HEARTBEAT_MS = 400
 
 
-async def above(node: NodeProcess, height: int) -> NodeStatus | None:
+async def above(node: WarmNodeProcess, height: int) -> NodeStatus | None:
     """Return the status of a node that came further than a height."""
     status = await asyncio.to_thread(node.status)
     return status if status.height > height else None
 
 
 @contextlib.asynccontextmanager
-async def running(folder: Path, genesis: Path, *options: str) -> AsyncIterator[NodeProcess]:
+async def running(folder: Path, genesis: Path, *options: str) -> AsyncIterator[WarmNodeProcess]:
     """Run a node process beside a node of this one."""
-    node = NodeProcess(folder, genesis, *options)
+    node = WarmNodeProcess(folder, genesis, *options)
     await asyncio.to_thread(node.__enter__)
     try:
         yield node

@@ -28,6 +28,7 @@ from facechain.cli.testnet.network import TrialNetwork
 from facechain.media.anonymization.detection import yunet
 from support.deadline import wait_until
 from support.photographs import YUNET, file_of, scene
+from support.warm_start import warm_facechain
 
 ROOT = Path(__file__).parents[2]
 TUTORIALS = ROOT / "docs" / "tutorials"
@@ -109,15 +110,19 @@ class Terminal:
 
 
 @contextmanager
-def terminal(home: Path, *prefix: str) -> Iterator[Terminal]:
-    """Open a shell for a user who has only installed facechain. Whatever it starts is ended afterwards."""
+def terminal(home: Path, *prefix: str, is_warm: bool = False) -> Iterator[Terminal]:
+    """Open a shell for a user who has only installed facechain. Whatever it starts is ended afterwards.
+
+    With `is_warm`, the command has its imports done already.
+    """
+    programs = (warm_facechain() if is_warm else Path(sys.executable)).parent
     (home / "logs").mkdir()
     environment = os.environ | {
         "HOME": str(home),
         "XDG_DATA_HOME": str(home),
         "HF_HUB_CACHE": str(home / "hub"),
         "HF_HUB_OFFLINE": "1",
-        "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
+        "PATH": f"{programs}{os.pathsep}{os.environ['PATH']}",
         "no_proxy": "127.0.0.1",
     }
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "encoding": "utf-8"}
@@ -173,7 +178,7 @@ def test_network(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", ["produce", "mark"])
 def test_on_a_test_network(name: str, tmp_path: Path) -> None:
-    with terminal(tmp_path) as reader:
+    with terminal(tmp_path, is_warm=True) as reader:
         for step in steps_of(name):
             if not OWN_PHOTOGRAPHS.search(step.commands):
                 reader.follow(step)
@@ -195,7 +200,7 @@ def test_produce_from_own_photographs(tmp_path: Path) -> None:
 def test_anonymize(tmp_path: Path) -> None:
     """Without the detector, the steps that write or read the folders `preview/` and `public/` are left out."""
     has_detector = provide_detector(tmp_path / "hub")
-    with terminal(tmp_path) as reader:
+    with terminal(tmp_path, is_warm=True) as reader:
         for step in steps_of("anonymize"):
             if has_detector or not re.search("preview/|public/", step.commands):
                 reader.follow(step)

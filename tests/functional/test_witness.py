@@ -25,7 +25,8 @@ from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.settings.network_presets import PRESETS
 from support.chain import keys
 from support.deadline import wait_until
-from support.node_processes import NodeProcess
+from support.node_processes import WarmNodeProcess
+from support.warm_start import warm_facechain
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -51,7 +52,7 @@ def genesis(tmp_path: Path) -> Path:
     return tmp_path / "genesis.json"
 
 
-def make_node(genesis: Path, number: int, *options: str, mines: bool = True) -> NodeProcess:
+def make_node(genesis: Path, number: int, *options: str, mines: bool = True) -> WarmNodeProcess:
     """Return node `number`, whose tokens are known; it mines with a key of its own."""
     folder = genesis.parent / f"node-{number}"
     folder.mkdir(exist_ok=True)
@@ -61,13 +62,13 @@ def make_node(genesis: Path, number: int, *options: str, mines: bool = True) -> 
     if mines:
         Keystore(folder / "keys").add("producer", PRODUCERS[number % 2], None)
         options = ("--mine", "--mining-key", "producer", *options)
-    return NodeProcess(folder, genesis, *options)
+    return WarmNodeProcess(folder, genesis, *options)
 
 
 class WitnessProcess:
     """One administrator's witness, with a data directory that no node has."""
 
-    def __init__(self, folder: Path, name: str, node: NodeProcess) -> None:
+    def __init__(self, folder: Path, name: str, node: WarmNodeProcess) -> None:
         self.folder = folder / name
         self.name = name
         self.node = node
@@ -75,12 +76,20 @@ class WitnessProcess:
             Keystore(self.folder / "keys").add(name, ADMINISTRATORS[name], None)
 
     @contextmanager
-    def running(self) -> Iterator[subprocess.Popen[bytes]]:
+    def running(self, *, will_be_killed: bool = False) -> Iterator[subprocess.Popen[bytes]]:
         """Run it; in the end it is told to stop, and does."""
         arguments = ("--key", self.name, "--data-dir", str(self.folder), "--api", self.node.api, "--json")
-        command = facechain_command(
-            "checkpoint", "witness", *arguments, "--every", str(EVERY), "--depth", str(DEPTH)
-        )
+        program = facechain_command() if will_be_killed else [warm_facechain()]
+        command = [
+            *program,
+            "checkpoint",
+            "witness",
+            *arguments,
+            "--every",
+            str(EVERY),
+            "--depth",
+            str(DEPTH),
+        ]
         environment = clean_environment({"FACECHAIN_API_TOKEN": TOKEN})
         with (self.folder / "output.log").open("ab") as output:
             process = subprocess.Popen(command, env=environment, stdout=output, stderr=output)
@@ -103,7 +112,7 @@ class WitnessProcess:
         ]
 
 
-def board(node: NodeProcess) -> Checkpoints:
+def board(node: WarmNodeProcess) -> Checkpoints:
     async def ask() -> Checkpoints:
         async with NodeApi(node.api) as client:
             return await client.checkpoints()
@@ -111,7 +120,7 @@ def board(node: NodeProcess) -> Checkpoints:
     return asyncio.run(ask())
 
 
-def until_final(node: NodeProcess, above: int = 0) -> Checkpoints:
+def until_final(node: WarmNodeProcess, above: int = 0) -> Checkpoints:
     """Wait for a checkpoint in force above a height."""
 
     def found() -> Checkpoints | None:
@@ -129,13 +138,13 @@ def test_two_witnesses_meet_and_neither_signs_twice(genesis: Path) -> None:
             WitnessProcess(genesis.parent, name, node) for name, node in (("alice", first), ("bob", second))
         )
         stack.enter_context(alice.running())
-        with bob.running() as process:
+        with bob.running(will_be_killed=True) as process:
             reached = until_final(first)
             assert reached.final_height % EVERY == 0
             process.kill()
             process.wait()
         # A second one with the same key, killed too: what was written down before is said again, not anew.
-        with bob.running() as process:
+        with bob.running(will_be_killed=True) as process:
             reached = until_final(second, reached.final_height)
             process.kill()
             process.wait()
@@ -166,10 +175,10 @@ def test_a_witness_waits_for_its_node_to_come_back(genesis: Path) -> None:
                     until_final(first, reached.final_height)
 
 
-def keep_apart(nodes: list[NodeProcess], others: list[NodeProcess], *, method: str) -> None:
+def keep_apart(nodes: list[WarmNodeProcess], others: list[WarmNodeProcess], *, method: str) -> None:
     """Let every one of `nodes` ban all `others`, or end the bans."""
 
-    async def tell(node: NodeProcess, key: str) -> None:
+    async def tell(node: WarmNodeProcess, key: str) -> None:
         async with NodeApi(node.api, token=TOKEN) as client:
             ban = {"content": {"peer": key}} if method == "POST" else {"query": {"peer": key}}
             await client.call(method, "/v1/bans", **ban)
@@ -181,7 +190,7 @@ def keep_apart(nodes: list[NodeProcess], others: list[NodeProcess], *, method: s
 
 def test_after_a_partition_the_witnesses_of_both_halves_meet_again(genesis: Path) -> None:
     with ExitStack() as stack:
-        nodes: list[NodeProcess] = []
+        nodes: list[WarmNodeProcess] = []
         for number in range(1, 5):
             peers = ("--peers", ",".join(node.peer for node in nodes)) if nodes else ()
             nodes.append(stack.enter_context(make_node(genesis, number, *peers, mines=number <= 2)))

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import signal
 import subprocess
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Final, Self
@@ -111,6 +113,9 @@ class NodeProcess:
         assert self.process is not None
         code = self.process.poll()
         assert code is None, f"ended with {code}: {(self.data_dir / 'output.log').read_text()}"
+        return self._has_written_run_file()
+
+    def _has_written_run_file(self) -> bool:
         return self.run_file.exists() and self.addresses["pid"] == self.pid
 
     def end(self, number: signal.Signals = signal.SIGTERM) -> int:
@@ -141,3 +146,40 @@ class NodeProcess:
             return status if condition(status) else None
 
         return wait_until(found, seconds=seconds, what=what)
+
+
+class WarmNodeProcess(NodeProcess):
+    """A node process that has its imports done already; `warm_start.py` says what it cannot show.
+
+    `process` only stands in for the node, and ends with the same exit code. `pid` is the node's own.
+    """
+
+    _pid: int | None = None
+
+    def command(self) -> list[str]:
+        return [str(warm_facechain()), *self.arguments]
+
+    def __enter__(self) -> Self:
+        self._pid, self._earlier_pid = None, self._written_pid()
+        return super().__enter__()
+
+    def _written_pid(self) -> int | None:
+        return self.addresses["pid"] if self.run_file.exists() else None
+
+    @property
+    def pid(self) -> int:
+        assert self._pid is not None
+        return self._pid
+
+    def _has_written_run_file(self) -> bool:
+        if (pid := self._written_pid()) != self._earlier_pid:
+            self._pid = pid
+        return self._pid is not None
+
+    def end(self, number: signal.Signals = signal.SIGTERM) -> int:
+        assert self.process is not None
+        if self._pid is None or self.process.poll() is not None:
+            return super().end(number)
+        with suppress(ProcessLookupError):
+            os.kill(self._pid, number)
+        return self.process.wait(STOP_SECONDS)

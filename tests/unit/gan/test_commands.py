@@ -20,6 +20,7 @@ from facechain.gan.training.runs import DEFAULT_CHECKPOINT_IMAGES, DEFAULT_HOLDO
 from facechain.media.marks.mark_summary import read_marks
 from support.deadline import wait_until
 from support.faces import made_faces, write_folder, write_zip
+from support.warm_start import warm_facechain
 
 LAYOUT = Path(__file__).parents[3] / ".layout"
 DEADLINE_SECONDS = 280
@@ -52,16 +53,10 @@ def options(data: Path, out: Path) -> tuple[str, ...]:
 
 
 def start_training(data: Path, out: Path, *more: str, before: str = "") -> subprocess.Popen[bytes]:
+    """Start a training process. With code to run `before`, it is a new interpreter with a hash seed of its own."""
+    program = [sys.executable, "-c", before + TRAINS] if before else [warm_facechain()]
     return subprocess.Popen(
-        [
-            sys.executable,
-            "-c",
-            before + TRAINS,
-            "train",
-            *options(data, out),
-            "--json",
-            *more,
-        ],
+        [*program, "train", *options(data, out), "--json", *more],
         env=os.environ | {"PYTHONPATH": str(LAYOUT), "OMP_NUM_THREADS": "1"},
         stdout=subprocess.PIPE,
         stderr=subprocess.DEVNULL,

@@ -1,8 +1,6 @@
 import json
-import os
 import signal
 import subprocess
-import sys
 from pathlib import Path
 
 import numpy as np
@@ -18,8 +16,8 @@ from facechain.gan.expression.classes import CLASSES
 from facechain.gan.expression.training_run import DEFAULT_CHECKPOINT_IMAGES
 from support.deadline import wait_until
 from support.expressions import expression_files, grey_png, made_expression, table, unpacked, zipped
+from support.warm_start import warm_facechain
 
-LAYOUT = Path(__file__).parents[4] / ".layout"
 DEADLINE_SECONDS = 280
 MEASURED = {"n", "accuracy", "macro_f1"}
 
@@ -215,11 +213,10 @@ def test_train_prints_its_configuration_without_touching_the_data(tmp_path: Path
 def start_training(data: Path, out: Path, *more: str) -> subprocess.Popen[bytes]:
     return subprocess.Popen(
         [
-            *(sys.executable, "-c", "from facechain.cli.main import main; main()", "expression", "train"),
+            *(warm_facechain(), "expression", "train"),
             *("--data", str(data), "--out", str(out), "--preset", "tiny", "--device", "cpu", "--json"),
             *more,
         ],
-        env=os.environ | {"PYTHONPATH": str(LAYOUT), "OMP_NUM_THREADS": "1"},
         stdout=subprocess.PIPE,
         stderr=subprocess.DEVNULL,
     )
