@@ -45,8 +45,8 @@ DENSE = {
 
 
 @pytest.fixture(autouse=True)
-def _memory_is_traced() -> Iterator[None]:
-    tracemalloc.start()
+def _tracing_ends() -> Iterator[None]:
+    """`check` starts to trace memory, which slows everything down."""
     yield
     tracemalloc.stop()
 
@@ -57,6 +57,8 @@ def finding(target: Target, data: bytes) -> Finding | None:
         check(target, data)
     except Finding as found:
         return found
+    finally:
+        tracemalloc.stop()
     return None
 
 
