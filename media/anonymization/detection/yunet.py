@@ -143,5 +143,6 @@ def _cached_or_downloaded() -> Path:
     try:
         return Path(hf_hub_download(REPOSITORY, FILE, force_download=bool(cached)))
     except Exception as error:  # those of its HTTP library pass through, and that changes between releases
-        reason = str(error).partition("\n")[0]
+        # The library blames the connection for every failure, even a refusal. The cause says what happened.
+        reason = str(error.__cause__ or error).strip().partition("\n")[0]
         raise ConfigError(f"cannot download the face detector ({reason})", hint=_BY_HAND) from error

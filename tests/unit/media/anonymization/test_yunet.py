@@ -23,13 +23,13 @@ from support.photographs import YUNET, file_of, needs_yunet, scene
 
 
 class Hub(BaseHTTPRequestHandler):
-    """Serves the server's `content` as huggingface.co serves a file."""
+    """Serves the server's `content` as huggingface.co serves a file. Without content, it refuses, as a proxy may."""
 
     def do_HEAD(self):
         content = self.server.content
         self.server.requests.append(self.path)
         is_there = content and self.path == f"/{REPOSITORY}/resolve/main/{FILE}"
-        self.send_response(200 if is_there else 404)
+        self.send_response(200 if is_there else 404 if content else 403)
         self.send_header("X-Repo-Commit", "1" * 40)
         self.send_header("ETag", f'"{hashlib.sha256(content).hexdigest()}"')
         self.send_header("Content-Length", str(len(content) if is_there else 0))
@@ -64,7 +64,8 @@ def anonymize_with_hub(content, folder, out="out"):
 
 
 @pytest.mark.parametrize(
-    "content, message", [(b"other", "is not the face detector"), (b"", "cannot download")]
+    "content, message",
+    [(b"other", "is not the face detector"), (b"", "cannot download the face detector (403 Forbidden")],
 )
 def test_nothing_is_written_without_the_right_download(tmp_path, content, message):
     done = anonymize_with_hub(content, tmp_path)
