@@ -83,7 +83,8 @@ def sheet_page(introduction: str, sections: Mapping[str, Sequence[bytes]]) -> by
     parts = [f"{_HEAD}{introduction}".encode()]
     for title, figures in sections.items():
         if figures:
-            parts += [f"<h2>{title} ({len(figures):,})</h2>\n<section>\n".encode(), *figures, b"</section>\n"]
+            count = f"{len(figures):,} image{'s' * (len(figures) > 1)}"
+            parts += [f"<h2>{title} ({count})</h2>\n<section>\n".encode(), *figures, b"</section>\n"]
     return b"".join(parts)
 
 

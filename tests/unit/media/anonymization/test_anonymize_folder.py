@@ -61,6 +61,7 @@ def test_results_keep_their_names_and_nothing_else_is_copied(photos, tmp_path, i
     assert written(photos) == FILES
     sheet = report.contact_sheet.read_text()
     assert re.findall(r'src="([^"]*)"', sheet) == ["./view.jpg", "./trip/%3Cb%3E%22%C3%BC%23.png"]
+    assert re.findall("<h2>(.*)</h2>", sheet) == ["No face found (1 image)", "Faces replaced (1 image)"]
     assert '<b>"' not in sheet
     assert sheet.count("<rect ") == 1
     assert hashlib.sha256(PHOTO).hexdigest() not in (out / "anonymization.json").read_text()
