@@ -53,7 +53,10 @@ def later_steps(run: TrainingRun, faces: FaceSet) -> Iterator[str]:
         if run.holdout_share == DEFAULT_HOLDOUT_SHARE
         else f", and produce needs --holdout-share {run.holdout_share:g}"
     )
-    yield f"keep {faces.source} unchanged: privacy-report and produce --reference read it again{share}"
+    yield (
+        f"do not change the data set ({faces.source}): "
+        f"privacy-report and produce --reference read it again{share}"
+    )
     training, held_out = (len(np.unique(people_of(side))) for side in (run.training, run.held_out))
     if min(training, held_out) < MIN_PEOPLE:
         yield (
