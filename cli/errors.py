@@ -12,7 +12,7 @@ from typing import Final
 
 import click
 
-from ..media.system.packages import install_hint, installed_opencv, opencv_repair_hint
+from ..media.system.install_hints import install_hint, installed_opencv, opencv_repair_hint
 from ..node.client.base.errors import (
     GOT_CHARACTERS_MAX,
     CheckFailedError,

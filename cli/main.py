@@ -45,12 +45,12 @@ _SECTIONS: Final = {
         "cli.registry.retract:retract": "Withdraw the registration of an image, a batch or a stage.",
         "cli.registry.erase:erase": "Delete the files of registered images from all nodes.",
         "cli.registry.outbox:outbox": "List and drop the batches that you submitted.",
-        "cli.registry.attest:attest": "Generate an image again, and confirm the match on the chain.",
-        "cli.registry.headers:headers": "Download block headers to verify proofs offline.",
+        "cli.registry.attest_regenerated_image:attest": "Generate an image again, and confirm the match on the chain.",
+        "cli.registry.download_block_headers:headers": "Download block headers to verify proofs offline.",
     },
     "Marks in image files (signing needs the extra 'c2pa')": {
         "cli.marks.mark:mark": "Mark images as AI-generated, with Content Credentials.",
-        "cli.marks.read:read": "Show the marks in an image file, without asking a node.",
+        "cli.marks.read_marks_command:read": "Show the marks in an image file, without asking a node.",
         "cli.marks.certificate:certificate": "Create and check certificates for Content Credentials.",
         "cli.marks.compliance:compliance": "Check a batch against the EU's Code of Practice on marking.",
     },
@@ -68,7 +68,7 @@ _SECTIONS: Final = {
     "Keys and roles": {
         "cli.access.key:key": "Create and manage signing keys.",
         "cli.access.role:role": "Grant and revoke roles.",
-        "cli.access.viewers:view": "Share encrypted batches with viewers.",
+        "cli.access.encrypted_image_access:view": "Share encrypted batches with viewers.",
         "cli.access.checkpoint:checkpoint": "Sign checkpoints, which make blocks final.",
     },
     "Make synthetic faces (needs the extra 'producer')": {
@@ -77,12 +77,12 @@ _SECTIONS: Final = {
         "cli.production.train_anonymizer:train_anonymizer": "Train the networks that replace faces in photographs.",
         "cli.production.evaluate:evaluate": "Measure the quality of a generator against held-out people.",
         "cli.production.generate:generate": "Generate synthetic faces as PNG files.",
-        "cli.production.cluster:cluster": "Sort faces into clusters by mini-batch k-means.",
+        "cli.production.cluster_faces:cluster": "Sort faces into clusters by mini-batch k-means.",
         "cli.production.produce:produce": "Generate, filter, cluster and register a batch of faces.",
         "cli.production.privacy_report:privacy_report": "Test what a generator reveals about its training faces.",
         "cli.production.expression:expression": "Recognise facial expressions.",
         "cli.production.ablation:ablation": "Repeat the paper's ablation study on a small budget.",
-        "cli.production.report:report": "Write a page with the paper's tables and figures for a run.",
+        "cli.production.paper_report:report": "Write a page with the paper's tables and figures for a run.",
     },
 }
 """The sections of the help page. Each maps the `module:function` of its commands to their one-line summaries."""

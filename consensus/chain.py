@@ -13,7 +13,7 @@ therefore cannot undo blocks that the administrators have made final.
 The tree contains neither bodies nor chain state. The node asks for the best candidate and a
 :class:`ReorgPlan`, executes the plan against its store, and reports the result with :meth:`BlockTree.set_tip`
 or :meth:`BlockTree.mark_invalid`. To limit memory, the tree can keep only recent headers and read older ones
-from the store on demand (see :mod:`.header_node`).
+from the store on demand (see :mod:`.header_tree_node`).
 
 Source: ``docs/protocol.md``, section "Fork choice".
 """
@@ -28,7 +28,7 @@ from itertools import takewhile
 
 from .base.errors import RuleViolation, Temporary
 from .block import SealedHeader, unpack_header
-from .header_node import (
+from .header_tree_node import (
     ActiveChain,
     HeaderNode,
     StoredHeaderNode,

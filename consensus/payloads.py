@@ -31,7 +31,7 @@ from .base.encoding import (
 )
 from .base.errors import DecodeError
 from .enums_and_permissions import Kind, Role, RoleAction, StageType
-from .records import RECORD_BYTES, Records
+from .image_records import RECORD_BYTES, Records
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

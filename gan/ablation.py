@@ -30,7 +30,7 @@ from .metrics.frechet import frechet_distance
 from .model.checkpoints import load_generator, newest_state
 from .model.config import TrainingConfig, override, to_json
 from .model.latents import derive_seed
-from .training.runs import TrainingRun
+from .training.train_generator import TrainingRun
 
 VARIANTS: Final = {
     "as printed": (),

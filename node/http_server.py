@@ -16,11 +16,11 @@ from aiohttp import web
 from ..consensus.base.exit_codes import CodedError
 from .api.base.c2pa_manifest_index import ManifestIndex
 from .api.base.chain_snapshot import SnapshotReader
-from .api.base.image_file_storage import ObjectFolder
+from .api.base.image_file_storage import ImageFileStore
 from .api.base.limits import SHUTDOWN_SECONDS
 from .api.base.node_interface import NodePort
-from .api.handlers.context import CONTEXT, ApiConfig, ApiContext, context_of
 from .api.handlers.metrics import Metrics
+from .api.handlers.server_config_and_context import CONTEXT, ApiConfig, ApiContext, context_of
 from .api.middleware import answer
 from .api.openapi import PATH as OPENAPI_PATH
 from .api.openapi import openapi_document
@@ -32,8 +32,8 @@ from .explorer.pages import add_pages
 from .explorer.thumbnails import THUMBNAILS
 from .image_store.unservable_files import WithheldFiles
 from .proofs.absence import AbsenceProver
-from .proofs.cached_proof_files import ProofFiles
 from .proofs.checkpoint_chain import LinkProver
+from .proofs.proof_file_builder import ProofFiles
 from .wire.address_groups import host_and_port
 from .wire.limits import (
     MAX_HTTP_BODY_BYTES,
@@ -164,7 +164,7 @@ class ApiServer:
         objects = None
         if config.objects is not None:
             objects = await asyncio.to_thread(
-                ObjectFolder.open,
+                ImageFileStore.open,
                 config.objects,
                 quota_bytes=config.object_quota_bytes,
                 fetched=None if config.images is None else config.images.fetched,

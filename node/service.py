@@ -29,14 +29,14 @@ from .api.auth.named_tokens import Tokens
 from .api.base.events import EventHub, ReceiptChanged, StoreChanged, TipChanged
 from .api.base.marking_interface import MarkingPort
 from .api.base.node_interface import PeerInfo, Registrar, RuntimeStatus, StoreTrouble
-from .api.base.result_signing import ResultSigner
-from .api.handlers.context import ApiConfig
+from .api.base.sign_detection_results import ResultSigner
+from .api.handlers.server_config_and_context import ApiConfig
 from .chain.active_chain import ChainPolicy, ChainState
+from .chain.block_template import Template
 from .chain.chain_writer import ChainRunner
+from .chain.protocol_version_watch import VersionWatch
 from .chain.reorg_watch import ReorgWatch
-from .chain.template import Template
-from .chain.update_results import ChainUpdate
-from .chain.version_watch import VersionWatch
+from .chain.tip_change_types import ChainUpdate
 from .clock_health import ClockHealth, ClockTrouble
 from .http_server import ApiServer
 from .index.lazy_block import blocks_in_memory
@@ -46,8 +46,8 @@ from .mining.backends import backend_from_setting
 from .mining.controller import MinerController, MiningSituation, mining_situation
 from .mining.worker_pool import MiningWorkerPool
 from .open_file_limit import api_connections_max
-from .peers.admin import PeerAdmin
 from .peers.networking_service import Peering
+from .peers.operator_commands import PeerAdmin
 from .settings.config import NodeConfig
 from .settings.value_types import Endpoint
 from .store.errors import StoreError

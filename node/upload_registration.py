@@ -21,7 +21,7 @@ from io import BytesIO
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
-from ..consensus.publication import FileState
+from ..consensus.withhold_or_erase_requests import FileState
 from ..media.errors import CertificateError, SigningError, WatermarkSizeError
 from ..media.files.temporary import temporary_folder
 from ..media.files.zip_archive import (
@@ -32,29 +32,29 @@ from ..media.files.zip_archive import (
     list_members,
     open_zip,
 )
-from ..media.system.packages import install_hint
+from ..media.system.install_hints import install_hint
+from .api.base.error_responses import RULE_STATUS, ApiProblem
 from .api.base.limits import RECEIPT_WAIT_SECONDS, RETRY_AFTER_SECONDS
 from .api.base.marking_interface import MarkingStatus
-from .api.base.problems import RULE_STATUS, ApiProblem
-from .api.base.upload_decoding import UploadDecoder
+from .api.base.upload_decoding_queue import UploadDecoder
 from .client.asynchronous import AsyncNodeClient
 from .client.base.asyncio_bridge import in_thread
 from .client.base.checkpoint_status import MARGIN_BLOCKS
 from .client.base.errors import CheckFailedError, ClientError, NotFoundError, NoWatermarkError, UsageError
-from .client.base.http import NodeRefused
 from .client.base.low_level_client import NodeApi
+from .client.base.node_requests import NodeRefused
 from .client.marking.asynchronous import AsyncMarkingClient
+from .client.marking.idempotency_cache import IdempotencyKeyReusedError
 from .client.marking.queue import BacklogFullError, ImageQueue, keys_with_backlog, open_queues, queue_folder
-from .client.marking.queue_delivery import Courier, QueueKey
-from .client.marking.repeated_requests import IdempotencyKeyReusedError
-from .keys.command_key import KeySigningError
-from .keys.private_files import UnsafePermissions
-from .settings.marking_certificate import CertificateWatch, certificate_files
+from .client.marking.queue_delivery import QueueKey, QueueSender
+from .keys.external_signer_key import KeySigningError
+from .keys.owner_only_files import UnsafePermissions
+from .settings.signing_certificates import CertificateWatch, certificate_files
 
 if TYPE_CHECKING:
     from ..consensus.base.signing import LedgerKey
-    from .api.base.marking_interface import MarkChoices, MarkedUpload, Sender
-    from .image_store.reference_copies import References
+    from .api.base.marking_interface import MarkChoices, MarkedUpload, RegistrationCredentials
+    from .image_store.comparison_thumbnails import References
     from .settings.config import NodeConfig
 
 _log = logging.getLogger(__name__)
@@ -210,7 +210,7 @@ class MarkingClients:
         folder = queue_folder(self._config.data_dir, public)
         with closing(ImageQueue.open(folder, issues_numbers=False)) as queue:
             async with api:
-                await Courier(queue, api, key, confirmations=MARGIN_BLOCKS).run(until_empty=True)
+                await QueueSender(queue, api, key, confirmations=MARGIN_BLOCKS).run(until_empty=True)
 
     async def _stop_leftovers(self, keys: list[bytes]) -> None:
         tasks = [self._leftovers.pop(public) for public in keys if public in self._leftovers]
@@ -218,7 +218,9 @@ class MarkingClients:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def mark(self, content: bytes, choices: MarkChoices, sender: Sender) -> MarkedUpload:
+    async def mark(
+        self, content: bytes, choices: MarkChoices, sender: RegistrationCredentials
+    ) -> MarkedUpload:
         """Mark an uploaded image as AI-generated, and queue its registration under the sender's key.
 
         Return the marked file once the registration is safely queued on disk.
@@ -234,7 +236,9 @@ class MarkingClients:
                 idempotency_key=choices.idempotency_key,
             )
 
-    async def receipt(self, file_hash: bytes, sender: Sender, *, wait: int) -> dict[str, Any]:
+    async def receipt(
+        self, file_hash: bytes, sender: RegistrationCredentials, *, wait: int
+    ) -> dict[str, Any]:
         """Return as JSON the registration status of a file that the method `mark` returned.
 
         First wait until the registration has `wait` confirmations, but for at most `RECEIPT_WAIT_SECONDS`.
@@ -258,7 +262,7 @@ class MarkingClients:
         self._uploads.close()
 
     @asynccontextmanager
-    async def _client_of(self, sender: Sender) -> AsyncIterator[AsyncMarkingClient]:
+    async def _client_of(self, sender: RegistrationCredentials) -> AsyncIterator[AsyncMarkingClient]:
         """Yield the client that marks and registers images with the sender's key. Its errors become `ApiProblem`s."""
         async with self._opening:
             if self._closing.is_set():
@@ -284,7 +288,7 @@ class MarkingClients:
             opened.requests -= 1
             opened.was_used = True
 
-    async def _open(self, sender: Sender) -> _OpenClient:
+    async def _open(self, sender: RegistrationCredentials) -> _OpenClient:
         certificate, key = self._config.certificate_files
         client = AsyncMarkingClient(
             sender.api,

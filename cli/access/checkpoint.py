@@ -14,7 +14,7 @@ import click
 from ...media.system.signals import call_on_signals
 from ...node.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
 from ...node.client.submitting.statement_signing import Author, known_network
-from ..common.keyring import Passphrases, open_key
+from ..common.key_files_and_passphrases import Passphrases, open_key
 from ..common.options import (
     api_option,
     data_dir_option,
@@ -55,7 +55,7 @@ def create(*, height: int | None, signing: Signing) -> None:
     tip. It relies on the node to say which block that is, so use your own node. The command records each vote
     in the data directory, and never signs for two different chains.
     """
-    from ...node.client.base.approvals import votes_for_checkpoint
+    from ...node.client.base.admin_approval_counts import votes_for_checkpoint
     from ...node.client.witnessing.checkpoint_signer import create_checkpoint
 
     author, data_dir = signing.author(), signing.data_dir

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ..common.keyring import NEW_PASSPHRASE, Passphrases, ledger_key_info
+from ..common.key_files_and_passphrases import NEW_PASSPHRASE, Passphrases, ledger_key_info
 from ..common.options import (
     data_dir_option,
     examples,
@@ -69,7 +69,7 @@ def new(
 def list_keys(*, data_dir: DataDir, as_json: bool) -> None:
     """List the keys of the data directory."""
     from ...node.keys.keystore import Keystore, KeystoreError
-    from ...node.keys.private_files import UnsafePermissions
+    from ...node.keys.owner_only_files import UnsafePermissions
 
     keystore = Keystore(data_dir.keys)
     infos: list[KeyInfo] = []

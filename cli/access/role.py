@@ -9,7 +9,7 @@ import click
 
 from ..common.confusable_key_names import check_approval, note_with_name
 from ..common.hexadecimal import read_hash
-from ..common.keyring import public_key
+from ..common.key_files_and_passphrases import public_key
 from ..common.options import (
     LongNameOption,
     api_option,
@@ -224,7 +224,7 @@ def prove(
     """
     from ...node.client.auditing.role_proof import fetch_with_headers
     from ...node.client.auditing.trust_store import TrustStore
-    from ..reports.role_proof import judge
+    from ..output_formatting.role_proof import judge
 
     trusted = trusted_network(network, data_dir)
     store = None if trusted is None else TrustStore(data_dir.audits, trusted)

@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from ..common.certificate_options import mark_signer_options, open_marker
-from ..common.engine_options import EngineOptions, engine_options
 from ..common.failed_files import raise_failures
 from ..common.generator_options import folders_are_people_option
 from ..common.options import data_dir_option, examples, json_option
 from ..common.output import emit, say
-from ..common.submitting import bars
+from ..common.ray_options import EngineOptions, engine_options
+from ..common.submit_image_batch import bars
 from ..errors import UsageError
 from .face_options import FaceOptions, face_options
 from .review import review_options, run_and_review
@@ -126,9 +126,9 @@ def anonymize(
     `facechain submit --batch` registers the folder of results privately. The command is also spelled `anonymise`.
     Photographs and results may also be in S3 (extra 's3').
     """
-    from ...media.anonymization.covers import Cover
+    from ...media.anonymization.anonymize_review_and_mark import Anonymizer
+    from ...media.anonymization.face_covers import Cover
     from ...media.anonymization.painter import FacePainter
-    from ...media.anonymization.photograph_job import Anonymizer
     from ...media.marks.manifest_builder import Origin
 
     fits_k = faces.aligned and not (no_steering or faces.no_replace or keep_credit or review or decisions)
@@ -297,7 +297,7 @@ def _file_json(file: AnonymizedFile) -> dict[str, Any]:
 
 
 def _outcome(file: AnonymizedFile) -> str:
-    from ...media.anonymization.fill_reasons import explain_fills
+    from ...media.anonymization.cover_reasons import explain_fills
 
     replaced = sum(face.is_replaced for face in file.faces)
     phrases = [f"{_counted(replaced, 'face')} replaced"] if replaced else []

@@ -16,15 +16,15 @@ from ...media.system.platforms import HAS_BUILT_IN_DESKTOP
 from ...media.system.signals import INTERRUPTS, call_on_signals
 from ..common.options import Command, file_option
 from ..common.output import say, say_left_out
-from ..common.submitting import bars
+from ..common.submit_image_batch import bars
 
 if TYPE_CHECKING:
     from ...media.anonymization.anonymize_folder import AnonymizationReport, FolderRun
-    from ...media.anonymization.photograph_job import Anonymizer
+    from ...media.anonymization.anonymize_review_and_mark import Anonymizer
     from ...media.anonymization.review.review_folder import ReviewFolder
     from ...media.anonymization.review_session import ReviewSession
     from ...node.settings.data_dir import DataDir
-    from ..common.engine_options import EngineOptions
+    from ..common.ray_options import EngineOptions
 
 
 def review_options(command: Command) -> Command:

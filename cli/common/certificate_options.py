@@ -80,7 +80,7 @@ def open_marker(
         CertificateError: the certificate or its key cannot be used for signing.
     """
     from ...media.marks import marker_from_certificate
-    from ...node.keys.private_files import read_private_file
+    from ...node.keys.owner_only_files import read_private_file
 
     chain, key_file = _files(options, data_dir)
     try:
@@ -107,7 +107,7 @@ def write_trial_certificate(data_dir: DataDir, made: TrialChain) -> None:
 
     Commands then sign with that certificate unless another is named.
     """
-    from ...node.keys.private_files import create_private_file, make_private_directory
+    from ...node.keys.owner_only_files import create_private_file, make_private_directory
 
     make_private_directory(data_dir.certificate)
     for file, content in ((KEY_FILE, made.key), (ROOT_FILE, made.root), (CHAIN_FILE, made.certificates)):

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ...node.client.submitting.confusable_key_names import check_proposed_name, named_note
+from ...node.client.submitting.confusable_key_names import check_proposed_name, note_with_key_name
 
 if TYPE_CHECKING:
     from ...node.settings.data_dir import DataDir
@@ -20,7 +20,9 @@ def note_with_name(name: str, note: str, *, role: str, subject: bytes, api: str,
     """
     from ...node.client.base.api_tokens import ask_node
 
-    return ask_node(api, data_dir, lambda client: named_note(client, name, note, role=role, subject=subject))
+    return ask_node(
+        api, data_dir, lambda client: note_with_key_name(client, name, note, role=role, subject=subject)
+    )
 
 
 def check_approval(proposal: bytes, *, api: str, data_dir: DataDir) -> None:

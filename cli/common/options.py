@@ -13,7 +13,7 @@ from typing import Any, Final, TypeVar, cast
 
 import click
 
-from ...node.client.base.address import DEFAULT_API
+from ...node.client.base.node_url import DEFAULT_API
 from ...node.settings.data_dir import DataDir, default_data_dir
 
 DEFAULT_WAIT_SECONDS: Final = 300.0
@@ -102,7 +102,7 @@ def maintained_data_dir_option(command: Command) -> Command:
 def _data_dir_option(command: Command, *, switch: bool) -> Command:
     @wraps(command)
     def run(*arguments: object, data_dir: DataDir, **given: object) -> object:
-        from ...node.settings.service_user import acting_for_owner
+        from ...node.settings.run_as_data_dir_owner import acting_for_owner
 
         with acting_for_owner(data_dir.root, switch=switch, everywhere=switch):
             return command(*arguments, data_dir=data_dir, **given)
@@ -143,7 +143,7 @@ def passphrase_file_option(command: Command) -> Command:
 def key_option(command: Command) -> Command:
     """Add `--key`, the name or file of the key to sign with. The command receives it as `key: str`.
 
-    The command can load that key with `keyring.open_key`.
+    The command can load that key with `key_files_and_passphrases.open_key`.
     """
     return click.option(
         "--key",

@@ -21,7 +21,7 @@ from .output import say
 from .watermark_options import trustmark_models_option
 
 if TYPE_CHECKING:
-    from ...consensus.audit.provenance import Provenance
+    from ...consensus.audit.extract_provenance import Provenance
     from ...node.settings.data_dir import DataDir
 
 CANNOT_REGENERATE: Final = "without it the image cannot be generated again or attested"
@@ -79,7 +79,7 @@ def regenerates_identically(
         raise CheckFailedError("the image's registration names no seed", advice=CANNOT_REGENERATE)
     seed = _seed(story, means.seed, api=api, data_dir=data_dir)
 
-    from ...gan.faces.reproduction import OtherModelError, reproduces
+    from ...gan.faces.regenerate_image import OtherModelError, reproduces
 
     try:
         return reproduces(

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from ...node.client.submitting.statement_signing import Author, known_network
 from ..errors import CommandError
 from .hexadecimal import hash_unless_file
-from .keyring import Passphrases, open_key
+from .key_files_and_passphrases import Passphrases, open_key
 from .options import bundle_options, signing_options
 from .output import emit, facts, say
 from .progress import bars
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
     from ...consensus.enums_and_permissions import Kind
     from ...consensus.payloads import AnyPayload
-    from ...node.client.base.approvals import Approvals
+    from ...node.client.base.admin_approval_counts import Approvals
     from ...node.client.base.low_level_client import NodeApi
     from ...node.client.base.responses import StatementStatus
     from ...node.client.submitting.withdrawal_targets import WithdrawalTarget
@@ -155,8 +155,8 @@ def submit_statement_and_report(
     `what` is the label that is printed before the id. `key` is the signing key's name or path. If that key is
     already decrypted, pass it as `author`.
     """
+    from ...node.client.base.admin_approval_counts import approvals_of
     from ...node.client.base.api_tokens import ask_node
-    from ...node.client.base.approvals import approvals_of
 
     opened = author or open_key(data_dir, key, passphrases)
     signer = Author(key=opened, network_id=known_network(data_dir))

@@ -24,7 +24,7 @@ def trusted_network(text: str | None, data_dir: DataDir) -> bytes | None:
 
 def node_client(api: str, data_dir: DataDir, trust_network: str | None = None) -> NodeClient:
     """Return a client of the node at `api` that trusts the network in `--trust-network`. Use it in a `with` block."""
-    from ...node.client.base.http import COMMAND_PATIENCE_SECONDS
+    from ...node.client.base.node_requests import COMMAND_PATIENCE_SECONDS
     from ...node.client.synchronous import NodeClient
 
     trusted = trusted_network(trust_network, data_dir)

@@ -17,7 +17,7 @@ from ...node.client.base.responses import Fields
 if TYPE_CHECKING:
     from PIL.Image import Image
 
-    from ...consensus.records import Record
+    from ...consensus.image_records import Record
 
 SHEET_COLUMNS: Final = 15
 IMAGES_FOLDER: Final = "images"
@@ -104,7 +104,7 @@ def write_sheet(target: Path, registered: DemoBatch, files: Mapping[bytes, Path]
     import numpy as np
     from PIL import Image
 
-    from ...gan.faces.sheets import RegisteredFace, contact_sheet
+    from ...gan.faces.contact_sheets import RegisteredFace, contact_sheet
 
     faces = []
     for record in registered.one_of_each_cluster():

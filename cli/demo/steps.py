@@ -17,9 +17,9 @@ from typing import Any, Final
 
 from ..common.output import say
 from ..errors import CheckFailedError, ExitCode, NotFoundError
+from ..testnet.control_nodes import TrialNetwork, have_one_tip
 from ..testnet.create import PRODUCER
-from ..testnet.network import TrialNetwork, have_one_tip
-from ..testnet.polled_status import NodeSnapshot
+from ..testnet.node_status import NodeSnapshot
 from ..testnet.process import clean_environment, facechain_command
 from ..testnet.state_file import NodeRecord
 from .sample_images import (

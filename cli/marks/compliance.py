@@ -19,11 +19,11 @@ from ..common.options import (
     trust_network_option,
 )
 from ..common.output import emit, notes_at_end
-from ..common.trust_lists import trust_lists_option
+from ..common.trusted_certificate_options import trust_lists_option
 from ..common.trusted_network import node_client
 from ..common.watermark_options import trustmark_models_option
 from ..errors import ExitCode
-from ..reports.compliance import compliance_lines
+from ..output_formatting.compliance import compliance_lines
 
 if TYPE_CHECKING:
     from ...media.marks.facts.trust_lists import TrustLists

@@ -10,9 +10,9 @@ import click
 
 from ...media.watermark.strength import WatermarkStrength
 from ..common.certificate_options import mark_signer_options, open_marker
+from ..common.declared_model_options import model_options, weights_hash
 from ..common.failed_files import raise_failures, with_file_name
-from ..common.keyring import public_key
-from ..common.model_options import model_options, weights_hash
+from ..common.key_files_and_passphrases import public_key
 from ..common.options import api_option, data_dir_option, examples, folder_option, json_option
 from ..common.output import emit, say, say_left_out
 from ..common.progress import bars
@@ -119,7 +119,7 @@ def mark(
     from ...media.marks.marker import MarkOptions
     from ...media.marks.source_type_writer import SourceType
     from ...node.client.base.api_tokens import ask_node
-    from ...node.client.marking.recognition import marking_folder
+    from ...node.client.marking.recognize_own_images import recording_watermarks
 
     _check_watermark_options(watermark, watermark_strength, is_optional=watermark_optional)
     origin = Origin(
@@ -137,7 +137,7 @@ def mark(
     watermarks = watermark.open()
     with (
         open_marker(mark_signer, origin, data_dir, watermarks, options) as marker,
-        marking_folder(data_dir.root, origin.author, out, partial(ask_node, api, data_dir)) as own,
+        recording_watermarks(data_dir.root, origin.author, out, partial(ask_node, api, data_dir)) as own,
         bars() as progress,
     ):
         report = mark_files(

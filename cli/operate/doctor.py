@@ -36,7 +36,7 @@ def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
     """
     from ...node.maintenance.doctor_checks import CheckSeverity
     from ...node.settings.config import load_config
-    from ...node.settings.service_user import acting_for_owner
+    from ...node.settings.run_as_data_dir_owner import acting_for_owner
 
     settings = load_config(overrides={"data_dir": data_dir}, environment=os.environ, config_file=config)
     with acting_for_owner(settings.data_dir):
@@ -52,11 +52,11 @@ def _examine(settings: NodeConfig) -> list[DoctorFinding]:
     import time
 
     from ...node.maintenance.doctor_checks import examine_files, examine_opencv, examine_owner, examine_start
-    from ...node.maintenance.find_and_stop_node import user_of
+    from ...node.maintenance.find_and_stop_node import process_using_store
 
     try:
         findings = [*examine_opencv(), *examine_files(settings)]
-        user = user_of(settings.layout.store)
+        user = process_using_store(settings.layout.store)
     except PermissionError:
         if findings := list(examine_owner(settings)):
             return findings
@@ -73,9 +73,9 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     """
     from ...node.client.base.api_tokens import ask_node
     from ...node.maintenance.doctor_checks import examine_checkpoint, examine_uploads, good, problem, warning
-    from ...node.maintenance.doctor_decisions import examine_decisions
+    from ...node.maintenance.doctor_quorum_checks import examine_decisions
     from ...node.maintenance.find_and_stop_node import api_address
-    from .node_control import status_problems
+    from .node_status_and_stop import status_problems
 
     async def ask(client: NodeApi) -> list[dict[str, Any]]:
         others = [await client.get(f"/v1/{name}") for name in ("peers", "proposals")]

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ..common.keyring import PUBLIC_KEY_DIGITS, Passphrases, open_key, public_key
+from ..common.key_files_and_passphrases import PUBLIC_KEY_DIGITS, Passphrases, open_key, public_key
 from ..common.options import (
     LongNameOption,
     data_dir_option,

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ...media.system.packages import install_hint
+from ...media.system.install_hints import install_hint
 from ..common.options import examples, json_option
 from ..common.output import columns, emit
 
@@ -61,7 +61,7 @@ def bench(*, seconds: float, as_json: bool) -> None:
 def _measured(backend: MiningBackend, seconds: float) -> dict[str, Any]:
     """Return a backend's hash rate, or an installation hint if its package is missing."""
     from ...node.mining.backends import MiningBackend, open_search
-    from ...node.mining.search import PREFIX_BYTES
+    from ...node.mining.hashlib_nonce_search import PREFIX_BYTES
 
     try:
         search = open_search(backend)

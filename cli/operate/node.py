@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from ...node.interpreter_tuning import tuned_interpreter
-from ..common.keyring import Passphrases, ledger_key_info, open_key
+from ..common.key_files_and_passphrases import Passphrases, ledger_key_info, open_key
 from ..common.options import examples, file_option, node_settings_options, passphrase_file_option
 from ..errors import RefusedError, UsageError
+from .api_token_commands import token
 from .hidden_images import picture
-from .node_control import status, stop
-from .tokens import token
+from .node_status_and_stop import status, stop
 
 if TYPE_CHECKING:
     from ...consensus.params import Genesis
@@ -79,7 +79,7 @@ def start(*, config: Path | None, passphrase_file: Path | None, print_config: bo
     Options override FACECHAIN_NODE_* variables, which override config.toml in the data directory.
     """
     from ...node.settings.config import load_config, render_config
-    from ...node.settings.service_user import acting_for_owner
+    from ...node.settings.run_as_data_dir_owner import acting_for_owner
 
     settings = load_config(
         overrides=options, environment=os.environ, config_file=config, runs_commands=not print_config
@@ -95,8 +95,8 @@ def start(*, config: Path | None, passphrase_file: Path | None, print_config: bo
 def _run(config: NodeConfig, passphrases: Passphrases) -> None:
     from ...node.node_logs import start_logging
     from ...node.run import run_node
-    from ...node.settings.marking_certificate import is_certificate_named
-    from ...node.settings.network_shares import warn_of_share
+    from ...node.settings.network_filesystem_warning import warn_of_share
+    from ...node.settings.signing_certificates import is_certificate_named
     from ...node.upload_registration import MarkingClients, register
 
     config.layout.create()

@@ -18,7 +18,7 @@ from ..common.output import emit, say, show_json
 from ..common.progress import progress_bar
 from ..common.stop_signals import exit_code_of, stop_on_signals
 from ..errors import ExitCode, UsageError
-from ..reports.expression import (
+from ..output_formatting.expression import (
     distribution_content,
     distribution_lines,
     headline,
@@ -227,8 +227,8 @@ def evaluate(
     interval, macro-F1 with a bootstrap interval, each class, and the confusion matrix. With --json the result is one
     line. Folders of synthetic faces are refused: nobody labelled them.
     """
+    from ...gan.expression.accuracy_metrics import score
     from ...gan.expression.inference_inputs import is_produced
-    from ...gan.expression.scores import score
 
     if data.exists() and is_produced(data):
         raise UsageError(
@@ -258,8 +258,8 @@ def _without_copies(
 
     Returns {} if no evaluated image is a copy, if all are, or if training images were evaluated too.
     """
+    from ...gan.expression.accuracy_metrics import score
     from ...gan.expression.dataset import TRAINING
-    from ...gan.expression.scores import score
 
     fresh = ~chosen.copies_of(faces.of_usage(TRAINING))
     if fresh.all() or not fresh.any() or TRAINING in chosen.usages:
@@ -324,7 +324,7 @@ def predict(
     IMAGES are image files, folders, zip archives or batch folders. Labels are not needed or used. The command
     prints each class's share and confidence with 95% intervals.
     """
-    from ...gan.expression.batch_predictions import check_matches_manifest
+    from ...gan.expression.annotate_batch_folder import check_matches_manifest
     from ...gan.expression.inference_inputs import open_images
     from ...gan.expression.predictions_file import make_table, write_table
 
@@ -355,7 +355,7 @@ def show_table(*, table: Path, as_json: bool) -> None:
     PATH is a file from `predict`, or a batch folder whose expressions.jsonl covers exactly the images of that
     batch.
     """
-    from ...gan.expression.batch_predictions import read_annotation
+    from ...gan.expression.annotate_batch_folder import read_annotation
     from ...gan.expression.predictions_file import read_table
 
     predictions = read_annotation(table) if table.is_dir() else read_table(table)

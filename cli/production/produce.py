@@ -11,7 +11,6 @@ import click
 from ...media.system.resources import usable_cores
 from ...node.interpreter_tuning import tuned_interpreter
 from ..common.certificate_options import mark_signer_options, open_marker
-from ..common.engine_options import EngineOptions, engine_options
 from ..common.generator_options import (
     batch_seed,
     checkpoint_option,
@@ -23,7 +22,7 @@ from ..common.generator_options import (
     seed_option,
     warn_if_unfinished,
 )
-from ..common.keyring import ledger_key_info
+from ..common.key_files_and_passphrases import ledger_key_info
 from ..common.options import (
     LongNameOption,
     api_option,
@@ -37,10 +36,11 @@ from ..common.options import (
 )
 from ..common.output import emit, facts, say
 from ..common.progress import bars
-from ..common.submitting import SubmissionTarget, submit_batch_folder, target_options
+from ..common.ray_options import EngineOptions, engine_options
+from ..common.submit_image_batch import SubmissionTarget, submit_batch_folder, target_options
 from ..common.watermark_options import WatermarkCommand, watermark_options
 from ..errors import UsageError
-from ..reports.submission import receipt_lines
+from ..output_formatting.submission import receipt_lines
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from ...gan.model.checkpoints import LoadedGenerator
     from ...media.marks.marker import Marker
     from ...media.watermark.interface import Watermarks
-    from ...node.client.submitting.parts_and_receipts import SubmissionReceipt
+    from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
     from ...node.settings.data_dir import DataDir
     from ..common.certificate_options import MarkSigner
     from ..common.watermark_options import WatermarkChoice
@@ -300,7 +300,7 @@ def _annotator(device: "Device") -> "Callable[[Path], object]":
 
     The classifier is loaded now, so that a failure to load it comes before any image is generated.
     """
-    from ...gan.expression.batch_predictions import annotate_batch
+    from ...gan.expression.annotate_batch_folder import annotate_batch
     from ...gan.expression.checkpoints import load_classifier
 
     classifier = load_classifier(None)

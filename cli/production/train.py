@@ -32,8 +32,8 @@ if TYPE_CHECKING:
     from ...gan.training.distributed import ProcessGroup
     from ...gan.training.loop import Tick
     from ...gan.training.resumed_settings import ResumedSettings
-    from ...gan.training.runs import RunResult, TrainingRun
     from ...gan.training.starting_weights import StartingWeights
+    from ...gan.training.train_generator import RunResult, TrainingRun
 
 SETTINGS = (
     "preset",
@@ -193,7 +193,7 @@ def train(
     if data is None or out is None:
         raise click.UsageError("training needs --data FACES and --out RUN (except with --dry-run).")
     from ...gan.device import open_device
-    from ...gan.training.runs import TrainingRun
+    from ...gan.training.train_generator import TrainingRun
 
     with _group(out, device) as group:
         where = open_device(device, bf16=config.bf16, number=group.local_rank)
@@ -293,7 +293,7 @@ def _print_plan(config: "TrainingConfig") -> None:
     import json
 
     from ...gan.model.config import to_json
-    from ...gan.model.cost import training_cost
+    from ...gan.model.training_cost_estimate import training_cost
 
     click.echo(json.dumps({"config": json.loads(to_json(config)), **training_cost(config)}, sort_keys=True))
 
@@ -302,7 +302,7 @@ def _announce(run: "TrainingRun", faces: "FaceSet") -> tuple[str, ...]:
     """Describe the run on stderr before it starts, and return the warnings that were printed."""
     from ...gan.model.networks import parameter_count
     from ...gan.model.presets import deviations
-    from ...gan.privacy.readiness import data_warnings, later_steps
+    from ...gan.privacy.dataset_warnings_before_training import data_warnings, later_steps
 
     trainer, preset = run.trainer, run.config.preset
     say(

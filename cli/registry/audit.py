@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from ..common.auditing import images_of_batch, run_audit
+from ..common.audit_one_image import images_of_batch, run_audit
 from ..common.options import (
     LongNameOption,
     api_option,
@@ -23,7 +23,7 @@ from ..common.regeneration import regenerates_identically, regeneration_options
 from ..common.saved_proof import write_proof
 from ..common.trusted_network import trusted_network
 from ..errors import ExitCode, UsageError
-from ..reports.audit import audit_json, audit_lines
+from ..output_formatting.audit import audit_json, audit_lines
 from .audit_many import audit_many, is_many
 from .verify import verify
 

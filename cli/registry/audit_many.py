@@ -9,19 +9,19 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from ..common.auditing import network_and_trust_store
+from ..common.audit_one_image import network_and_trust_store
 from ..common.hexadecimal import hash_unless_file
 from ..common.output import emit, say, say_left_out, show
 from ..errors import UsageError
 
 if TYPE_CHECKING:
     from ...media.files.image_finder import LeftOut
-    from ...node.client.auditing.bulk import Audited
+    from ...node.client.auditing.bulk_audit import Audited
     from ...node.client.auditing.bulk_inputs import AuditInput
     from ...node.client.base.low_level_client import NodeApi
     from ...node.settings.data_dir import DataDir
-    from ..reports.audit_file import AuditFile
-    from ..reports.audit_rows import ResultRow
+    from ..output_formatting.audit_file import AuditFile
+    from ..output_formatting.bulk_audit_lines import ResultRow
 
 STANDARD_INPUT: Final = "-"
 LIST_BYTES_MAX: Final = 2**27
@@ -50,11 +50,11 @@ def audit_many(
         CommandError: a request failed, or the output file `out` already contains something other than audit
             results. Results already written are kept.
     """
-    from ...node.client.auditing.bulk import audit_each
+    from ...node.client.auditing.bulk_audit import audit_each
     from ...node.client.base.api_tokens import ask_node
     from ..common.progress import bars
-    from ..reports.audit_file import open_audit_file
-    from ..reports.audit_rows import json_line, row_of, summary, summary_line, text_line
+    from ..output_formatting.audit_file import open_audit_file
+    from ..output_formatting.bulk_audit_lines import json_line, row_of, summary, summary_line, text_line
 
     trusted, store = network_and_trust_store(trust_network, data_dir)
     given = [item for subject in subjects for item in _parse_subject(subject)]

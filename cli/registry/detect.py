@@ -10,7 +10,7 @@ import click
 from ...media.watermark.trustmark_reader import TrustMarkReader
 from ..common.options import api_option, data_dir_option, examples, json_option, trust_network_option
 from ..common.output import emit_report, notes_at_end, say, say_left_out, show
-from ..common.trust_lists import trust_lists_option
+from ..common.trusted_certificate_options import trust_lists_option
 from ..common.trusted_network import node_client
 from ..common.watermark_options import trustmark_models_option
 
@@ -61,7 +61,12 @@ def detect(
     answers, 7 withdrawn or disputed, 8 inconclusive.
     """
     from ...media.files.image_finder import is_folder_or_archive
-    from ..reports.detection import detection_json, detection_lines, detection_row, detection_summary
+    from ..output_formatting.detection import (
+        detection_json,
+        detection_lines,
+        detection_row,
+        detection_summary,
+    )
 
     is_one = len(pictures) == 1 and not is_folder_or_archive(pictures[0])
     results = []

@@ -25,7 +25,7 @@ def erase(*, target: str, signing: Signing) -> None:
     An image that still waits in the outbox of the data directory is never uploaded. It is registered all the
     same, and the erasure request is sent with it.
     """
-    from ...node.client.marking.backlog import queued_images
+    from ...node.client.marking.manage_queued_images import queued_images
     from ...node.client.submitting import erasure
     from ...node.client.submitting.outbox import Outbox
 

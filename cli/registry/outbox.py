@@ -11,7 +11,7 @@ from ..common.output import columns, emit, facts, plain, say
 from ..errors import NotFoundError
 
 if TYPE_CHECKING:
-    from ...node.client.marking.backlog import Backlog
+    from ...node.client.marking.manage_queued_images import Backlog
     from ...node.client.submitting.outbox import OutboxBatch
     from ...node.settings.data_dir import DataDir
 
@@ -28,7 +28,7 @@ def outbox() -> None:
 @json_option
 def list_command(*, data_dir: DataDir, as_json: bool) -> None:
     """List the batches and their last known status, oldest first, and then the images that marking clients queued."""
-    from ...node.client.marking.backlog import backlogs
+    from ...node.client.marking.manage_queued_images import backlogs
     from ...node.client.submitting.outbox import Outbox
 
     content = [_summary(group) for group in Outbox.of(data_dir).groups()]

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.keyring import ledger_key_info
+from ..common.key_files_and_passphrases import ledger_key_info
 from ..common.options import LongNameOption, examples
 from ..common.submit_statement import Signing, read_target, statement_options
 

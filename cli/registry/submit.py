@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.model_options import model_options
+from ..common.declared_model_options import model_options
 from ..common.options import (
     LongNameOption,
     api_option,
@@ -20,20 +20,15 @@ from ..common.options import (
 )
 from ..common.output import emit, facts, plain, say
 from ..common.progress import Progress, bars
-from ..common.submitting import (
-    SubmissionTarget,
-    read_folder,
-    submit_batch_folder,
-    target_options,
-)
+from ..common.submit_image_batch import SubmissionTarget, read_folder, submit_batch_folder, target_options
 from ..errors import UsageError
-from ..reports.submission import receipt_lines
-from .resume import resume_all
+from ..output_formatting.submission import receipt_lines
+from .resume_submissions import resume_all
 
 if TYPE_CHECKING:
     from ...consensus.params import Genesis
     from ...media.marks.generator_model import Model
-    from ...node.client.submitting.parts_and_receipts import SubmissionReceipt
+    from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
     from ...node.client.submitting.planning import BatchPlan
 
 __all__ = (

@@ -21,8 +21,8 @@ from ..common.options import (
 from ..common.output import emit_report
 from ..common.trusted_network import trusted_network
 from ..errors import UsageError
-from ..reports.absence_proof import absence_json, absence_lines
-from ..reports.audit import audit_lines, claim_json, judgement_json
+from ..output_formatting.absence_proof import absence_json, absence_lines
+from ..output_formatting.audit import audit_lines, claim_json, judgement_json
 
 if TYPE_CHECKING:
     from ...node.settings.data_dir import DataDir
@@ -95,7 +95,7 @@ def verify(
     from ...node.client.auditing.detection_result_file import is_result_file
     from ...node.client.auditing.proof_files import verify_proof
     from ...node.client.auditing.role_proof import verify_role_proof
-    from ..reports.role_proof import RoleProofReport
+    from ..output_formatting.role_proof import RoleProofReport
 
     for saved, checked in ((proof, image), (image, proof)):
         if saved is not None and is_result_file(saved):
@@ -132,7 +132,7 @@ def _verify_result(
 ) -> int:
     from ...media.marks.facts.trust_lists import load_trust_lists
     from ...node.client.auditing.detection_result_file import check_result_file
-    from ..reports.signed_result import result_json, result_lines
+    from ..output_formatting.signed_detection_result import result_json, result_lines
 
     node_keys = [read_hash("--signer", text) for text in signers]
     checked = check_result_file(

@@ -18,16 +18,16 @@ from ..common.options import LongNameOption, examples, file_option, folder_optio
 from ..common.output import columns, emit, say
 from ..errors import CheckFailedError, CommandError, NotFoundError, UsageError
 from . import status_tables
+from .control_nodes import TrialNetwork
 from .create import WALLET_KEYS
+from .fault_scenario_file import ScenarioAction, ScenarioStep, check_groups, check_names, read_scenario
 from .fork_detection import branches_of
-from .network import TrialNetwork
 from .process import facechain_command, interrupt_on_termination, run_if_killed, uninterrupted
-from .scenario import ScenarioAction, ScenarioStep, check_groups, check_names, read_scenario
 from .state_file import NODE_PREFIX, node_names
 from .topology import DEFAULT_DEGREE, Topology
 
 if TYPE_CHECKING:
-    from .polled_status import NodeSnapshot
+    from .node_status import NodeSnapshot
 
 MAX_NODES: Final = 64
 FOLDER: Final = "facechain-testnet"

@@ -154,7 +154,7 @@ def _write(
     """
     from ...node.api.auth.token_file import load_or_create_token
     from ...node.keys.keystore import Keystore
-    from ...node.keys.private_files import create_private_file, make_private_directory
+    from ...node.keys.owner_only_files import create_private_file, make_private_directory
     from ...node.settings.genesis_file import write_document
 
     write_document(record.genesis_file, document)
@@ -183,7 +183,7 @@ def _prepare_marking(record: NetworkRecord, key: LedgerKey) -> None:
     """
     from ...media.marks.trial_certificates import make_trial_chain
     from ...node.api.auth.named_tokens import Scope, Tokens
-    from ...node.keys.private_files import create_private_file
+    from ...node.keys.owner_only_files import create_private_file
     from ..common.certificate_options import write_trial_certificate
 
     certificate = make_trial_chain(CERTIFICATE_NAME, days=CERTIFICATE_DAYS)

@@ -16,7 +16,7 @@ from ..errors import CommandError, NotFoundError
 
 if TYPE_CHECKING:
     from ...node.client.base.low_level_client import NodeApi
-    from .polled_status import NodeSnapshot
+    from .node_status import NodeSnapshot
 
 ASK_SECONDS: Final = 5.0
 

@@ -25,7 +25,7 @@ API_PORT: Final = 7441
 class Namespaces:
     """Runs each node of a test network in its own Linux network namespace.
 
-    It implements `Site`, the interface for the place where a test network's nodes run.
+    It implements `NodeEnvironment`, the interface for the place where a test network's nodes run.
     """
 
     def __init__(self, record: NetworkRecord) -> None:

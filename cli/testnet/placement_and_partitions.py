@@ -1,6 +1,6 @@
 """Decides where the nodes of a test network run, and how they are cut off from each other for a partition.
 
-`Site` is the interface. `Loopback` runs all nodes on loopback addresses, where there is no packet filter, so
+`NodeEnvironment` is the interface. `Loopback` runs all nodes on loopback addresses, where there is no packet filter, so
 the nodes are made to ban each other instead. The other implementation is in `namespaces`.
 """
 
@@ -26,7 +26,7 @@ ANSWER_SECONDS: Final = 5.0
 """How long to wait for a node's API when changing its bans. A node that times out is skipped."""
 
 
-class Site(Protocol):
+class NodeEnvironment(Protocol):
     """The interface for the place where a test network's nodes run: on loopback addresses, or in network namespaces."""
 
     def places(self, name: str) -> tuple[str, str | None]:
@@ -52,7 +52,7 @@ class Site(Protocol):
         ...
 
 
-def site_of(record: NetworkRecord) -> Site:
+def environment_of(record: NetworkRecord) -> NodeEnvironment:
     """Return the environment in which the test network `record` runs: loopback addresses or network namespaces."""
     if record.lan is None:
         return Loopback(record)

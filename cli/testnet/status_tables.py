@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from rich.text import Text
 
     from .fork_detection import Branch
-    from .polled_status import NodeSnapshot
+    from .node_status import NodeSnapshot
     from .state_file import NetworkRecord
 
 HEADINGS: Final = (

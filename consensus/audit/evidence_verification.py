@@ -23,10 +23,10 @@ from ..base.errors import ConsensusError, ProofError
 from ..base.kv import Bucket
 from ..block import Header
 from ..enums_and_permissions import PERMISSIONS, Kind, Role
+from ..image_records import Record
 from ..params import MEDIAN_TIME_SPAN, Genesis, read_known_genesis
 from ..payloads import Retract
 from ..proof_of_work import block_work
-from ..records import Record
 from ..state import CHECKPOINT_KEY, RoleEntry, StageEntry, attested_key, withdrawn_key
 from ..state_transition import genesis_block
 from ..statement import ABSENT, BatchHeader

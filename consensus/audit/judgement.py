@@ -29,10 +29,10 @@ from .combine_registrations import (
     result_of,
 )
 from .evidence_verification import Status, Subject, Verdict, verify_evidence
+from .extract_provenance import Provenance, read_provenance
 from .light_client import LightClient
 from .not_found_reliability import Search
 from .proof_file_format import Evidence
-from .provenance import Provenance, read_provenance
 from .revocation import Cause, Reason, Severity, reasons_of
 
 __all__ = [

@@ -23,8 +23,8 @@ from ..base.encoding import U32, U64, Value, as_array, as_bytes, as_list, as_uin
 from ..base.errors import DecodeError
 from ..base.hashing import HASH_BYTES
 from ..block import HEADER_BYTES, SEALED_HEADER_BYTES, Header, SealedHeader
+from ..image_records import RECORD_BYTES
 from ..params import MAX_GENESIS_BYTES, MEDIAN_TIME_SPAN
-from ..records import RECORD_BYTES
 from ..statement import MAX_HEADER_BYTES, SIGNATURE_BYTES, Statement
 from .checkpoint_chain import MAX_LINK_BYTES, MAX_LINKS, CheckpointLink
 from .state_proof import EntryProof, read_path, read_sub_roots

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from ..enums_and_permissions import StageType
 
 if TYPE_CHECKING:
-    from .provenance import StageFact
+    from .extract_provenance import StageFact
 
 
 class Severity(IntEnum):

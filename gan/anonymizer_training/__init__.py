@@ -9,5 +9,5 @@
 - The *enlarger* fits that face into its surroundings and triples its resolution. It is trained against a
   discriminator, as in a GAN.
 
-`exported_generator` and `export` turn the result into a model folder.
+`assemble_generator` and `export` turn the result into a model folder.
 """

@@ -10,7 +10,7 @@ from typing import cast
 import cv2
 import numpy as np
 
-from ...media.anonymization.face_crop import MARGIN, TEMPLATE
+from ...media.anonymization.crop_geometry_and_attributes import MARGIN, TEMPLATE
 from ..data.datasets import Pixels
 
 _CENTRE = (TEMPLATE.mean(axis=0) + MARGIN).tolist()

@@ -14,8 +14,8 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
-from ...media.anonymization.blending import BRIGHTEST, FADE, SKIN_OFFSET, continued
-from ...media.anonymization.face_crop import (
+from ...media.anonymization.background_fill import BRIGHTEST, FADE, SKIN_OFFSET, continued
+from ...media.anonymization.crop_geometry_and_attributes import (
     AGE,
     ATTRIBUTES,
     CONTEXT,

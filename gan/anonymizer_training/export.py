@@ -13,13 +13,13 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
-from ...media.anonymization.face_crop import VALUES
+from ...media.anonymization.crop_geometry_and_attributes import VALUES
 from ...media.anonymization.model_v2 import CODE, FORMAT, FORMAT_FILE
 from ...media.anonymization.onnx_network import PAINTER_FILE, PROBE_FILE
 from ...media.files.atomic_write import write_file
-from ...media.system.packages import install_hint
+from ...media.system.install_hints import install_hint
 from ..errors import MissingPackageError
-from .exported_generator import FaceSampler
+from .assemble_generator import FaceSampler
 from .networks import Probe
 
 OPSET: Final = 13

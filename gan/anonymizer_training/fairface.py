@@ -18,7 +18,7 @@ import cv2
 import numpy as np
 
 from ...media.anonymization.alignment import Array, Placement
-from ...media.anonymization.face_crop import AGE_GROUPS
+from ...media.anonymization.crop_geometry_and_attributes import AGE_GROUPS
 from ..data.csv_tables import CsvRow, read_table
 from ..data.decode_image import Pixels, decode_image
 from ..data.ingest_statistics import IngestStatistics

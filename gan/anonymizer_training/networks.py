@@ -21,8 +21,8 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
-from ...media.anonymization.blending import FADE
-from ...media.anonymization.face_crop import CONTEXT, DETAIL, FACE, PADDED_MASK, VALUES
+from ...media.anonymization.background_fill import FADE
+from ...media.anonymization.crop_geometry_and_attributes import CONTEXT, DETAIL, FACE, PADDED_MASK, VALUES
 from ...media.anonymization.model_v2 import CODE
 from ..model.perceptual_discriminator import FrozenFeatures
 

@@ -15,7 +15,7 @@ from typing import Final
 import numpy as np
 from sklearn.kernel_ridge import KernelRidge
 
-from ...media.anonymization.face_crop import Crops, Floats
+from ...media.anonymization.crop_geometry_and_attributes import Crops, Floats
 from ..errors import DatasetError
 
 SEED_FILE: Final = Path(__file__).with_name("fairface_seed_labels.json")

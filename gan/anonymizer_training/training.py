@@ -20,7 +20,7 @@ from typing import Final
 import numpy as np
 import torch
 
-from ...media.anonymization.face_crop import (
+from ...media.anonymization.crop_geometry_and_attributes import (
     AGE,
     FACE,
     MALE,

@@ -17,7 +17,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...media.anonymization.alignment import LANDMARKS, Array, Placement
-from ...media.anonymization.face_crop import (
+from ...media.anonymization.crop_geometry_and_attributes import (
     AGE,
     ATTRIBUTES,
     CROP,

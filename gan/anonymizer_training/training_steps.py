@@ -20,8 +20,8 @@ from numpy.typing import NDArray
 from torch import Tensor, nn
 from torch.nn import functional
 
-from ...media.anonymization.blending import DETAILED_FADE, FADE, SKIN_OFFSET
-from ...media.anonymization.face_crop import (
+from ...media.anonymization.background_fill import DETAILED_FADE, FADE, SKIN_OFFSET
+from ...media.anonymization.crop_geometry_and_attributes import (
     AGE,
     ATTRIBUTES,
     BINARY,
@@ -35,7 +35,7 @@ from ...media.anonymization.face_crop import (
 from ...media.anonymization.model_v2 import CODE
 from ..model.ema import AveragedModel
 from .batches import Chances, FaceBatch, draw_faces, draw_for_probe
-from .code_prior import CodePrior
+from .latent_prior import CodePrior
 from .muon_optimizer import Muon, is_hidden_kernel
 from .networks import (
     OUTSIDE,

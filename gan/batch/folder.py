@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from ...consensus.records import Record, Records
+from ...consensus.image_records import Record, Records
 from ...media.files.atomic_write import Durability, write_file
 from ...media.pixels.perceptual_hashing import perceptual_hashes
 from ...media.pixels.pixel_hashing import Pixels as DecodedImage

@@ -14,7 +14,7 @@ import secrets
 from typing import Any, Final
 
 from ...media.files.atomic_write import Durability, write_file
-from ...media.system.packages import install_hint
+from ...media.system.install_hints import install_hint
 from ..errors import ImageStoreError, MissingPackageError
 
 HASH_BYTES = 32

@@ -10,10 +10,10 @@ from pathlib import Path
 import numpy as np
 
 from ...media.files.atomic_write import write_atomically
-from ...media.system.packages import install_hint
+from ...media.system.install_hints import install_hint
 from ..data.datasets import Pixels
 from ..errors import MissingPackageError
-from ..faces.sheets import captioned_sheet
+from ..faces.contact_sheets import captioned_sheet
 from ..model.latents import derive_seed
 from ..plots import cluster_scatter, size_histogram
 from .clustering import WITHHELD, Clustering

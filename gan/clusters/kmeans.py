@@ -12,7 +12,7 @@ from enum import StrEnum
 import numpy as np
 from numpy.typing import NDArray
 
-from ...media.system.packages import install_hint
+from ...media.system.install_hints import install_hint
 from ..errors import MissingPackageError
 from .feature_space import Floats
 

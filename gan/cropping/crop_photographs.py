@@ -21,9 +21,9 @@ from pathlib import Path, PurePosixPath
 import numpy as np
 from PIL import Image
 
+from ...media.anonymization.anonymization_json import SHEET_FILE
 from ...media.anonymization.anonymize_folder import RefusedFile
 from ...media.anonymization.detection import FaceSearch
-from ...media.anonymization.record import SHEET_FILE
 from ...media.anonymization.strip_metadata import read_bare
 from ...media.errors import ExplainedError, TargetExistsError
 from ...media.files.image_finder import FoundImage
@@ -34,9 +34,9 @@ from ..data.ingest_statistics import IngestStatistics
 from ..data.list_files import File, list_files
 from ..data.person_folders import check_folders_are_people
 from ..errors import DatasetError
-from .crop_folder import GROUP, SINGLE, CropFolder, PhotographEntry, StoredCrop
 from .duplicate_faces import Fingerprint, KnownFaces, hash_of
 from .face_crops import CropOptions, DropReason, crop_faces
+from .output_folder import GROUP, SINGLE, CropFolder, PhotographEntry, StoredCrop
 
 _ODD_CHARACTERS = re.compile(r"[\x00-\x1f\u00a0\ufeff\ud800-\udfff;]")
 """Matches the characters of a file name that would not survive being written to `labels.csv` and read back."""

@@ -14,11 +14,11 @@ import cv2
 import numpy as np
 
 from ...media.anonymization.alignment import LANDMARKS, Array, Placement
+from ...media.anonymization.cover_reasons import FillReason
+from ...media.anonymization.crop_geometry_and_attributes import SIDE
 from ...media.anonymization.detection import Face, FaceSearch
-from ...media.anonymization.detection.candidates import SURE
-from ...media.anonymization.face_crop import SIDE
-from ...media.anonymization.fill_reasons import FillReason
-from ...media.anonymization.quality import CONFIDENCE_MIN, FACE_WIDTH
+from ...media.anonymization.detection.candidates import NO_RECHECK_CONFIDENCE
+from ...media.anonymization.new_face_checks import CONFIDENCE_MIN, FACE_WIDTH
 from ..data.datasets import Pixels
 
 ZOOM: Final = 1.04
@@ -129,7 +129,7 @@ def _crop(photograph: Array, face: Face, options: CropOptions) -> FaceCrop | Dro
     if placement.scale * FACE_WIDTH < options.min_face:
         return DropReason.TOO_SMALL
     is_turned = abs(step.imag) > step.real  # an upright face can pass for one that lies or is upside down
-    if face.confidence < (SURE if is_turned else CONFIDENCE_MIN):
+    if face.confidence < (NO_RECHECK_CONFIDENCE if is_turned else CONFIDENCE_MIN):
         return DropReason.UNCERTAIN
     if sharpness(standard_crop(photograph, placement)) < options.min_sharpness:
         return DropReason.BLURRED

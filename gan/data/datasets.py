@@ -19,11 +19,11 @@ from ..errors import DatasetError
 from .decode_dataset import MAX_IMAGES, ImageLoader, Progress
 from .decode_image import Cut
 from .decode_image import Pixels as Pixels  # noqa: PLC0414 - the type of `FaceSet.images`
+from .dp_training_examples import SourceImage, distinct_records, record_warnings
 from .identities import LABELS_NAME as LABELS_NAME  # noqa: PLC0414 - part of a data set's layout
 from .identities import IdentityResolver, PeopleRule, PeopleSource, folder_of, normalise_name, people_remarks
 from .ingest_statistics import IngestStatistics
 from .list_files import list_files
-from .private_records import SourceImage, distinct_records, record_warnings
 
 IMAGE_SUFFIXES = SUFFIXES
 ARRAY_SUFFIX = ".npy"

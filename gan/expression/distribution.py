@@ -12,9 +12,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..errors import DatasetError
+from .accuracy_metrics import Z_95, Interval, wilson
 from .classes import CLASSES
 from .inference import Probabilities
-from .scores import Z_95, Interval, wilson
 
 NOTE: Final = (
     "predicted by a classifier of photographs; these faces have no true expression, so no accuracy exists"

@@ -29,11 +29,11 @@ from ..model.checkpoints import (
     save_state,
     state_to_resume,
 )
+from .accuracy_metrics import confusion_matrix, macro_f1
 from .checkpoints import EXPRESSION_FILE, load_classifier, save_classifier
 from .config import ExpressionConfig, to_json
 from .dataset import PREPARATION, SELECTION, TRAINING, LabelledFaces
 from .inference import predict
-from .scores import confusion_matrix, macro_f1
 from .training_step import ExpressionTrainer
 
 CONFIG_FILE: Final = "config.json"

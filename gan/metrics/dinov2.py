@@ -15,7 +15,7 @@ from typing import Final
 import torch
 from torch import Tensor
 
-from ...media.system.packages import install_hint
+from ...media.system.install_hints import install_hint
 from ..errors import CheckpointError, MissingPackageError
 from ..model.efficientnet import normalized
 

@@ -17,7 +17,7 @@ import torch
 from numpy.typing import NDArray
 from PIL import Image
 
-from ...media.system.packages import install_hint
+from ...media.system.install_hints import install_hint
 from ..data.datasets import Pixels
 from ..errors import ConfigError, MissingPackageError
 from ..model import face_embedding

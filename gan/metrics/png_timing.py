@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from typing import TypeVar
 
-from ...consensus.records import Record, Records
+from ...consensus.image_records import Record, Records
 from ...media.pixels.pixel_hashing import Pixels as DecodedImage
 from ...media.pixels.pixel_hashing import decode_image, pixel_hash
 from ..data.datasets import Pixels

@@ -14,7 +14,7 @@ from ..errors import DatasetError
 from ..faces.generation import Renderer
 from ..model.checkpoints import GENERATOR_FILE, load_generator
 from ..provenance_records import STAGE_FILE, find_label, make_record, read_stages, write_stages
-from ..training.runs import TrainingRun
+from ..training.train_generator import TrainingRun
 from .frechet import METRIC, extract_features, frechet_distance, open_extractor
 from .frechet import RESIZER as FEATURE_RESIZER
 

@@ -11,7 +11,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn.utils.fusion import fuse_conv_bn_eval
 
-from ...media.system.packages import install_hint
+from ...media.system.install_hints import install_hint
 from ..errors import CheckpointError, MissingPackageError
 from .weights_cache import cached_weights_path
 

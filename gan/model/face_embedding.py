@@ -22,7 +22,7 @@ from numpy.typing import NDArray
 from torch import Tensor, nn
 from torch.nn import functional
 
-from ...media.system.packages import install_hint
+from ...media.system.install_hints import install_hint
 from ..data.datasets import HALF_RANGE, Pixels
 from ..errors import CheckpointError, MissingPackageError
 from .layers import RGB

@@ -9,7 +9,7 @@ from typing import Final
 from safetensors.torch import load_file
 from torch import Tensor
 
-from ...media.system.packages import install_hint
+from ...media.system.install_hints import install_hint
 from ..errors import CheckpointError, MissingPackageError
 
 REPOSITORY: Final = "timm/resnet18.a1_in1k"

@@ -10,8 +10,8 @@ from PIL import Image, ImageDraw, ImageFont
 
 from ...media.files.atomic_write import write_file
 from ..data.datasets import FaceSet, Pixels
+from ..faces.contact_sheets import BACKGROUND, CAPTION_HEIGHT, FACE_SIDE, FONT_SIZE, INK, MARGIN
 from ..faces.generation import encode_png
-from ..faces.sheets import BACKGROUND, CAPTION_HEIGHT, FACE_SIDE, FONT_SIZE, INK, MARGIN
 from .membership_attacks import choose_people, nearest_images
 
 FOLDER = "operator-only"

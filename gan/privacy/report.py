@@ -18,7 +18,7 @@ import torch
 
 from ...consensus.audit.privacy_claims import DRAWS, NOT_COVERED, UNNAMED, epsilon_warning
 from ...consensus.enums_and_permissions import StageType
-from ...media.system.packages import install_hint
+from ...media.system.install_hints import install_hint
 from ..batch.release_filter import DEFAULT_FALSE_MATCH_RATE, ReferenceFilter, unnamed_caveat
 from ..data.dataset_comparison import describe_split_fault
 from ..data.datasets import FaceSet, Pixels, split_by_identity
@@ -38,7 +38,7 @@ from ..model.checkpoints import (
 from ..model.networks import make_discriminator
 from ..provenance_records import STAGE_FILE, StageRecord, find_label, make_record, read_stages, write_stages
 from ..training.dp.person_guarantee import PEOPLE, PersonGuarantee, person_guarantee
-from ..training.runs import DATASET_FILE
+from ..training.train_generator import DATASET_FILE
 from .attack_metrics import FALSE_POSITIVE_RATES, Attack, max_true_positive_rate
 from .face_verification import verify_faces
 from .membership_attacks import AttackCalibration, calibrate, choose_people, run_attacks

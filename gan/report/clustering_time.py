@@ -15,7 +15,7 @@ from typing import Any, Final
 from ..clusters.clustering import ClusteringOptions, cluster_images
 from ..clusters.kmeans import KMeansBackend
 from ..provenance_records import StageRecord
-from .batch import read_images
+from .batch_sections import read_images
 
 IMAGES_MAX: Final = 20_000
 """Maximum number of images that are clustered to time the clustering. Decoding them is the slower part."""

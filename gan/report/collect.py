@@ -15,14 +15,21 @@ from ..clusters.files import HISTOGRAM_FILE, MEDOIDS_FILE, SCATTER_FILE
 from ..data.datasets import Pixels
 from ..errors import ReportError
 from ..expression.distribution import Distribution
-from ..faces.sheets import sample_grid
+from ..faces.contact_sheets import sample_grid
 from ..json_files import PNG_BYTES_MAX, read_bounded, read_document
 from ..metrics.evaluate import HISTOGRAM_FILE as PIXELS_FILE
 from ..metrics.evaluate import REPORT_FILE, ROC_FILE
 from ..model.checkpoints import GENERATOR_FILE
 from ..provenance_records import STAGE_FILE, StageRecord, read_stages
-from ..training.runs import CONFIG_FILE, DATASET_FILE, LOSSES_FILE, SAMPLES, read_stats
-from .batch import SubmittedPart, expressions, placed_parts, provenance_rows, read_records, registered_sheet
+from ..training.train_generator import CONFIG_FILE, DATASET_FILE, LOSSES_FILE, SAMPLES, read_stats
+from .batch_sections import (
+    SubmittedPart,
+    expressions,
+    placed_parts,
+    provenance_rows,
+    read_records,
+    registered_sheet,
+)
 from .clustering_time import ClusteringTime, time_clustering
 from .mining_benchmark import MinedBlocks
 from .same_generator_checks import check_batch, check_evaluation, check_receipt, generator_hash, identity

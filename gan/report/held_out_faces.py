@@ -11,7 +11,7 @@ from ..data.datasets import FaceSet, Pixels, split_by_identity
 from ..errors import ReportError
 from ..json_files import read_document
 from ..model.checkpoints import GENERATOR_FILE, load_generator
-from ..training.runs import DATASET_FILE, DEFAULT_HOLDOUT_SHARE
+from ..training.train_generator import DATASET_FILE, DEFAULT_HOLDOUT_SHARE
 
 
 def pick_held_out_faces(run: Path, open_faces: Callable[[int], FaceSet]) -> Pixels:

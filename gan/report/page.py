@@ -15,7 +15,7 @@ from .collect import ReportData
 from .mining_benchmark import rows as mining_rows
 from .paper_claims import CLAIMS, PaperClaim
 from .paper_figure_checklist import PARTS, answers
-from .published_results import PUBLISHED
+from .published_baselines import PUBLISHED
 from .tables import (
     codec_of,
     judgement_of,

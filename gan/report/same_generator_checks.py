@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from ...consensus.enums_and_permissions import StageType
-from ...consensus.records import RECORD_BYTES, Records
+from ...consensus.image_records import RECORD_BYTES, Records
 from ...consensus.statement import group_id
 from ..errors import ReportError
 from ..metrics.evaluate import REPORT_FILE

@@ -1,13 +1,13 @@
 """Train a generator on a data set of faces.
 
-`runs.TrainingRun` is the entry point. It holds out a share of the people, picks a trainer, and keeps the
+`train_generator.TrainingRun` is the entry point. It holds out a share of the people, picks a trainer, and keeps the
 configuration, statistics and checkpoints in a run folder. `loop` calls the trainer's step and decides when to
 log and save. All randomness of step k derives from (seed, k), so a resumed run takes exactly the steps of an
 uninterrupted one. Under `torchrun`, the processes share each batch (`distributed`).
 
 There are three trainers, each a subclass of the one before. `step.Trainer` is ordinary adversarial training,
 with a moving average of the generator as its result. `moment_matching.MatchingTrainer` fine-tunes a generator by
-matching the mean and covariance of real faces' features in frozen networks. `feature_fine_tuning.AdaptingTrainer` does
+matching the mean and covariance of real faces' features in frozen networks. `fine_tune_on_feature_sums.AdaptingTrainer` does
 the same from bounded sums over the data, which it reads only once.
 
 `dp` adds differential privacy in two ways: DP-SGD on the discriminator, or noise that is added once to

@@ -10,7 +10,7 @@ from ..data.identities import PeopleRule
 from ..errors import ConfigError
 from ..json_files import DOCUMENT_BYTES_MAX, read_bounded, read_document
 from ..model.config import TrainingConfig, from_json, override
-from .runs import CONFIG_FILE, DATASET_FILE, DEFAULT_HOLDOUT_SHARE
+from .train_generator import CONFIG_FILE, DATASET_FILE, DEFAULT_HOLDOUT_SHARE
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from .anonymize_folder import anonymize_files
+    from .anonymize_one_image import anonymize_image
     from .detection import ALIGNED
     from .detection.yunet import open_detector
     from .k_anonymous import release_k_anonymous
     from .painter import FacePainter
-    from .photograph import anonymize_image
     from .stand_ins.portraits import open_stand_ins
 
 __all__ = (
@@ -30,7 +30,7 @@ _MODULES: Final = {
     "ALIGNED": "detection",
     "FacePainter": "painter",
     "anonymize_files": "anonymize_folder",
-    "anonymize_image": "photograph",
+    "anonymize_image": "anonymize_one_image",
     "open_detector": "detection.yunet",
     "open_stand_ins": "stand_ins.portraits",
     "release_k_anonymous": "k_anonymous",

@@ -18,7 +18,7 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from .face_crop import TEMPLATE
+from .crop_geometry_and_attributes import TEMPLATE
 
 Array: TypeAlias = NDArray[Any]
 Box: TypeAlias = tuple[int, int, int, int]

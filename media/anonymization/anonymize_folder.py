@@ -1,8 +1,8 @@
 """Anonymises image files, folders and zip archives, and writes the results into an output folder.
 
 An image that fails is not written. Running again on the same folder skips the finished photographs, and adds
-the others. Only a correction or a new mark replaces a file. The module `photograph_job` does the work on one
-photograph, `parallel` spreads it over processes, and `recorded_folder` maintains the list of results and the
+the others. Only a correction or a new mark replaces a file. The module `anonymize_review_and_mark` does the work on one
+photograph, `parallel` spreads it over processes, and `output_listings` maintains the list of results and the
 contact sheet.
 """
 
@@ -21,16 +21,16 @@ from ..files.image_finder import FoundImage, LeftOut, open_images
 from ..files.s3_folders import S3Path, location_of
 from ..pixels.limits import ImageRejected
 from .alignment import Box
-from .covers import Cover
+from .anonymization_json import SHEET_FILE
+from .anonymize_review_and_mark import Anonymizer, FinishedPhotograph, PhotographJob, mark_photograph
+from .face_covers import Cover
+from .output_listings import RecordedFolder
 from .painter import shipped_painter
 from .parallel.local_workers import WorkerDiedError
 from .parallel.s3_results import S3Results
 from .parallel.scheduling import Drawn, Workers, draw_all
-from .photograph_job import Anonymizer, FinishedPhotograph, PhotographJob, mark_photograph
-from .record import SHEET_FILE
-from .recorded_folder import RecordedFolder
 from .replacement import CoveredFace
-from .review.areas import recorded_faces
+from .review.apply_decisions import recorded_faces
 from .review.review_folder import ReviewFolder
 
 if TYPE_CHECKING:

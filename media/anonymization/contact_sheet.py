@@ -13,8 +13,8 @@ from html import escape
 from typing import Final
 from urllib.parse import quote
 
-from .fill_reasons import explain_fills
-from .record import ResultEntry
+from .anonymization_json import ResultEntry
+from .cover_reasons import explain_fills
 
 LIMITS: Final = "Hair, ears, body, clothes, text and the place stay recognisable, and so do file names."
 

@@ -22,9 +22,9 @@ from ..errors import ConfigError
 from ..files.atomic_write import Durability, write_file
 from ..reencoding.edit_helpers import encoded
 from .alignment import Array
-from .face_crop import SIDE, scaled
+from .crop_geometry_and_attributes import SIDE, scaled
+from .output_listings import check_empty
 from .painter import shipped_painter
-from .recorded_folder import check_empty
 
 if TYPE_CHECKING:
     from ..marks.marker import Marker

@@ -15,7 +15,7 @@ from typing import Final
 import cv2
 import numpy as np
 
-from .face_crop import (
+from .crop_geometry_and_attributes import (
     AGE,
     ATTRIBUTES,
     CROP,

@@ -13,9 +13,8 @@ from typing import Final
 import cv2
 import numpy as np
 
-from .backdrop import draw_backdrop
-from .blending import BRIGHTEST, DETAILED_FADE, SKIN_OFFSET, continued, padded_without_face
-from .face_crop import (
+from .background_fill import BRIGHTEST, DETAILED_FADE, SKIN_OFFSET, continued, padded_without_face
+from .crop_geometry_and_attributes import (
     CONTEXT,
     DETAIL,
     DETAILED_FACE,
@@ -36,6 +35,7 @@ from .face_crop import (
     scaled,
     to_planes,
 )
+from .draw_hair_and_background import draw_backdrop
 from .onnx_network import PAINTER_FILE, PROBE_FILE, OnnxNetwork
 from .skin_tone import measure_tone
 

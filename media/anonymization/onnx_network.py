@@ -13,7 +13,7 @@ from typing import ClassVar, Final
 import numpy as np
 
 from ..errors import ConfigError
-from .face_crop import Floats
+from .crop_geometry_and_attributes import Floats
 
 PROBE_FILE: Final = "probe.onnx"
 PAINTER_FILE: Final = "painter.onnx"

@@ -19,8 +19,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..errors import ConfigError
-from .blending import padded_without_face
-from .face_crop import CROP, PADDED_SIDE, SIDE, VALUES, Crops, Floats
+from .background_fill import padded_without_face
+from .crop_geometry_and_attributes import CROP, PADDED_SIDE, SIDE, VALUES, Crops, Floats
 from .model_v1 import BACKDROPS_FILE, ModelV1
 from .model_v2 import FORMAT_FILE, ModelV2
 from .onnx_network import MODEL_HINT, read_model_file
@@ -33,7 +33,7 @@ class PaintingModel(Protocol):
 
     @property
     def mask(self) -> NDArray[np.bool_]:
-        """True for the pixels that the model replaces, in a face crop with its padding (see `face_crop.padded`)."""
+        """True for the pixels that the model replaces, in a face crop with its padding (see `crop_geometry_and_attributes.padded`)."""
         ...
 
     @property

@@ -5,7 +5,7 @@ skin colour, are measured. Then all faces are erased from the image, at its full
 image resampled for the painting network. Resampling therefore cannot carry in a pixel of the erased face or
 of a neighbouring one.
 
-If a new face fails the checks in the module `quality`, the area gets a cover instead (see `covers`).
+If a new face fails the checks in the module `new_face_checks`, the area gets a cover instead (see `covers`).
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ import cv2
 import numpy as np
 
 from .alignment import Array, Box, Placement, clipped, union, within
-from .covers import FILL as FILL  # noqa: PLC0414 - released under this path
-from .covers import Cover, CoverArea
+from .cover_reasons import FillReason
+from .crop_geometry_and_attributes import CROP, DETAIL, MARGIN, PADDED_SIDE, SIDE, SKIN, enlarged
 from .detection import Face
-from .face_crop import CROP, DETAIL, MARGIN, PADDED_SIDE, SIDE, SKIN, enlarged
-from .fill_reasons import FillReason
-from .quality import Network, find_flaw, looks_blurred
+from .face_covers import FILL as FILL  # noqa: PLC0414 - released under this path
+from .face_covers import Cover, CoverArea
+from .new_face_checks import Network, find_flaw, looks_blurred
 
 if TYPE_CHECKING:
     from .painter import FacePainter

@@ -17,18 +17,18 @@ from ...consensus.base.hashing import sha256
 from ..errors import ExplainedError, FileRejected
 from ..formats.identification import JPEG, PNG, format_of
 from ..reencoding.edit_helpers import encoded
-from .fill_reasons import FillReason, explain_fill
-from .photograph_job import finish_photograph
+from .anonymize_review_and_mark import finish_photograph
+from .cover_reasons import FillReason, explain_fill
 from .replacement import Action
-from .review.areas import Area, AreaKind
+from .review.apply_decisions import Area, AreaKind
 from .review.decisions import PhotographDecisions
 from .strip_metadata import read_bare
 
 if TYPE_CHECKING:
     from ..files.image_finder import FoundImage
     from ..files.s3_folders import S3Path
+    from .anonymization_json import ResultEntry
     from .anonymize_folder import AnonymizationReport, AnonymizedFile, FolderRun
-    from .record import ResultEntry
     from .review.result_state import ResultState
 
 EDITED: Final = (

@@ -1,6 +1,6 @@
 """Decodes an image to its visible pixels, and writes a new file that contains only those.
 
-Only pixels and the few values of `kept_metadata` pass from the old file to the new one, so no kind of
+Only pixels and the few values of `credit_and_panorama_metadata` pass from the old file to the new one, so no kind of
 metadata, thumbnail or trailer can be overlooked. Orientation and colour profile are applied to the pixels.
 """
 
@@ -14,7 +14,7 @@ import numpy as np
 from PIL import Image, ImageCms
 
 from ..formats.identification import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format
-from ..marks.xmp_writer import PLACES, put_packet
+from ..marks.xmp_writer import PACKET_INSERTERS, put_packet
 from ..pixels.frames import decoding, open_checked, read_frames, stored_orientation
 from ..pixels.full_depth_frame import OPAQUE, RGBA, turned
 from ..pixels.limits import ImageRejected, check_container
@@ -22,7 +22,7 @@ from ..pixels.open_image import GREY_16, turn_upright
 from ..pixels.pixel_hashing import is_lossy
 from ..reencoding.edit_helpers import encoded
 from .alignment import Array
-from .kept_metadata import Credit, Projection, read_kept_metadata, xmp_packet
+from .credit_and_panorama_metadata import Credit, Projection, read_kept_metadata, xmp_packet
 
 QUALITY: Final = 92
 GREY_MODES: Final = ("1", "L", "LA")
@@ -69,10 +69,12 @@ class BareImage:
         options = {"lossless": True} if is_lossless_webp else _OPTIONS.get(self.format, {})
         credit = self.credit if keep_credit else Credit()
         packet = xmp_packet(credit, self.projection)
-        metadata = credit.save_options() | ({"xmp": packet} if packet and self.format not in PLACES else {})
+        metadata = credit.save_options() | (
+            {"xmp": packet} if packet and self.format not in PACKET_INSERTERS else {}
+        )
         with decoding():
             data = encoded(image, self.format.decoder, **options, **metadata)
-        return put_packet(data, packet) if packet and self.format in PLACES else data
+        return put_packet(data, packet) if packet and self.format in PACKET_INSERTERS else data
 
 
 def read_bare(data: bytes) -> BareImage:

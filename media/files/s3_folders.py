@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from ..errors import ConfigError, FileRejected, MissingPackageError
 from ..formats.identification import MAX_FILE_BYTES
-from ..system.packages import install_hint
+from ..system.install_hints import install_hint
 from .file_names import is_system_file, system_prefix_of
 from .file_sources import FILES_MAX, HEAD_BYTES
 

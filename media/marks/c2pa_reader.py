@@ -18,7 +18,7 @@ from ..formats.identification import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, des
 READABLE: Final = (PNG, JPEG, WEBP, TIFF, AVIF, HEIC, GIF)
 """The image formats from which the C2PA library can read a manifest."""
 
-NOWHERE: Final = "nowhere.invalid"
+UNRESOLVABLE_HOST: Final = "nowhere.invalid"
 """A host name that never resolves (RFC 6761, section 6.4).
 
 Making it the C2PA library's only allowed host keeps the library off the network.
@@ -94,7 +94,7 @@ def open_context(*, roots: bytes = b"", time_stamp_url: str | None = None) -> An
 
     from .certificates import PURPOSES
 
-    host = NOWHERE
+    host = UNRESOLVABLE_HOST
     if time_stamp_url is not None:
         parts = urlsplit(time_stamp_url)
         host = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"

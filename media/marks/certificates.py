@@ -22,7 +22,7 @@ from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.x509.oid import NameOID, ObjectIdentifier
 
 from ..errors import CertificateError
-from .daily_reminder import log_daily
+from .certificate_warning_log import log_daily
 
 RSA_BITS_MIN: Final = 2048
 CURVES: Final = {"secp256r1": "es256", "secp384r1": "es384", "secp521r1": "es512"}

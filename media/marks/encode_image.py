@@ -18,7 +18,7 @@ from ..pixels.frames import open_checked
 from ..pixels.limits import check_size
 from ..reencoding.edit_helpers import encoded
 from ..reencoding.edit_result import EditedFile
-from ..reencoding.png import encode_png
+from ..reencoding.replace_png_pixels import encode_png
 from ..watermark.embedding import check_readable, embed_unchecked
 from ..watermark.strength import WatermarkStrength
 

@@ -22,8 +22,8 @@ from ..files.result_folder import RESULT_GROWTH_MAX, ResultFolder
 from ..files.zip_archive import is_archive_name
 from ..formats.identification import SUFFIXES
 from ..watermark.registration_code import NUMBERING_BYTES_MAX, NUMBERING_FILE, Numbering, watermark_code
-from .anonymized_guard import RECORD_FILE, anonymized_image_error, record_above
 from .marker import Marker
+from .refuse_anonymized_images import RECORD_FILE, anonymized_image_error, record_above
 
 MARKED_GROWTH_MAX: Final = RESULT_GROWTH_MAX
 MARKED: Final = "marked"

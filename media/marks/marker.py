@@ -25,10 +25,9 @@ from ..pixels.pixel_hashing import Pixels, decode_image
 from ..reencoding.edit_result import EditedFile
 from ..watermark.add_to_file import add_watermark
 from ..watermark.interface import BUILT_IN_WATERMARKS, BuiltInWatermarks, Watermarks
-from ..watermark.reading import Found, read_in_edit, read_in_file
+from ..watermark.reading import DecodedWatermark, read_in_edit, read_in_file
 from ..watermark.registration_code import WATERMARK, split_code, watermark_code
 from ..watermark.strength import WatermarkStrength
-from .anonymized_guard import anonymized_image_error
 from .c2pa_reader import C2paStore, open_context, read_store
 from .encode_image import Encoding, write_new_file
 from .generator_model import Model
@@ -45,8 +44,9 @@ from .manifest_builder import (
     describe_registration,
 )
 from .manifest_parser import ACTIONS, REGISTRATION, maps_in
-from .own_images import OwnImages
+from .marked_by_us_interface import OwnImages
 from .prompt_removal import PromptRemoval
+from .refuse_anonymized_images import anonymized_image_error
 from .signing import Signer
 from .source_type_writer import SourceType, choose_source, with_source
 
@@ -316,7 +316,7 @@ class Marker:
         note = f"It has no watermark, and its manifest says so: {error.message}."
         return replace(marked, notes=(*marked.notes, note), lacks_watermark=True)
 
-    def _own_watermark(self, search: Callable[[], Found | None]) -> bytes | None:
+    def _own_watermark(self, search: Callable[[], DecodedWatermark | None]) -> bytes | None:
         """Call `search` to find an image's watermark. Return its code if the caller issued that watermark, else None."""
         if self._own is None or self._watermarks.field != WATERMARK:
             return None

@@ -1,7 +1,7 @@
 """Removes the prompts and workflows that generators leave in an image file.
 
 Of the text chunks, EXIF and XMP, also in the thumbnails and additional images of a JPEG, it keeps only what
-`facts.harmless_fields` knows to be harmless. It drops the parts of a file that it does not know, and erases
+`facts.prompt_free_fields` knows to be harmless. It drops the parts of a file that it does not know, and erases
 text that is hidden in the lowest bits of the pixels. Earlier C2PA manifests are searched for prompts.
 """
 
@@ -20,7 +20,7 @@ from ..metadata import xmp
 from ..metadata.blocks import BLOCKS_MAX, MetadataBlock, MetadataKind, edit_blocks, find_blocks
 from ..metadata.exif import without_texts
 from ..metadata.jpeg_mpf_index import first_image_end
-from ..metadata.unknown_parts import without_unknown_parts
+from ..metadata.strip_unknown_chunks import without_unknown_parts
 from ..pixels.frames import read_frames
 from ..pixels.full_depth_frame import OPAQUE, Frame, Samples
 from ..reencoding.edit_helpers import Survival
@@ -28,8 +28,8 @@ from ..reencoding.edit_result import EditedFile
 from ..reencoding.reencode import reencode
 from .c2pa_reader import C2paStore
 from .facts.generator_labels import NOVELAI, is_prompt_field, read_labels
-from .facts.harmless_fields import is_harmless, is_harmless_property
-from .facts.hidden_text import locate_hidden_text
+from .facts.prompt_free_fields import is_harmless, is_harmless_property
+from .facts.prompts_hidden_in_pixels import locate_hidden_text
 from .manifest_parser import find_store
 
 EMBEDDED_IMAGES_MAX: Final = 16

@@ -53,7 +53,7 @@ def put_packet(data: bytes, packet: bytes) -> bytes:
     if earlier is not None:
         return apply_splices(data, earlier.replace(packet))
     found = format_of(data)
-    put = None if found is None else PLACES.get(found)
+    put = None if found is None else PACKET_INSERTERS.get(found)
     return data if put is None else put(data, packet)
 
 
@@ -112,7 +112,7 @@ def _in_tiff(data: bytes, packet: bytes) -> bytes:
     return body[: tiff.word_bytes] + tiff.word(len(body)) + body[2 * tiff.word_bytes :] + table
 
 
-PLACES: Final[Mapping[Format, Callable[[bytes, bytes], bytes]]] = MappingProxyType(
+PACKET_INSERTERS: Final[Mapping[Format, Callable[[bytes, bytes], bytes]]] = MappingProxyType(
     {PNG: _in_png, JPEG: _in_jpeg, WEBP: _in_webp, TIFF: _in_tiff}
 )
 """Maps each image format to the function that adds XMP metadata to a file that has none yet."""

@@ -12,7 +12,7 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final
 
 from ..pixels import pixel_hashing as images
-from ..pixels.backgrounds import on_background_of
+from ..pixels.transparent_backgrounds import on_background_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -120,7 +120,7 @@ def compare(image: Pixels, reference: Pixels) -> Comparison:
     Copies of a transparent image often have a solid background. A transparent `reference` is therefore drawn
     on white and, if that does not match, also on the background colour of `image`.
     """
-    from .plain_images import is_plain
+    from .featureless_images import is_plain
 
     found = _compare(image, reference)
     flattened = None if found.outcome is ComparisonOutcome.SAME else on_background_of(reference, image)
@@ -260,7 +260,7 @@ def _describe(
     image_size: tuple[int, int],
     reference_size: tuple[int, int],
 ) -> Comparison:
-    from .regions import added_areas, bounds, changed_areas
+    from .changed_regions import added_areas, bounds, changed_areas
 
     def box(edges: tuple[int, int, int, int]) -> Box:
         left, top, right, bottom = edges

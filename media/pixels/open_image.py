@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from ...consensus.base.errors import ConsensusError
 from ..formats.identification import AVIF, HEIC, PNG_SIGNATURE, Format, describe_bytes, format_of
-from ..system.packages import install_hint
+from ..system.install_hints import install_hint
 from .limits import describe_rejection
 
 if TYPE_CHECKING:

@@ -14,7 +14,6 @@ from functools import cache, lru_cache
 from itertools import product
 from typing import TYPE_CHECKING, Any, Final
 
-from .backgrounds import black_as_white
 from .find_inner_image import find_inner_images
 from .perceptual_hashing import (
     BLOCK,
@@ -28,6 +27,7 @@ from .perceptual_hashing import (
     perceptual_hash,
 )
 from .pixel_hashing import decode_if_rotated
+from .transparent_backgrounds import black_as_white
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -7,13 +7,13 @@ from types import MappingProxyType
 from typing import Final
 
 from ..formats.identification import AVIF, JPEG, PNG, TIFF, WEBP, Format, format_of
-from .avif import reencode_avif
 from .edit_helpers import Edit
 from .edit_result import EditedFile
-from .jpeg import reencode_jpeg
-from .png import reencode_png
-from .tiff import reencode_tiff
-from .webp import reencode_webp
+from .replace_avif_pixels import reencode_avif
+from .replace_jpeg_pixels import reencode_jpeg
+from .replace_png_pixels import reencode_png
+from .replace_tiff_pixels import reencode_tiff
+from .replace_webp_pixels import reencode_webp
 
 WRITERS: Final[Mapping[Format, Callable[[bytes, Edit], EditedFile]]] = MappingProxyType(
     {PNG: reencode_png, JPEG: reencode_jpeg, WEBP: reencode_webp, TIFF: reencode_tiff, AVIF: reencode_avif}

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from ..marks.facts.reader import read_facts
 from ..pixels.pixel_hashing import ImageRejected
+from .combine_signals import NoLookup, make_verdict, omitted_watermarks, verdict_by_metadata
 from .examine_image import AuditedImage, examine_image
-from .rules import NoLookup, make_verdict, omitted_watermarks, verdict_by_metadata
 
 if TYPE_CHECKING:
     from ..marks.facts.trust_lists import TrustLists

@@ -18,7 +18,7 @@ from ..matching.comparison import Comparison, ComparisonOutcome
 from ..matching.false_match_rate import false_match_chance
 
 if TYPE_CHECKING:
-    from ...consensus.audit.provenance import Provenance
+    from ...consensus.audit.extract_provenance import Provenance
 
 NAMED_COMPARED_MAX: Final = 4
 """If several registered images share one watermark code, only this many are compared with the checked image.

@@ -14,10 +14,10 @@ from ...consensus.audit.revocation import Cause
 from ..marks.generator_model import model_label, version_in
 from ..matching.comparison import ComparisonOutcome
 from .results import Confidence, Finding, Signal, SignalResult
-from .wording import on_date, sentence
+from .sentence_formatting import on_date, sentence
 
 if TYPE_CHECKING:
-    from ...consensus.audit.provenance import Provenance
+    from ...consensus.audit.extract_provenance import Provenance
     from .registry_search import Candidate, Lookup, Watermark
 
 _FINDINGS: Final = {

@@ -13,7 +13,7 @@ from ...consensus.base.exit_codes import ExitCode
 
 if TYPE_CHECKING:
     from ...consensus.audit.combine_registrations import Result
-    from ...consensus.audit.provenance import Provenance
+    from ...consensus.audit.extract_provenance import Provenance
     from ..marks.facts.fact_types import FileFacts
     from .registry_search import Candidate, Lookup
 

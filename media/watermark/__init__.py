@@ -8,9 +8,9 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from .reading import FALSE_CLAIM_BOUND, Found, read
+    from .reading import FALSE_CLAIM_BOUND, DecodedWatermark, read
 
-__all__ = ["FALSE_CLAIM_BOUND", "Found", "read"]
+__all__ = ["FALSE_CLAIM_BOUND", "DecodedWatermark", "read"]
 
 
 def __getattr__(name: str) -> object:

@@ -21,9 +21,9 @@ from PIL import Image
 from ..errors import AlreadyWatermarkedError, WatermarkImpossibleError, WatermarkSizeError
 from ..pixels.pixel_hashing import Pixels
 from ..pixels.scaling import reduced
-from .cancellation import cancelling_change
 from .error_correction import encode, nearest_words, word_of
 from .high_pass import LumaPlane, faint_detail, fold, grey_of, jpeg_working_copy, unfold, working_copy
+from .old_watermark_removal import cancelling_change
 from .reading import local_amplitudes, pilot_correlation, read_unmoved
 from .strength import WatermarkStrength
 from .visibility import busy_share, hidden_amplitude, limited

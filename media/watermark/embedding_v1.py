@@ -80,7 +80,7 @@ Larger images are scaled down for the test. That makes it stricter, because JPEG
 smaller image.
 """
 
-STRONGEST: Final = 30.0
+MASKING_CONTRAST_MAX: Final = 30.0
 """The watermark gets stronger with an image's local contrast, but only up to this contrast.
 
 More contrast does not hide a watermark any better.
@@ -194,7 +194,7 @@ class _HostImage:
         pattern's strength is `share` times its usual minimum. It is not made stronger elsewhere to
         compensate.
         """
-        envelope = np.sqrt(np.minimum(self.strength, STRONGEST))
+        envelope = np.sqrt(np.minimum(self.strength, MASKING_CONTRAST_MAX))
         psnr_cost = float(np.mean(envelope**2)) / (255**2 / 10 ** (ratio / 10))
         ssim_cost = float(np.mean(envelope**2 / (2 * self.strength**2 + SIMILARITY_FLOOR))) / loss
         envelope += flatness * (share * math.sqrt(math.sqrt(FLAT)) - envelope)

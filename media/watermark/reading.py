@@ -1,7 +1,7 @@
 """Reads facechain's watermark from an image, without the original, a key or a trained model.
 
 Most copies were only re-encoded or scaled, so the watermark is first looked for in its original position.
-Then the module `grid_search` allows for cropping and rotation, and for a watermarked image that fills
+Then the module `autocorrelation_search` allows for cropping and rotation, and for a watermarked image that fills
 only part of the input, as in a collage or a screenshot of a page.
 """
 
@@ -15,10 +15,10 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import numpy as np
 
 from ..pixels.pixel_hashing import decode_if_rotated
+from .autocorrelation_search import placements_in
 from .error_correction import CHECK_BYTES, code_of, encode, nearest_words
-from .grid_search import placements_in
 from .high_pass import LumaPlane, faint_detail, fold, grey_of, normalized_detail, working_copy
-from .placement import View
+from .straighten_image import StraightenedImage
 from .wave_pattern import DATA, PILOTS, SMALL_TILE, TILE, Carriers, signs_of
 
 if TYPE_CHECKING:
@@ -65,7 +65,7 @@ Reading makes at most 8 attempts, and in each a 24-bit checksum could match by l
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Found:
+class DecodedWatermark:
     """A watermark that was detected and decoded."""
 
     code: bytes
@@ -79,7 +79,7 @@ class Found:
     """
 
 
-def read(pixels: Pixels, *, sides: tuple[int, ...] = COPY_SIDES) -> Found | None:
+def read(pixels: Pixels, *, sides: tuple[int, ...] = COPY_SIDES) -> DecodedWatermark | None:
     """Return an image's watermark, or None if it has none or too little of it remains.
 
     `sides` are the resolutions at which a cropped or rotated watermark is searched for.
@@ -90,7 +90,7 @@ def read(pixels: Pixels, *, sides: tuple[int, ...] = COPY_SIDES) -> Found | None
     return read_unmoved(grey) or next((found for found, _ in search(grey, sides=sides)), None)
 
 
-def read_in_edit(pixels: Pixels) -> Found | None:
+def read_in_edit(pixels: Pixels) -> DecodedWatermark | None:
     """Return the watermark that an edited image inherited from its original, or None if none is found.
 
     This copes with inpainting, enlarging and outpainting. It leaves out the slow searches of `read` for small
@@ -110,7 +110,7 @@ def read_in_file(data: bytes, pixels: Pixels, reader: Callable[[Pixels], Result 
     return (None if displayed is None else reader(displayed)) or reader(pixels)
 
 
-def read_whole(pixels: Pixels) -> Found | None:
+def read_whole(pixels: Pixels) -> DecodedWatermark | None:
     """Return the watermark of an image that was not cropped or rotated, or None if none is found.
 
     This is much faster than `read`, which also allows for cropping and rotation.
@@ -118,13 +118,13 @@ def read_whole(pixels: Pixels) -> Found | None:
     return read_unmoved(grey_of(pixels))
 
 
-def read_unmoved(grey: Image) -> Found | None:
+def read_unmoved(grey: Image) -> DecodedWatermark | None:
     """Return the watermark of a grey Pillow image that was not cropped or rotated, or None if none is found."""
     light = working_copy(grey)
     return read_upright(faint_detail(light)) or read_upright(normalized_detail(light)[0])
 
 
-def read_upright(detail: LumaPlane) -> Found | None:
+def read_upright(detail: LumaPlane) -> DecodedWatermark | None:
     """Return the watermark of an image that was not cropped or rotated, or None if none is found.
 
     `detail` is the resized image after a high-pass filter, such as the function `faint_detail`.
@@ -135,7 +135,7 @@ def read_upright(detail: LumaPlane) -> Found | None:
 
 def search(
     grey: Image, tries: int = TRIES, sides: tuple[int, ...] = COPY_SIDES
-) -> Iterator[tuple[Found, View]]:
+) -> Iterator[tuple[DecodedWatermark, StraightenedImage]]:
     """Search a grey image for watermarks at any position, and yield each with the straightened image that shows it.
 
     At most `tries` places are decoded. The same watermark may be yielded more than once.
@@ -144,7 +144,7 @@ def search(
     grey = grey.reduce(factor) if factor > 1 else grey
     placements = (place for side in sides for place in placements_in(grey, side, LEAST_AGREEMENT))
     for placement in islice(placements, tries):
-        view = View.of(grey, placement)
+        view = StraightenedImage.of(grey, placement)
         found = decode(view.within(placement.window, grey.size).carriers()[None])
         if found is None:
             for _ in range(CORRECTIONS):
@@ -164,7 +164,7 @@ def pilot_correlation(carriers: Carriers) -> float:
     return float((pilots * PILOTS.conj()).real.sum()) / deviation
 
 
-def decode(rows: Carriers) -> Found | None:
+def decode(rows: Carriers) -> DecodedWatermark | None:
     """Decode a watermark from the measured amplitudes of the waves that make up its pattern.
 
     Each row is an alternative measurement, such as for another guess at the image's rotation. Return the
@@ -175,7 +175,7 @@ def decode(rows: Carriers) -> Found | None:
         code = code_of(word)
         if code is not None:
             errors = float(np.mean(signs * encode(word) <= 0))
-            return Found(code=code, errors=errors, word=word.tobytes())
+            return DecodedWatermark(code=code, errors=errors, word=word.tobytes())
     return None
 
 

@@ -18,7 +18,7 @@ from typing import Any, Final
 from ..errors import MarkError, MissingPackageError, WatermarkImpossibleError, WatermarkSizeError
 from ..pixels.pixel_hashing import Pixels
 from ..system.command_lines import quote_word
-from ..system.packages import install_hint
+from ..system.install_hints import install_hint
 from .registration_code import TRUSTMARKED
 from .trustmark_payload import code_in, payload_of
 

@@ -10,7 +10,7 @@ from contextlib import contextmanager, redirect_stdout
 from typing import Any
 
 from ..errors import ConfigError, MissingPackageError
-from ..system.packages import install_hint
+from ..system.install_hints import install_hint
 
 
 @contextmanager

@@ -23,13 +23,13 @@ from ..wire.limits import MAX_HTTP_BODY_BYTES
 from .auth.admin_access import token_required
 from .auth.named_tokens import Scope
 from .auth.token_file import carries_token
+from .base.error_responses import ApiProblem, problem_of, try_again
 from .base.http_caching import not_modified_or
 from .base.image_file_storage import storage_unavailable
 from .base.parameters import check_query_names
-from .base.problems import ApiProblem, problem_of, try_again
 from .base.route_types import Access
-from .handlers.context import SECURITY_HEADERS, ApiContext, context_of
 from .handlers.cors import set_sharing_headers
+from .handlers.server_config_and_context import SECURITY_HEADERS, ApiContext, context_of
 from .routes import ROUTES
 
 _log = logging.getLogger(__name__)

@@ -7,8 +7,8 @@ from http import HTTPStatus
 from typing import Any, Final
 
 from ...consensus.enums_and_permissions import Role
+from .base.error_responses import PROBLEM_MEDIA_TYPE
 from .base.json_schema_helpers import TEXT
-from .base.problems import PROBLEM_MEDIA_TYPE
 from .base.route_types import Access, Query, Route
 from .response_schemas import ANSWERS, COMPONENTS
 from .routes import JSON, ROUTES

@@ -21,16 +21,16 @@ from .base.limits import (
 from .base.route_types import Access, Handler, Query, Route
 from .handlers import batch_listing_handlers as registry
 from .handlers import bulk_uploads as many
-from .handlers import marked_images as marked
+from .handlers import c2pa_manifest_search as bindings
+from .handlers import mark_and_register_upload as marked
 from .handlers import peer_handlers as peers
 from .handlers import proof_handlers as proofs
 from .handlers import read_handlers as read
 from .handlers import register_images as images
-from .handlers import soft_bindings as bindings
 from .handlers import write_handlers as write
 from .handlers.detection import post_detect
 from .handlers.event_stream import get_events
-from .handlers.soft_binding_values import ALGORITHMS
+from .handlers.parse_fingerprints_and_watermarks import ALGORITHMS
 from .handlers.upload_policy import post_references
 from .views.batch_listings import STEPS
 

@@ -14,8 +14,8 @@ from typing import Final
 
 from ...consensus.payloads import ImageBatch
 from .base.chain_snapshot import ChainSnapshot
-from .base.image_file_storage import ObjectFolder
-from .handlers.context import ApiContext
+from .base.image_file_storage import ImageFileStore
+from .handlers.server_config_and_context import ApiContext
 
 log = logging.getLogger(__name__)
 
@@ -29,7 +29,7 @@ Each step covers the files whose hashes begin with one particular byte.
 PART_SECONDS: Final = DAY_SECONDS / PARTS
 
 
-async def sweep_uploads(context: ApiContext, objects: ObjectFolder) -> None:
+async def sweep_uploads(context: ApiContext, objects: ImageFileStore) -> None:
     """Run until cancelled, checking each uploaded image once a day and deleting those that no batch registers."""
     suspects: dict[int, set[bytes]] = {}
     for first in cycle(range(PARTS)):
@@ -42,7 +42,7 @@ async def sweep_uploads(context: ApiContext, objects: ObjectFolder) -> None:
 
 
 async def sweep_part(
-    context: ApiContext, objects: ObjectFolder, first: int, suspects: dict[int, set[bytes]]
+    context: ApiContext, objects: ImageFileStore, first: int, suspects: dict[int, set[bytes]]
 ) -> int:
     """Delete old uploaded images that no batch registers, and return how many were deleted.
 

@@ -16,7 +16,7 @@ committed together with their state changes, undo data and indexes, so a crash a
 
 `chain_writer.ChainRunner` drives the chain state and the mempool from the event loop and is their only writer. It
 serialises all changes with one lock, runs slow work in one thread, and notifies subscribers after a change is
-durable. `template` builds the next block for the miner, `startup_check` checks the store at start-up, and the
+durable. `block_template` builds the next block for the miner, `startup_check` checks the store at start-up, and the
 `*_watch` modules warn the operator about a slow clock, deep reorganisations and unsupported protocol
 versions.
 """

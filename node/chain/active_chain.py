@@ -38,19 +38,19 @@ from ..store.record_runs.absence_proof_trees import RunTrees
 from ..store.record_runs.bloom_filters import RunFilters
 from ..store.schema import Table
 from ..sync.limits_and_peer_state import PendingCheckpoint
-from .checkpoint_switch import CheckpointSwitch, best_tip_through
+from .chain_state_queries import ChainReading
 from .checkpoint_votes import CheckpointVotes
-from .clock_watch import ClockWatch
-from .evicted_headers import ChainworkMark, HeaderEviction, StoredPast
+from .evicted_headers import ChainworkMark, EvictedHeaderReader, HeaderEviction
 from .header_load import load_headers
+from .net_tip_change import UpdateAccumulator
 from .pending_blocks import PendingBlocks
 from .producer_eligibility import check_producer_eligible, find_unauthorized_headers
-from .read_methods import ChainReading
 from .reorg_execution import PlanExecution
+from .reorg_to_checkpoint import CheckpointSwitch, best_tip_through
 from .run_coroutines_inline import RunWork, run_here, run_synchronously
+from .slow_clock_warning import ClockWatch
 from .startup_check import StoredHeights, StoreUnsound, check_genesis, check_tip, read_stored_height
-from .update_accumulator import UpdateAccumulator
-from .update_results import ChainUpdate, ExecutedPlan, InvalidBlock
+from .tip_change_types import ChainUpdate, ExecutedPlan, InvalidBlock
 
 PENDING_BYTES_MAX = 64 * 2**20
 """Maximum total size of the block bodies that wait in memory to be connected. Beyond it, they are written to disk."""
@@ -187,7 +187,7 @@ class ChainState(ChainReading):
         with self.store.read() as reader:
             check_genesis(reader.get(Table.META, GENESIS_KEY), self.network_id)
             missing_marks = load_headers(
-                reader, self.tree, StoredPast(self.store), keep=self.old_headers.keep
+                reader, self.tree, EvictedHeaderReader(self.store), keep=self.old_headers.keep
             )
             height = self.tree.tip.height
             marks = StoredHeights(

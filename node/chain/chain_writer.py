@@ -29,13 +29,13 @@ from ..mempool.pending_state import lone_sealer
 from ..store.errors import StoreError
 from ..store.schema import PROBE_KEY, Table
 from .active_chain import ChainState
+from .block_template import Template
 from .checkpoint_votes import votes_among
-from .listeners import Listeners, ListenerSlot, guarded
+from .listeners import Listeners, ListenerSlot, call_logging_errors
+from .net_tip_change import UpdateAccumulator
 from .relayed_statements import Relayed, StatementIntake
-from .speculative_template import SpeculativeTemplates
-from .template import Template
-from .update_accumulator import UpdateAccumulator
-from .update_results import ChainUpdate, ExecutedPlan
+from .templates_on_unwritten_blocks import SpeculativeTemplates
+from .tip_change_types import ChainUpdate, ExecutedPlan
 from .write_lock import PriorityLock
 
 T = TypeVar("T")
@@ -282,7 +282,7 @@ class ChainRunner:
     def _take_body(self, block: Block, on_checked: OnChecked) -> None:
         node = self.chain.accept_body(block)
         if node.linked and node is self.chain.tree.best_header:
-            guarded(partial(on_checked, block), "relaying a block")
+            call_logging_errors(partial(on_checked, block), "relaying a block")
 
     async def _move(self) -> ChainUpdate:
         """Move the chain's tip to the best valid branch, then update the mempool and notify the subscribers.

@@ -1,6 +1,6 @@
 """Counts administrators' checkpoint votes on all branches, and finds the highest block with a quorum.
 
-Votes come from blocks and from peers. `checkpoint_switch` decides whether the node must then switch branch. Only the
+Votes come from blocks and from peers. `reorg_to_checkpoint` decides whether the node must then switch branch. Only the
 thread that changes the header tree may change the votes, while it holds the chain's write lock.
 """
 

@@ -13,7 +13,7 @@ from typing import Final, TypeAlias
 from ...consensus.base.hashing import HASH_BYTES
 from ...consensus.block import HEADER_BYTES, unpack_header
 from ...consensus.chain import BlockTree
-from ...consensus.header_node import StoredHeaderNode
+from ...consensus.header_tree_node import StoredHeaderNode
 from ...consensus.proof_of_work import block_work
 from ..index.chain_index import HEADER_FLAG_INVALID
 from ..index.errors import RowDamaged, StoreDamaged
@@ -33,10 +33,10 @@ ChainworkMark: TypeAlias = tuple[bytes, bytes]
 """A database row, as (key, value), that records one block's hash and the chain's total work up to that block."""
 
 
-class StoredPast:
+class EvictedHeaderReader:
     """Reads old block headers from the store, after they were dropped from memory to save space.
 
-    It implements `consensus.header_node.StoredHeaders`.
+    It implements `consensus.header_tree_node.StoredHeaders`.
     """
 
     def __init__(self, store: Store) -> None:

@@ -16,7 +16,7 @@ from ...consensus.base.errors import ConsensusError
 from ...consensus.base.hashing import HASH_BYTES, sha256
 from ...consensus.block import HEADER_BYTES, SEALED_HEADER_BYTES, unpack_header
 from ...consensus.chain import BlockTree, HeaderNode
-from ...consensus.header_node import StoredHeaders
+from ...consensus.header_tree_node import StoredHeaders
 from ..index.chain_index import HEADER_FLAG_BODY, HEADER_FLAG_INVALID
 from ..store.interface import Reader
 from ..store.schema import Table, height_key

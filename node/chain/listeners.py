@@ -32,7 +32,7 @@ class Listeners(Generic[P]):
     def tell(self, *event: P.args, **more: P.kwargs) -> None:
         """Call every listener with the event's arguments."""
         for listener in (*self._subscribed, *filter(None, (self.slot,))):
-            guarded(partial(listener, *event, **more), self._what)
+            call_logging_errors(partial(listener, *event, **more), self._what)
 
 
 class ListenerSlot(Generic[P]):
@@ -55,7 +55,7 @@ class ListenerSlot(Generic[P]):
         getattr(owner, self._listeners).slot = listener
 
 
-def guarded(tell: Callable[[], None], what: str) -> None:
+def call_logging_errors(tell: Callable[[], None], what: str) -> None:
     """Call the callback `tell`. If it raises an exception, log that `what` failed, and carry on."""
     try:
         tell()

@@ -25,7 +25,7 @@ from ..store.meta_keys import CHECKPOINT_KEY
 from ..store.record_runs.absence_proof_trees import RunTrees, StoredRuns
 from ..store.schema import LEFT_TIP_KEY, Table
 from .checkpoint_votes import BlockPlace, votes_among
-from .update_results import ExecutedPlan, InvalidBlock
+from .tip_change_types import ExecutedPlan, InvalidBlock
 
 STEP_BODY_BYTES: Final = 64 * 2**20
 """Once a reorganisation has processed this many bytes of block bodies, it continues in a new transaction.

@@ -21,7 +21,7 @@ from typing import Final
 from ...consensus.chain import HeaderNode
 from ..mempool import Drop
 from .active_chain import ChainState
-from .update_results import ChainUpdate
+from .tip_change_types import ChainUpdate
 
 DEEP: Final = "deep-reorganisation"
 REFUSED: Final = "refused-fork"

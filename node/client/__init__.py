@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from ...media.watermark.trustmark_reader import TrustMarkReader
     from .asynchronous import AsyncNodeClient
     from .auditing.audit import Audit
-    from .auditing.bulk import Audited
+    from .auditing.bulk_audit import Audited
     from .auditing.proof_files import Proof, verify_proof
     from .base.checkpoint_status import Checkpoints
     from .base.errors import (
@@ -42,10 +42,10 @@ if TYPE_CHECKING:
         UsageError,
     )
     from .base.events import Event, ReceiptEvent, TipEvent
-    from .base.http import NodeBusy, NodeRefused
     from .base.image_responses import PerceptualMatch, PerceptualSearch, Registration
     from .base.listing_responses import BatchImage, ImageStatus, RegisteredStep
     from .base.low_level_client import NodeApi
+    from .base.node_requests import NodeBusy, NodeRefused
     from .base.responses import (
         Account,
         BlockName,
@@ -64,8 +64,8 @@ if TYPE_CHECKING:
     from .marking.queue import BacklogFullError
     from .marking.results import ImageReceipt, MarkedImage
     from .marking.synchronous import MarkingClient
+    from .submitting.batch_splitting_and_receipts import SubmissionReceipt
     from .submitting.erasure import ErasureReceipt
-    from .submitting.parts_and_receipts import SubmissionReceipt
     from .submitting.planning import BatchPlan
     from .submitting.submitter import ResumedBatch
     from .synchronous import NodeClient
@@ -142,12 +142,12 @@ _MODULES = {
     "...media.watermark.trustmark_reader": "TrustMarkReader",
     ".asynchronous": "AsyncNodeClient",
     ".auditing.audit": "Audit",
-    ".auditing.bulk": "Audited",
+    ".auditing.bulk_audit": "Audited",
     ".auditing.proof_files": "Proof verify_proof",
     ".base.checkpoint_status": "Checkpoints",
     ".base.errors": "CheckFailedError ClientError NotFoundError NoWatermarkError RefusedError UnreachableError UsageError",
     ".base.events": "Event ReceiptEvent TipEvent",
-    ".base.http": "NodeBusy NodeRefused",
+    ".base.node_requests": "NodeBusy NodeRefused",
     ".base.image_responses": "PerceptualMatch PerceptualSearch Registration",
     ".base.listing_responses": "BatchImage ImageStatus RegisteredStep",
     ".base.low_level_client": "NodeApi",
@@ -161,7 +161,7 @@ _MODULES = {
     ".marking.results": "ImageReceipt MarkedImage",
     ".marking.synchronous": "MarkingClient",
     ".submitting.erasure": "ErasureReceipt",
-    ".submitting.parts_and_receipts": "SubmissionReceipt",
+    ".submitting.batch_splitting_and_receipts": "SubmissionReceipt",
     ".submitting.planning": "BatchPlan",
     ".submitting.submitter": "ResumedBatch",
     ".synchronous": "NodeClient",

@@ -17,16 +17,16 @@ from typing import TYPE_CHECKING, Final, Self, TypeAlias
 from ...media.files.temporary import temporary_folder
 from ..settings.data_dir import DataDir
 from .auditing.audit import Audit, audit_hash, audit_image
-from .auditing.bulk import audit_each
+from .auditing.bulk_audit import audit_each
 from .auditing.bulk_inputs import each_input, read_digest, read_target
 from .auditing.image_reading import AuditedImage, open_image, read_image, read_image_file
 from .auditing.trust_store import TrustStore, read_network
-from .base.address import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
 from .base.api_tokens import api_token
 from .base.asyncio_bridge import in_thread
 from .base.errors import CheckFailedError
 from .base.events import follow
 from .base.low_level_client import NodeApi
+from .base.node_url import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
 from .compliance import SAMPLE_IMAGES
 from .detecting import Detected, MarkDetector
 from .submitting.outbox import Outbox
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from ...media.files.image_finder import LeftOut
     from ...media.marks.generator_model import Model
     from ...media.watermark.trustmark_reader import TrustMarkReader
-    from .auditing.bulk import Audited
+    from .auditing.bulk_audit import Audited
     from .auditing.bulk_inputs import AuditSource
     from .auditing.proof_files import Proof
     from .base.events import Event
@@ -46,9 +46,9 @@ if TYPE_CHECKING:
     from .base.responses import NodeStatus, StatementStatus
     from .compliance.report import Compliance
     from .decrypting import DecryptionKey, SavedImages
+    from .submitting.batch_splitting_and_receipts import SubmissionReceipt
     from .submitting.delivery import Progress
     from .submitting.erasure import ErasureReceipt
-    from .submitting.parts_and_receipts import SubmissionReceipt
     from .submitting.submitter import DeliveryOptions, ResumedBatch
 
 PATIENCE_SECONDS: Final = 60.0
@@ -420,7 +420,7 @@ class AsyncNodeClient:
         `key` must be the key that registered the files first, or an administrator's. An image is given as a
         path, bytes or a hash.
         """
-        from .marking.backlog import queued_images
+        from .marking.manage_queued_images import queued_images
         from .submitting.erasure import erase
 
         author, wanted = Author(key=key, network_id=self._trusted), await in_thread(read_target, target)

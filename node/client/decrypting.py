@@ -23,8 +23,8 @@ if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
     from ...consensus.base.signing import LedgerKey
+    from ...consensus.image_records import Record
     from ...consensus.payloads import AnyPayload, ImageBatch, ViewGrant
-    from ...consensus.records import Record
     from ...consensus.statement import BatchHeader, Statement
     from .base.low_level_client import NodeApi
 
@@ -328,7 +328,7 @@ async def _content_key(
 
 def _write(folder: Path, image: DecryptedImage, data: bytes) -> str:
     """Write one image with owner-only permissions and return its name. Never overwrite a different file."""
-    from ..keys.private_files import create_private_file
+    from ..keys.owner_only_files import create_private_file
 
     path = folder / f"{image.number:08d}{image.suffix}"
     try:

@@ -17,10 +17,10 @@ from .base.errors import ClientError, ExitCode, UnreachableError, UsageError
 if TYPE_CHECKING:
     from ...media.files.image_finder import LeftOut
     from ...media.marks.facts.trust_lists import TrustLists
+    from ...media.verdict.combine_signals import NoLookup
     from ...media.verdict.examine_image import AuditedImage
     from ...media.verdict.registry_search import Lookup
     from ...media.verdict.results import Detection
-    from ...media.verdict.rules import NoLookup
     from ...media.watermark.trustmark_reader import TrustMarkReader
     from .auditing.trust_store import TrustStore
     from .base.low_level_client import NodeApi
@@ -83,8 +83,8 @@ class MarkDetector:
         )
 
     async def _look_up(self, image: AuditedImage) -> Lookup | NoLookup:
+        from ...media.verdict.combine_signals import NoLookup
         from ...media.verdict.registry_search import look_up
-        from ...media.verdict.rules import NoLookup
         from .auditing.remote_registry import RemoteRegistry
 
         registry = RemoteRegistry(

@@ -32,7 +32,7 @@ def read_key(path: Path, passphrase: str | None = None) -> LedgerKey:
             file.
     """
     from ...consensus.base.signing import LedgerKey
-    from ..keys.command_key import CommandPrivateKey
+    from ..keys.external_signer_key import CommandPrivateKey
     from ..keys.keystore import read_key_file
 
     key = _load_key(lambda ask: read_key_file(path, LedgerKey, ask), passphrase)
@@ -60,7 +60,7 @@ def _load_key(read: Callable[[Callable[[str], bytes]], _Key], passphrase: str | 
     `read` is given a function that supplies `passphrase` if the file turns out to be encrypted.
     """
     from ..keys.keystore import KeyFileInvalid, KeyNotFound, KeystoreError
-    from ..keys.private_files import UnsafePermissions
+    from ..keys.owner_only_files import UnsafePermissions
 
     def given(name: str) -> bytes:
         if passphrase is None:

@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
 from .asynchronous import PATIENCE_SECONDS, AsyncNodeClient
-from .base.blocking_client import BlockingClient, blocking
+from .base.blocking_wrapper import BlockingClient, blocking
 
 if TYPE_CHECKING:
     from ...media.files.image_finder import LeftOut
     from ...media.watermark.trustmark_reader import TrustMarkReader
-    from .auditing.bulk import Audited
+    from .auditing.bulk_audit import Audited
     from .auditing.bulk_inputs import AuditSource
     from .base.events import Event
     from .base.low_level_client import NodeApi

@@ -18,10 +18,15 @@ from ...media.pixels.pixel_hashing import ImageRejected, Pixels
 from ...media.verdict.examine_image import examine_image
 from ...media.verdict.registry_search import Candidate, Lookup
 from ..api.base.chain_snapshot import ChainSnapshot
+from ..api.base.image_not_found_response import search_in
 from ..api.base.limits import CLAIMS_MAX, LOOK_BITS, LOOK_MATCH_DISTANCE, LOOK_PAIRS_MEASURED
-from ..api.base.not_registered import search_in
 from ..api.handlers.detection import DROPPED, Upload, judge_hashes
-from ..api.views.images import claim_view, load_claim, search_perceptual_hash, search_perceptual_hashes
+from ..api.views.image_registrations import (
+    claim_view,
+    load_claim,
+    search_perceptual_hash,
+    search_perceptual_hashes,
+)
 from ..api.views.revocation_status import reasons_view
 from ..index.hamming_scan import HashQuery
 from ..proofs.local_audit import judge_places

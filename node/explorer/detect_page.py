@@ -11,7 +11,7 @@ from typing import Final
 
 from aiohttp import web
 
-from .audit_pages import audit_form, audit_image
+from .check_upload_page import audit_form, audit_image
 from .page_helpers import Page
 
 

@@ -16,11 +16,11 @@ from numpy.typing import NDArray
 
 from ...consensus.audit.combine_registrations import result_of
 from ...consensus.enums_and_permissions import Kind, Role, StageType
+from ...consensus.image_records import NO_CLUSTER, RECORD_BYTES
 from ...consensus.payloads import Stage
-from ...consensus.records import NO_CLUSTER, RECORD_BYTES
 from ...media.pixels.perceptual_hashing import HASH_BYTES as LOOK_BYTES
 from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.base.image_file_storage import ObjectFolder
+from ..api.base.image_file_storage import ImageFileStore
 from ..api.views.accounts import role_entries
 from ..api.views.revocation_status import reasons_view
 from ..api.views.statements import stage_view
@@ -47,7 +47,7 @@ MAKERS: Final = frozenset({Role.PRODUCER, Role.SUBMITTER})
 class Gallery:
     """Prepares the summary boxes ("cards") that gallery pages show for image batches, image clusters and models."""
 
-    def __init__(self, snapshot: ChainSnapshot, objects: ObjectFolder | None) -> None:
+    def __init__(self, snapshot: ChainSnapshot, objects: ImageFileStore | None) -> None:
         self._snapshot = snapshot
         self._objects = objects
         self._faces = ImageStatuses(snapshot)

@@ -11,10 +11,10 @@ from aiohttp import web
 
 from ...consensus.enums_and_permissions import Kind, StageType
 from ..api.base.chain_snapshot import ChainSnapshot
+from ..api.base.error_responses import STATEMENT_NOT_FOUND, not_found
 from ..api.base.limits import FACES_PER_PAGE
 from ..api.base.parameters import path_hash, query_uint, read_hash, read_uint
-from ..api.base.problems import STATEMENT_NOT_FOUND, not_found
-from ..api.handlers.context import ApiContext, context_of
+from ..api.handlers.server_config_and_context import ApiContext, context_of
 from ..proofs.key_names import names_of
 from .batch_catalogue import Catalogue
 from .gallery_data import Gallery, clusters_of, producers_view

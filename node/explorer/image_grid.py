@@ -8,11 +8,11 @@ from itertools import islice
 from typing import Any, Final
 
 from ...consensus.audit.combine_registrations import Result
+from ...consensus.image_records import NO_CLUSTER, Record
 from ...consensus.payloads import ImageBatch
-from ...consensus.records import NO_CLUSTER, Record
 from ...consensus.statement import BatchHeader, Statement
 from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.base.image_file_storage import ObjectFolder
+from ..api.base.image_file_storage import ImageFileStore
 from ..api.base.limits import NEWEST_FACES
 from ..index.chain_index import Place
 from ..proofs.batch_cache import CachedBatch
@@ -36,7 +36,7 @@ class Page:
 
 def face_page(
     statements: Iterable[Statement],
-    objects: ObjectFolder | None,
+    objects: ImageFileStore | None,
     *,
     number: int,
     per_page: int,
@@ -71,7 +71,7 @@ def add_revocation_status(faces: Iterable[dict[str, Any]], standings: ImageStatu
 
 def _faces(
     batches: Iterable[tuple[Statement, BatchHeader | None]],
-    objects: ObjectFolder | None,
+    objects: ImageFileStore | None,
     first: int,
     last: int,
 ) -> Iterator[dict[str, Any]]:
@@ -93,7 +93,7 @@ def _faces(
 
 
 def _face(
-    record: Record, batch: Statement, index: int, objects: ObjectFolder | None, *, public: bool
+    record: Record, batch: Statement, index: int, objects: ImageFileStore | None, *, public: bool
 ) -> dict[str, Any]:
     return {
         "pixel_hash": record.pixel_hash.hex(),
@@ -108,7 +108,7 @@ def _face(
     }
 
 
-def face_view(opened: CachedBatch, index: int, objects: ObjectFolder | None) -> dict[str, Any]:
+def face_view(opened: CachedBatch, index: int, objects: ImageFileStore | None) -> dict[str, Any]:
     """Return the data for displaying the image at position `index` in a batch.
 
     This does not check whether the image was withdrawn or its author's key is compromised.
@@ -116,7 +116,7 @@ def face_view(opened: CachedBatch, index: int, objects: ObjectFolder | None) -> 
     return _face(opened.records[index], opened.statement, index, objects, public=opened.batch.public)
 
 
-def newest_faces(snapshot: ChainSnapshot, objects: ObjectFolder | None) -> list[dict[str, Any]]:
+def newest_faces(snapshot: ChainSnapshot, objects: ImageFileStore | None) -> list[dict[str, Any]]:
     """Return the template values for the newest public images.
 
     An image is left out if it was withdrawn or its author's key is compromised.
@@ -124,7 +124,7 @@ def newest_faces(snapshot: ChainSnapshot, objects: ObjectFolder | None) -> list[
     return list(islice(_verified_faces(snapshot, objects), NEWEST_FACES))
 
 
-def _verified_faces(snapshot: ChainSnapshot, objects: ObjectFolder | None) -> Iterator[dict[str, Any]]:
+def _verified_faces(snapshot: ChainSnapshot, objects: ImageFileStore | None) -> Iterator[dict[str, Any]]:
     standings = ImageStatuses(snapshot)
     for key, _ in snapshot.chain.reader.scan(Table.LOOKS, reverse=True, limit=BATCHES_SEARCHED_MAX):
         opened = snapshot.batches.open(snapshot.chain, Place.decode(key))
@@ -149,6 +149,6 @@ def verified_indexes(numbers: Iterable[int], opened: CachedBatch, standings: Ima
             yield number
 
 
-def is_held(objects: ObjectFolder | None, digest: bytes) -> bool:
+def is_held(objects: ImageFileStore | None, digest: bytes) -> bool:
     """Return whether this node has the image file with this hash, unencrypted and not hidden by the operator."""
     return objects is not None and objects.can_show(digest)

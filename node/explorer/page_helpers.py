@@ -9,9 +9,9 @@ from typing import Any
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
+from ..api.base.error_responses import ApiProblem, bad_request
 from ..api.base.parameters import late_body
-from ..api.base.problems import ApiProblem, bad_request
-from ..api.handlers.context import context_of
+from ..api.handlers.server_config_and_context import context_of
 from ..api.views.node_status import live_status
 from ..proofs.key_names import names_of
 from ..wire.limits import MAX_HTTP_BODY_BYTES

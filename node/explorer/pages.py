@@ -13,16 +13,16 @@ from aiohttp import web
 
 from ...consensus.audit.combine_registrations import result_of
 from ..api.base.chain_snapshot import ChainSnapshot
+from ..api.base.error_responses import bad_request, not_found
+from ..api.base.image_not_found_response import judge_missing, search_of
 from ..api.base.limits import FACES_PER_PAGE, SEARCH_CHARACTERS_MAX
-from ..api.base.not_registered import judge_missing, search_of
 from ..api.base.parameters import path_hash, query_uint, read_uint
-from ..api.base.problems import bad_request, not_found
-from ..api.handlers.context import CONTEXT, ApiContext, context_of
 from ..api.handlers.read_handlers import read_block_name
+from ..api.handlers.server_config_and_context import CONTEXT, ApiContext, context_of
 from ..api.views.accounts import account_view, proposals_view, roles_view
 from ..api.views.blocks import block_view, find_block
 from ..api.views.equivocations import counts_view, equivocations_view, key_view
-from ..api.views.images import image_view
+from ..api.views.image_registrations import image_view
 from ..api.views.node_status import peer_view, stored_status
 from ..api.views.provenance import provenance_view
 from ..api.views.revocation_status import reasons_view, revocation_status_view
@@ -30,9 +30,9 @@ from ..api.views.statements import MempoolStatus, statement_view
 from ..proofs.revocation_status import RevocationReader
 from ..settings.genesis_file import params_to_json
 from . import detect_page, gallery_pages
-from .audit_pages import audit_form, audit_image
 from .batch_catalogue import Catalogue
 from .block_list import BlockList
+from .check_upload_page import audit_form, audit_image
 from .gallery_data import Gallery
 from .gallery_pages import CATALOGUE, recently_mined
 from .image_grid import face_page, is_held, newest_faces

@@ -12,7 +12,7 @@ from ...consensus.audit.evidence_verification import Subject
 from ...consensus.audit.judgement import TrustAnchors, judge
 from ...consensus.audit.proof_file_format import MAGIC, Evidence
 from ...consensus.base.errors import DecodeError
-from ...consensus.records import Record
+from ...consensus.image_records import Record
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.views.revocation_status import reasons_view
 from .audit_result import Upload

@@ -15,9 +15,9 @@ from typing import Any, Final
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined, select_autoescape
 
-from ...consensus.audit.declared_review import describe_review
+from ...consensus.audit.anonymization_review_claims import describe_review
 from ...media.marks.generator_model import VERSION_DETAIL, model_label
-from ...media.verdict.wording import on_date, sentence, short, short_hashes
+from ...media.verdict.sentence_formatting import on_date, sentence, short, short_hashes
 from ..api.views.revocation_status import claims_composite, claims_replaced_faces
 from .glossary import TERMS
 

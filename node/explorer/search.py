@@ -9,7 +9,7 @@ from itertools import islice
 from typing import Final
 
 from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.handlers.context import ApiContext
+from ..api.handlers.server_config_and_context import ApiContext
 from ..api.views.accounts import role_entries
 from ..proofs.key_names import names_of
 from ..store.record_runs.update_and_lookup import checked_live_runs, pixel_hashes_from

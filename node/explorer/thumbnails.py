@@ -14,11 +14,11 @@ from PIL import Image
 
 from ...media.pixels.pixel_hashing import Pixels, decode_as_displayed
 from ...media.pixels.scaling import reduced
-from ..api.base.image_file_storage import ObjectFolder
+from ..api.base.error_responses import ApiProblem, not_found
+from ..api.base.image_file_storage import ImageFileStore
 from ..api.base.parameters import path_hash
-from ..api.base.problems import ApiProblem, not_found
-from ..api.base.upload_decoding import UploadDecoder
-from ..api.handlers.context import CONTEXT, context_of
+from ..api.base.upload_decoding_queue import UploadDecoder
+from ..api.handlers.server_config_and_context import CONTEXT, context_of
 
 SIDE_PIXELS: Final = 256
 """Maximum width and height of a thumbnail in pixels. Smaller images are not scaled, so they stay exact."""
@@ -76,7 +76,7 @@ class Thumbnails:
     uploads: UploadDecoder = field(default_factory=UploadDecoder)
     """The node's decoder for uploaded images, shared here so that only one large image is decoded at a time."""
 
-    async def get(self, objects: ObjectFolder, digest: bytes) -> Thumbnail | None:
+    async def get(self, objects: ImageFileStore, digest: bytes) -> Thumbnail | None:
         """Return the thumbnail of a stored image by file hash, or None if the image is not available.
 
         Raises:
@@ -104,7 +104,7 @@ class Thumbnails:
             self._keep(digest, made)
         return made
 
-    async def _make(self, objects: ObjectFolder, digest: bytes) -> Thumbnail | None:
+    async def _make(self, objects: ImageFileStore, digest: bytes) -> Thumbnail | None:
         loop = asyncio.get_running_loop()
         async with self._making:  # so that only one file is in memory
             data = await loop.run_in_executor(self._thread, objects.get, digest)

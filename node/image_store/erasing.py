@@ -13,12 +13,12 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from ...consensus.publication import Erasure, FileState
+from ...consensus.withhold_or_erase_requests import Erasure, FileState
 from ..chain.chain_writer import ChainRunner
 from ..index.chain_index import ChainReader
 from ..proofs.file_serving_status import FileStates
 from .block_images import batch_files
-from .storage_locations import ImageFolders
+from .combined_store import ImageFolders
 
 AGAIN_SECONDS: Final = 60.0
 """Delay before an erasure is repeated, to catch files that were still in transit or to retry a failure."""

@@ -21,7 +21,7 @@ from ...consensus.payloads import Retract
 from ...media.pixels.frames import check_image
 from ...media.pixels.png_batch_decoder import is_plain
 from ..chain.chain_writer import ChainRunner
-from ..chain.update_results import ChainUpdate
+from ..chain.tip_change_types import ChainUpdate
 from ..index.lazy_block import blocks_in_memory
 from ..keys.image_encryption import is_encrypted_image
 from ..mempool import Drop
@@ -31,8 +31,8 @@ from ..sync.image_fetch import FileDelivery, FileFetch, WantedFiles
 from ..sync.image_fetch_schedule import ImageFetchSchedule
 from ..sync.request_timeouts import ReplyClock
 from ..wire.messages import Files, HeldFiles
-from .missing import MissingImages
-from .storage_locations import ImageFolders
+from .combined_store import ImageFolders
+from .find_missing_images import MissingImages
 
 SEARCHES_MAX: Final = 4
 """Maximum number of groups of missing images that are requested from peers at the same time.

@@ -31,7 +31,7 @@ from ..wire.limits import (
 from ..wire.messages import Files, GetFiles, GetHeldFiles, HeldFiles
 from ..wire.reply_packing import cut_files
 from .block_images import block_files, private_files
-from .storage_locations import ImageFolders
+from .combined_store import ImageFolders
 
 T = TypeVar("T")
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection
 from pathlib import Path
 
-from ...consensus.publication import FileState
+from ...consensus.withhold_or_erase_requests import FileState
 from ..chain.active_chain import ChainState
 from ..keys.image_encryption import MAGIC, is_encrypted_image
 from ..proofs.file_serving_status import FileStates
+from .combined_store import ImageFolders
 from .operator_hidden import HiddenImages
-from .storage_locations import ImageFolders
 
 
 class WithheldFiles(HiddenImages):

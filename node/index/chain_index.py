@@ -16,8 +16,8 @@ from dataclasses import dataclass
 from ...consensus.base.errors import DecodeError
 from ...consensus.block import Body, SealedHeader
 from ...consensus.enums_and_permissions import Kind
+from ...consensus.image_records import Records
 from ...consensus.payloads import Attestation, ImageBatch, Retract, RoleApproval, Stage, ViewGrant
-from ...consensus.records import Records
 from ...consensus.state_transition import CheckedStatement
 from ...consensus.statement import ABSENT, BatchHeader, Statement, StatementHeader
 from ..store.interface import Reader, Writer

@@ -19,9 +19,9 @@ from typing import Final, Protocol
 
 from ...consensus.block import SealedHeader
 from ...consensus.enums_and_permissions import Kind, Role
-from ...consensus.publication import ERASURE_TAG, Erasure
 from ...consensus.state import StateView
 from ...consensus.statement import Statement
+from ...consensus.withhold_or_erase_requests import ERASURE_TAG, Erasure
 from ...media.system.file_access import open_descriptor, sync_descriptor
 from ..bounded_dict import put_bounded
 from ..store.interface import Reader

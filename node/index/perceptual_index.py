@@ -17,7 +17,7 @@ from .chain_index import ChainReader, RecordPlace
 from .hamming_scan import HashMatch, HashQuery, find_near, match_order
 
 if TYPE_CHECKING:
-    from .perceptual_segment import Segment
+    from .perceptual_index_segment import Segment
 
 INDEXED_HASHES_MAX: Final = 16_000_000
 """Maximum number of perceptual hashes that the in-memory search index holds. That many take 1.5 GB.
@@ -93,7 +93,7 @@ class HashIndex:
         last_height, count = _new_blocks(chain, first_height, INDEXED_HASHES_MAX - self.indexed)
         if count < SEGMENT_HASHES_MIN:
             return
-        from .perceptual_segment import Segment  # noqa: PLC0415 - numpy is loaded at the first search
+        from .perceptual_index_segment import Segment  # noqa: PLC0415 - numpy is loaded at the first search
 
         # Merged segments are freed first and read again, so that no hash is in memory twice.
         while self._segments and self._segments[-1].count < SEGMENT_GROWTH * count:

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from threading import Lock
 from typing import Final
 
-from ...consensus.records import RECORD_BYTES, Records
+from ...consensus.image_records import RECORD_BYTES, Records
 from ...consensus.statement import ABSENT
 from ...media.watermark.registration_code import COMMITMENT_BYTES, split_code
 from .chain_index import ChainReader, Place

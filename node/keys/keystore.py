@@ -9,7 +9,7 @@ passphrase; the caller passes a function that supplies it.
     -----BEGIN ENCRYPTED PRIVATE KEY-----
 
 The file of a key that stays in an HSM or a KMS has a third line, `Facechain-Signer`, in place of the private
-key. It names the command that signs; see `command_key`.
+key. It names the command that signs; see `external_signer_key`.
 """
 
 import re
@@ -27,8 +27,8 @@ from ...consensus.base.exit_codes import ExitCode, ReportedError, format_error
 from ...consensus.base.signing import LedgerKey, NodeKey
 from ...media.system.users import real_uid
 from . import pkcs8
-from .command_key import CommandPrivateKey, parse_public_key
-from .private_files import create_private_file, make_private_directory, read_private_file
+from .external_signer_key import CommandPrivateKey, parse_public_key
+from .owner_only_files import create_private_file, make_private_directory, read_private_file
 
 SUFFIX: Final = ".pem"
 MAX_FILE_BYTES: Final = 8_192

@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.hpke import AEAD, KDF, KEM, Suite
 from ...consensus.base.exit_codes import ExitCode, ReportedError
 from . import pkcs8
 from .keystore import KeyFileInvalid, KeyRefused
-from .private_files import create_private_file, read_private_file
+from .owner_only_files import create_private_file, read_private_file
 
 CONTENT_KEY_BYTES: Final = 32
 WRAPPED_BYTES: Final = 80

@@ -23,7 +23,7 @@ from ...consensus.base.exit_codes import ReportedError
 from ...media.files.image_finder import join_names
 from ...media.files.permissions import how_to_close
 from ...media.marks.signatures.certificate_files import CertificateFiles
-from ...media.system.packages import installed_opencv, opencv_repair_hint
+from ...media.system.install_hints import installed_opencv, opencv_repair_hint
 from ...media.system.users import is_root
 from ..clock_health import future_tip_advice
 from ..index.chain_index import ChainReader
@@ -31,20 +31,20 @@ from ..keys.keystore import SUFFIX, Keystore
 from ..open_file_limit import RESERVED_DESCRIPTORS, raise_limit
 from ..settings.config import NodeConfig
 from ..settings.genesis_file import read_genesis
-from ..settings.marking_certificate import (
+from ..settings.network_filesystem_warning import SHARE_ADVICE, share_type
+from ..settings.run_as_data_dir_owner import owner_of, unusable_by
+from ..settings.signing_certificates import (
     certificate_files,
     has_certificate,
     is_certificate_named,
     private_certificate_files,
 )
-from ..settings.network_shares import SHARE_ADVICE, share_type
-from ..settings.service_user import owner_of, unusable_by
 from ..settings.value_types import Endpoint
 from ..store.errors import StoreError
 from ..store.instance_lock import LOCK_NAME
 from ..store.lmdb_file_check import DATA_NAME
 from .errors import MaintenanceRefused
-from .find_and_stop_node import user_of
+from .find_and_stop_node import process_using_store
 from .open_store import ReadOnlyStore
 
 FREE_DISK_BYTES_MIN: Final = 2**30
@@ -131,7 +131,9 @@ def examine_owner(config: NodeConfig) -> Iterator[DoctorFinding]:
         return
     if names := sorted(str(path.relative_to(root)) for path in unusable_by(owner, root)):
         is_needed = any(name.partition("/")[0] in _NEEDED for name in names)
-        runs_as_root = f"store/{LOCK_NAME}" in names and is_root() and user_of(config.layout.store)
+        runs_as_root = (
+            f"store/{LOCK_NAME}" in names and is_root() and process_using_store(config.layout.store)
+        )
         yield (problem if is_needed and not runs_as_root else warning)(
             "owner",
             f"user {owner.uid} owns the data directory, but cannot use {join_names(names)}",

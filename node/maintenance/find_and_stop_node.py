@@ -25,7 +25,7 @@ from .errors import MaintenanceRefused
 NODE_WORDS: Final = (b"node", b"start")
 
 
-def user_of(store: Path) -> str | None:
+def process_using_store(store: Path) -> str | None:
     """Return a description of the process that has the store open, such as `process 12`, or None."""
     with _lock_file(store) as descriptor:
         if descriptor is None:
@@ -56,7 +56,7 @@ def stop_node(store: Path, *, seconds: float) -> bool | None:
     Returns True if it exited, False on timeout, and None if no node is running. Raises MaintenanceRefused if
     the process that has the store open is not a node, or runs in another container or on another machine.
     """
-    user = user_of(store)
+    user = process_using_store(store)
     if user is None:
         return None
     number = int(user.rpartition(" ")[2]) if user[-1].isdigit() else 0

@@ -27,7 +27,7 @@ from .errors import damage_at
 from .open_store import exclusive_access, require_store
 from .progress import Progress, silent
 from .replace_data_file import compact
-from .verify_index import decoded
+from .verify_index import decode_payloads
 
 KEEP_MIN: Final = 1
 """Minimum number of the newest blocks that pruning leaves complete. The chain's last block is never pruned."""
@@ -93,7 +93,7 @@ def _drop(writer: Writer, *, start: int, stop: int) -> int:
             raise StoreDamaged(block_hash, "body")
         with damage_at(f"body of block {block_hash.hex()}"):
             body = Body.decode(data, max_bytes=BODY_DECODE_BYTES_MAX)
-            kept_sum = kept_sum.add(payload_rows(height, block_hash, decoded(body)))
+            kept_sum = kept_sum.add(payload_rows(height, block_hash, decode_payloads(body)))
         stubs = PrunedBody.of(body).encode()
         writer.put(Table.PRUNED, block_hash, stubs)
         writer.delete(Table.BODIES, block_hash)

@@ -32,7 +32,7 @@ from ...consensus.validation import check_body, check_header, check_seal
 from ...media.files.atomic_write import staged
 from ..index.block_store import write_header_and_body
 from ..index.chain_index import BODY_DECODE_BYTES_MAX, TIP_KEY, block_rows, write_index, write_rows
-from ..settings.service_user import access_to
+from ..settings.run_as_data_dir_owner import access_to
 from ..store.instance_lock import InstanceLock
 from ..store.interface import Writer
 from ..store.lmdb_file_check import DATA_NAME
@@ -44,8 +44,8 @@ from .open_store import ReadOnlyStore
 from .progress import STEP_ROWS, Progress, silent
 from .replace_data_file import new_file, sync_file
 from .snapshot_file import SnapshotFrame, SnapshotWriter, read_frames
-from .snapshot_pruned import check_dropped, read_dropped, write_dropped
-from .verify_index import decoded
+from .snapshot_pruned import export_pruned_blocks, import_pruned_blocks, verify_pruned_import
+from .verify_index import decode_payloads
 from .verify_record_index import check_committed
 from .verify_state import rebuild_trees
 
@@ -95,7 +95,7 @@ def _export(store: ReadOnlyStore, out: Path, progress: Progress) -> SnapshotSumm
             for bucket in ENTRIES:
                 for key, value in reader.scan(bucket):
                     writer.put(SnapshotFrame.ENTRY, pack([bucket.value, key, value]))
-            first = write_dropped(reader, writer, hashes)
+            first = export_pruned_blocks(reader, writer, hashes)
             for number, block_hash in enumerate(hashes[first:], start=first):
                 body = reader.get(Table.BODIES, block_hash)
                 if body is None:
@@ -219,7 +219,7 @@ def _fill(
         _add_entry(imported, content)
     store.transact(lambda writer: _write_state(writer, imported))
     _check_producers(store, imported)
-    first, frames = read_dropped(store, imported.headers, frames)
+    first, frames = import_pruned_blocks(store, imported.headers, frames)
     bodies = _bodies(frames)
     for start in range(first, imported.height + 1, STEP_ROWS):
         wanted = min(STEP_ROWS, imported.height + 1 - start)
@@ -236,7 +236,7 @@ def _fill(
     if next(bodies, None) is not None:
         raise DecodeError("snapshot", expected=f"{imported.height} bodies", got="more")
     if first > 1:
-        check_dropped(store)
+        verify_pruned_import(store)
 
 
 def _bodies(frames: Iterator[tuple[SnapshotFrame, bytes]]) -> Iterator[bytes]:
@@ -327,6 +327,6 @@ def _write_blocks(writer: Writer, *, blocks: list[Block], with_runs: bool) -> No
     for block in blocks:
         write_header_and_body(writer, block)
         if with_runs:
-            write_index(writer, block.header.height, block.hash, decoded(block.body))
+            write_index(writer, block.header.height, block.hash, decode_payloads(block.body))
         else:
-            write_rows(writer, block_rows(block.header.height, block.hash, decoded(block.body)))
+            write_rows(writer, block_rows(block.header.height, block.hash, decode_payloads(block.body)))

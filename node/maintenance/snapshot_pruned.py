@@ -37,7 +37,7 @@ A snapshot of a pruned chain copies them whole, because each stored value mixes 
 Frames = Iterator[tuple[SnapshotFrame, bytes]]
 
 
-def write_dropped(reader: Reader, writer: SnapshotWriter, hashes: Sequence[bytes]) -> int:
+def export_pruned_blocks(reader: Reader, writer: SnapshotWriter, hashes: Sequence[bytes]) -> int:
     """Write a chain's pruned blocks to a snapshot, together with the indexes that find their images by hash.
 
     Pruning deleted the image records, so the importer could not rebuild those indexes. Returns the height
@@ -60,7 +60,7 @@ def _rows(reader: Reader, below: int) -> Iterator[IndexRow]:
     yield from ((Table.LOOKS, key, value) for key, value in reader.scan(Table.LOOKS, stop=height_key(below)))
 
 
-def read_dropped(store: Store, headers: Sequence[SealedHeader], frames: Frames) -> tuple[int, Frames]:
+def import_pruned_blocks(store: Store, headers: Sequence[SealedHeader], frames: Frames) -> tuple[int, Frames]:
     """Import a snapshot's pruned blocks, which lack their image records, and the indexes of those images.
 
     `frames` yields the entries of the snapshot file. Returns the height of the first block that was not
@@ -105,7 +105,7 @@ def _block_rows(sealed: SealedHeader, content: bytes) -> Iterator[IndexRow]:
     yield from pruned_rows(sealed.height, sealed.hash, kept)
 
 
-def check_dropped(store: Store) -> None:
+def verify_pruned_import(store: Store) -> None:
     """Verify all indexes of a store imported from a pruned snapshot. Raises StoreDamage."""
     with store.read() as reader:
         verify_reader(reader, VerifyReport(level=Level.INDEXES), silent, name="the snapshot")

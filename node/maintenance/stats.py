@@ -8,7 +8,7 @@ from pathlib import Path
 from ..index.chain_index import TIP_KEY
 from ..store.lmdb_file_check import DATA_NAME
 from ..store.meta_keys import BASE_KEY, PRUNED_KEY, stored_number
-from ..store.record_runs.run_list import live_runs
+from ..store.record_runs.run_directory_and_merges import live_runs
 from ..store.schema import SCHEMA_VERSION, Table
 from .open_store import ReadOnlyStore
 

@@ -32,7 +32,7 @@ INDEX_TABLES = (
 )
 
 
-def decoded(body: Body) -> list[CheckedStatement]:
+def decode_payloads(body: Body) -> list[CheckedStatement]:
     """Return the statements of a stored body with their payloads; raises DecodeError."""
     return [CheckedStatement(statement, statement.decode_payload()) for statement in body.statements]
 
@@ -97,7 +97,7 @@ def _block_rows(job: VerifyContext, height: int, block_hash: bytes, runs: RunsCh
             batches = (stub.header.batch for stub in kept.stubs)
             runs.add_dropped(height, sum(batch.record_count for batch in batches if batch is not None))
             return list(pruned_rows(height, block_hash, kept))
-        checked = decoded(read_body(job.reader, block_hash))
+        checked = decode_payloads(read_body(job.reader, block_hash))
         runs.add(height, placed_records(checked))
         return list(block_rows(height, block_hash, checked))
 

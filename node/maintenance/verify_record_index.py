@@ -17,7 +17,7 @@ from ..store.errors import INTACT
 from ..store.interface import Reader
 from ..store.record_runs.absence_proof_trees import RunTrees
 from ..store.record_runs.row_layout import ROW_BYTES, PlacedRecords, count_rows
-from ..store.record_runs.run_list import DirectoryRun, RunsDamaged, directory_of, live_runs
+from ..store.record_runs.run_directory_and_merges import DirectoryRun, RunsDamaged, directory_of, live_runs
 from ..store.record_runs.update_and_lookup import LOGICAL_NAMES, RUN_TABLES, chunk_rows, read_run
 from ..store.schema import Table
 from .errors import StoreDamage, check_same, compare_rows, damage_at

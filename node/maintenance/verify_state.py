@@ -19,10 +19,10 @@ from ...consensus.validation import connect_block
 from ..store.schema import Table
 from .errors import StoreDamage, check_same, compare_rows, damage_at
 from .progress import STEP_ROWS, with_progress
-from .replayed_record_index import ReplayedRuns
-from .scratch_state import ScratchState, scratch_state
 from .verify_index import read_body
+from .verify_replayed_pixel_index import ReplayedRuns
 from .verify_report import Level, VerifyContext
+from .verify_temporary_state import ScratchState, scratch_state
 
 _HISTORY_SIZE = b"size"
 

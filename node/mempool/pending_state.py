@@ -13,7 +13,7 @@ from typing import Final
 
 from ...consensus.base.errors import RuleViolation
 from ...consensus.base.kv import Bucket, StateReader
-from ...consensus.header_node import HeaderNode
+from ...consensus.header_tree_node import HeaderNode
 from ...consensus.params import Params
 from ...consensus.payloads import first_version
 from ...consensus.state import StateView
@@ -79,7 +79,7 @@ def lone_sealer(tip: HeaderNode, spacing_ms: int) -> bytes | None:
     return None
 
 
-def add_to(transition: Transition, checked: CheckedStatement) -> None:
+def apply_statement(transition: Transition, checked: CheckedStatement) -> None:
     """Apply one statement to the ledger state that `transition` is building. Raises RuleViolation.
 
     A producer (miner) cannot mine a statement that revokes its own role. If it is the only active producer,
@@ -157,7 +157,7 @@ class PendingChanges:
         If it raises RuleViolation, nothing is changed.
         """
         transition = self.begin(tip)
-        add_to(transition, checked)
+        apply_statement(transition, checked)
         return self.keep(checked.statement.leaf, transition)
 
     def forget(self, leaf: bytes, keys: tuple[Key, ...]) -> None:

@@ -36,11 +36,11 @@ from .limits import (
     SequenceGap,
     SequenceTaken,
 )
-from .pending_state import PendingChanges, TipState, add_to, check_version
+from .pending_state import PendingChanges, TipState, apply_statement, check_version
 from .selection import BlockCapacity, select_statements
 from .throttle import Allowance, SubmissionLimits
 
-FIXABLE = frozenset({"unknown-reference", "unknown-proposal"})
+MISSING_DEPENDENCY_CODES = frozenset({"unknown-reference", "unknown-proposal"})
 """Error codes that mean only that a statement refers to another one that has not arrived yet."""
 
 
@@ -166,7 +166,7 @@ class Mempool:
             check_statement(item, self.params, self._network_id) if isinstance(item, Statement) else item
         )
         check_version(checked, transition)
-        add_to(transition, checked)
+        apply_statement(transition, checked)
         evicted = tuple(self._evict(entry, tip) for entry in victims)
         self._arrivals += 1
         entry = PoolEntry(
@@ -388,7 +388,7 @@ class Mempool:
                 try:
                     self._admit(item, tip, self._reserved_room)
                 except (RuleViolation, MempoolRefusal) as error:
-                    if error.code in FIXABLE or isinstance(error, SequenceGap):
+                    if error.code in MISSING_DEPENDENCY_CODES or isinstance(error, SequenceGap):
                         again.append((item, error))
                     else:
                         drops.append(self._drop(statement, tip, error.code, error.message))
@@ -425,9 +425,11 @@ class Mempool:
         mempool, or else for a limited number of blocks.
         """
         entry = queue.entries[0]
-        if error.code in FIXABLE and any(item in self._by_id for item in references(entry.checked)):
+        if error.code in MISSING_DEPENDENCY_CODES and any(
+            item in self._by_id for item in references(entry.checked)
+        ):
             return ()
-        if error.code in FIXABLE:
+        if error.code in MISSING_DEPENDENCY_CODES:
             since = self._stalled.setdefault(entry.statement.leaf, tip.height)
             if tip.height - since < self.limits.stalled_blocks:
                 return ()

@@ -7,11 +7,11 @@ possible.
 
 :mod:`.controller` decides when to mine. It starts when statements are waiting, and otherwise sleeps until an
 empty *heartbeat* block is due. It abandons a search as soon as the tip changes. To avoid stale blocks,
-producers stagger their starts in an order derived from the tip's hash (:mod:`.producer_order`).
+producers stagger their starts in an order derived from the tip's hash (:mod:`.staggered_start`).
 
 The search runs in low-priority child processes, so that it cannot stall the node's event loop.
 :mod:`.worker_pool` divides the nonce space among them, restarts them and checks their results. Each process
-(:mod:`.worker`) starts with a plain `hashlib` loop (:mod:`.search`), and may switch to a faster backend
+(:mod:`.worker`) starts with a plain `hashlib` loop (:mod:`.hashlib_nonce_search`), and may switch to a faster backend
 (:mod:`.backends`): machine code generated with LLVM, or a CUDA kernel. If that fails to compile, it continues
 with `hashlib`.
 """

@@ -13,7 +13,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Final
 
-from .search import search
+from .hashlib_nonce_search import search
 
 NonceSearchFunction = Callable[[bytes, int, int, int], int | None]
 """The type of a function that searches a range of nonces, and returns one that meets the target, or None.

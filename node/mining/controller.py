@@ -1,7 +1,7 @@
 """The mining loop, which turns block templates into signed blocks and decides when to mine and when to wait.
 
 With an empty mempool, the miner sleeps until an empty *heartbeat* block is due. It also waits while its key
-may not sign blocks, while the clock is wrong, and for its turn among the producers (:mod:`.producer_order`).
+may not sign blocks, while the clock is wrong, and for its turn among the producers (:mod:`.staggered_start`).
 A new tip cancels the nonce search at once. If a network's only producer mines several full blocks within a
 fraction of a second, it submits them together.
 
@@ -26,7 +26,7 @@ from ...consensus.params import Params
 from ...consensus.proof_of_work import bits_to_target, block_work
 from ...consensus.state import StateView
 from ...consensus.validation import earliest_time
-from .producer_order import mines_alone, recent_producer_keys, turn_ms
+from .staggered_start import mines_alone, recent_producer_keys, turn_ms
 
 log = logging.getLogger(__name__)
 

@@ -16,7 +16,7 @@ import torch
 import triton
 import triton.language as tl
 
-from .prefilter_search import FirstWordSearch
+from .fast_nonce_search_base import FirstWordSearch
 from .sha256_midstate import ROUND_CONSTANTS
 
 AT_ONCE: Final = 2**30

@@ -13,8 +13,8 @@ from typing import Any, Final
 
 import llvmlite.binding as llvm
 
-from .prefilter_search import TAIL, FirstWordSearch
-from .search import PREFIX_BYTES
+from .fast_nonce_search_base import TAIL, FirstWordSearch
+from .hashlib_nonce_search import PREFIX_BYTES
 from .sha256_llvm import ADVANCE, NAME, Form, arm_form, build_module, vector_form, x86_form
 from .sha256_midstate import INITIAL
 

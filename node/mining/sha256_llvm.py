@@ -88,7 +88,7 @@ def vector_form(lanes: int) -> Form:
 def build_module(form: Form) -> ir.Module:
     """Return the LLVM module for mining, using the CPU instructions that `form` selects.
 
-    It has two functions: `search` tries a range of nonces, and `advance` feeds one 64-byte block into
+    It has two functions: `hashlib_nonce_search` tries a range of nonces, and `advance` feeds one 64-byte block into
     SHA-256.
     """
     module = ir.Module()

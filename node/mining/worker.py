@@ -24,7 +24,7 @@ from typing import Final
 
 from ...media.system.resources import lower_priority
 from .backends import MiningBackend, NonceSearchFunction, open_search
-from .search import NONCE_SPACE, PREFIX_BYTES, TARGET_BYTES, search
+from .hashlib_nonce_search import NONCE_SPACE, PREFIX_BYTES, TARGET_BYTES, search
 
 JOB: Final = struct.Struct(f">Q{PREFIX_BYTES}s{TARGET_BYTES}sQ")
 """Layout of a job sent to a worker: job number (0 means stop searching), header prefix, target, first nonce."""

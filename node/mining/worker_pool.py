@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final, Self
 
 from .backends import MiningBackend, compiler_folder, resolve_backend
-from .search import NONCE_SPACE
+from .hashlib_nonce_search import NONCE_SPACE
 from .worker import FAILURE, JOB, REPORT, STOP, MiningJob, WorkerReport
 
 log = logging.getLogger(__name__)

@@ -14,7 +14,7 @@ from typing import Final
 from ..sync.actions import Action, PeerId, Send
 from ..wire.address_groups import may_advertise
 from ..wire.messages import BY_TYPE, Address, Addresses, Clock, GetAddresses, ShareAddresses
-from .peer_send_queue import PeerLink
+from .peer_link_and_send_queue import PeerLink
 from .rules.address_book import AddressBook
 from .rules.address_entry import Endpoint
 from .rules.address_relay import relay_targets

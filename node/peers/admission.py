@@ -17,7 +17,7 @@ from ..wire.address_groups import canonical_host, host_and_port, network_group
 from ..wire.connection import PeerConnection
 from ..wire.errors import DisconnectReason, HandshakeError
 from ..wire.limits import PROTOCOL_BAN_SECONDS
-from .peer_send_queue import PeerLink
+from .peer_link_and_send_queue import PeerLink
 from .rules.address_book import AddressBook
 from .rules.address_entry import Endpoint
 from .rules.bans import BanList

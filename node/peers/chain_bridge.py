@@ -17,7 +17,7 @@ from ...consensus.block import Block
 from ...consensus.statement import Statement
 from ..chain.chain_writer import ChainRunner
 from ..chain.relayed_statements import Relayed
-from ..chain.update_results import ChainUpdate
+from ..chain.tip_change_types import ChainUpdate
 from ..index.lazy_block import blocks_in_memory
 from ..mempool import Drop, MempoolRefusal
 from ..store.errors import StoreError
@@ -26,8 +26,8 @@ from ..sync.statement_relay import Relay
 from ..sync.synchronizer import Synchronizer
 from ..wire.limits import MAX_INVENTORY
 from .equivocation_watch import EquivocationWatch
-from .peer_send_queue import PeerLink
-from .received_queue import Backlog
+from .peer_link_and_send_queue import PeerLink
+from .received_block_and_statement_queue import Backlog
 from .recent_statements import RecentStatements
 
 ADMIT_GROUP = 256

@@ -17,7 +17,7 @@ from ...consensus.base.errors import RuleViolation
 from ...consensus.block import Block
 from ...consensus.statement import Statement
 from ..chain.active_chain import ChainState
-from ..chain.update_results import ChainUpdate
+from ..chain.tip_change_types import ChainUpdate
 from ..index.lazy_block import blocks_in_memory
 from ..mempool import Drop, Mempool, MempoolRefusal, SequenceTaken, Submission
 from ..sync.equivocation import Equivocation, Equivocations

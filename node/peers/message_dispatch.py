@@ -16,7 +16,7 @@ from typing import Any
 from ...consensus.base.errors import ConsensusError
 from ...consensus.block import SealedHeader
 from ..chain.active_chain import ChainState
-from ..image_store.peer_exchange import FileMessage, ImageExchange
+from ..image_store.peer_message_dispatch import FileMessage, ImageExchange
 from ..store.errors import StoreError
 from ..sync.actions import Action, PeerId, Punish, Send
 from ..sync.statement_relay import ReadStatements, Relay, read_statements
@@ -43,7 +43,7 @@ from ..wire.messages import (
     Status,
 )
 from .address_gossip import AddressGossip
-from .peer_send_queue import PeerLink
+from .peer_link_and_send_queue import PeerLink
 
 HEADERS_CHECKED_ON_LOOP = 8
 """Maximum number of new headers in a peer's message whose signatures are verified on the event loop.

@@ -19,9 +19,9 @@ from ...consensus.block import Block
 from ...consensus.statement import Statement
 from ..chain.active_chain import ChainState
 from ..chain.chain_writer import ChainRunner
-from ..chain.update_results import ChainUpdate
-from ..image_store.peer_exchange import ImageExchange
-from ..image_store.storage_locations import ImageFolders
+from ..chain.tip_change_types import ChainUpdate
+from ..image_store.combined_store import ImageFolders
+from ..image_store.peer_message_dispatch import ImageExchange
 from ..sync.actions import Action, BlockReady, DropPeer, PeerId, Punish, Send, StatementReceived
 from ..sync.limits_and_peer_state import DEFAULT_LIMITS
 from ..sync.low_work_header_check import SALT_BYTES, HeaderRules
@@ -36,7 +36,7 @@ from .address_gossip import AddressGossip
 from .admission import PeerAdmission, Refusal
 from .chain_bridge import ChainBridge
 from .message_dispatch import Inbox
-from .peer_send_queue import PeerLink
+from .peer_link_and_send_queue import PeerLink
 from .recent_statements import RecentStatements
 from .rules.address_entry import Endpoint
 from .rules.clock_offsets import ClockOffsets

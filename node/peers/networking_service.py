@@ -16,9 +16,9 @@ from functools import partial
 from random import SystemRandom
 
 from ..chain.chain_writer import ChainRunner
-from ..image_store.reference_copies import References
+from ..image_store.combined_store import ImageFolders
+from ..image_store.comparison_thumbnails import References
 from ..image_store.s3_files import BucketFiles
-from ..image_store.storage_locations import ImageFolders
 from ..image_store.unservable_files import WithheldFiles
 from ..settings.config import NodeConfig
 from ..store.errors import StoreError
@@ -28,11 +28,11 @@ from ..wire.handshake import LocalNode
 from ..wire.limits import MAX_BLOCK_RELAY, ConnectionLimits
 from ..wire.tls import open_identity
 from ..wire.transport import Listener
-from .admin import PeerAdmin
 from .admission import PeerAdmission
-from .advertised_name import follow_name
 from .dialer import Dialer
 from .message_loop import PeerHub
+from .operator_commands import PeerAdmin
+from .own_hostname_resolver import follow_name
 from .persistence import SECRET_BYTES, load_stored_peers, save_peer_snapshot, take_peer_snapshot
 from .rules.address_entry import Endpoint
 from .rules.outbound import OutboundPlan, OutboundPolicy

@@ -11,8 +11,8 @@ from threading import Lock
 from typing import Any, Final
 
 from ...consensus.base.merkle import Tree
+from ...consensus.image_records import Records
 from ...consensus.payloads import ImageBatch
-from ...consensus.records import Records
 from ...consensus.statement import BatchHeader, Statement
 from ..index.chain_index import ChainReader, Place
 from .related_statements import RelatedStatements

@@ -41,7 +41,7 @@ from ..index.checkpoint_votes import Endorsed, changed_quorums, voted_blocks, vo
 from ..index.role_holders import role_entries
 from ..store.meta_keys import GENESIS_KEY
 from ..store.schema import Table
-from .checkpoint_cache import LinkCache, read_links, write_links
+from .checkpoint_proof_file_cache import LinkCache, read_links, write_links
 from .errors import EvidenceUnavailable
 from .evidence_collector import collect_evidence, collect_linked_evidence
 from .past_state import REVOCATION_BUCKETS, ROOT_KEY, OverlaidState, PastState, SavedPastState

@@ -28,9 +28,9 @@ from ...consensus.base import merkle
 from ...consensus.base.kv import Bucket, StateReader
 from ...consensus.block import Body, Header, SealedHeader
 from ...consensus.enums_and_permissions import PERMISSIONS, SEALING_ROLE, Kind
+from ...consensus.image_records import Record
 from ...consensus.params import MEDIAN_TIME_SPAN
 from ...consensus.payloads import ImageBatch, Retract, Stage
-from ...consensus.records import Record
 from ...consensus.state import (
     CHECKPOINT_KEY,
     StateView,

@@ -13,9 +13,9 @@ from threading import Lock
 from typing import Final
 
 from ...consensus.payloads import Stage
-from ...consensus.publication import FileState, Publication
 from ...consensus.state import StateView
 from ...consensus.statement import ABSENT, Statement, StatementHeader
+from ...consensus.withhold_or_erase_requests import FileState, Publication
 from ..bounded_dict import put_bounded
 from ..index.chain_index import ChainReader, Place
 from .related_statements import RelatedStatements

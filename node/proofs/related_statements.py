@@ -13,7 +13,7 @@ from itertools import islice
 from typing import Final
 
 from ...consensus.audit.evidence_verification import WITHDRAWALS_SHOWN_MAX
-from ...consensus.audit.provenance import MEASUREMENTS
+from ...consensus.audit.extract_provenance import MEASUREMENTS
 from ...consensus.enums_and_permissions import Kind
 from ...consensus.payloads import Attestation, Retract, Stage
 from ...consensus.statement import ABSENT, Statement

@@ -19,8 +19,8 @@ from ...consensus.audit.combine_registrations import (
     outcome_of,
     result_of,
 )
+from ...consensus.audit.extract_provenance import StageFact, disputed_since, retractions_of, stage_facts
 from ...consensus.audit.proof_file_format import MAX_STATEMENTS
-from ...consensus.audit.provenance import StageFact, disputed_since, retractions_of, stage_facts
 from ...consensus.audit.revocation import Reason, RevocationFacts, reasons_of, reasons_of_statement
 from ...consensus.enums_and_permissions import PERMISSIONS, Kind, StageType
 from ...consensus.payloads import Stage

@@ -116,7 +116,7 @@ class Table(StrEnum):
     RUNS = "runs"
     """Lists the block ranges ("runs") into which the indexes of pixel hashes and file hashes are divided.
 
-    The layout is in `node/store/record_runs/run_list.py`.
+    The layout is in `node/store/record_runs/run_directory_and_merges.py`.
     """
     PIXEL_RUNS = "pixel-runs"
     """Finds the registrations of a pixel hash. Each value is a chunk of sorted rows from one range of blocks.

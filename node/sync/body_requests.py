@@ -17,13 +17,13 @@ from ...consensus.chain import HeaderNode
 from ..wire.limits import MAX_INVENTORY
 from ..wire.messages import GetBody, GetLeaves, GetStatements
 from .actions import Action, BlockReady, PeerId, Send
+from .bodies_to_download import ChainPath, ChainPaths
 from .body_assembly import BodyAssembly
 from .body_download_limit import BodyBudget
 from .body_download_state import Download, Downloads, ReadyBlock
+from .download_stall_detection import WindowStall
 from .limits_and_peer_state import BodyRequest, ChainPort, SyncLimits, SyncPeer
-from .missing_bodies import ChainPath, ChainPaths
 from .relay_counts import RelayCounts
-from .window_stall import WindowStall
 
 EMPTY_BODY_ROOT: Final = EMPTY_BODY.root()
 

@@ -17,7 +17,7 @@ from .actions import Action, PeerId, Punish
 from .body_assembly import BodyAssembly, StatementByLeaf
 from .body_download_state import Download
 from .body_requests import BodyRequester
-from .limits_and_peer_state import BodyRequest, ChainPort, SyncLimits, SyncPeer, blame
+from .limits_and_peer_state import BodyRequest, ChainPort, SyncLimits, SyncPeer, penalty_for
 from .relay_counts import RelayCounts, leaves_bytes
 
 
@@ -67,7 +67,7 @@ class BodySync(BodyRequester):
             except RuleViolation as error:
                 if not message.leaves:
                     return self.schedule(now)  # a header-only announcement of a non-empty block
-                return [blame(peer, error)]
+                return [penalty_for(peer, error)]
             assembly.fill(self._source)
         self.downloads[node.hash] = download
         if done := self._finish(download, peer, now):
@@ -143,7 +143,7 @@ class BodySync(BodyRequester):
             assembly.add(message.start, statements)
         except (RuleViolation, DecodeError) as error:
             self.downloads.drop(message.block_hash)
-            return [blame(peer, error), *self.schedule(now)]
+            return [penalty_for(peer, error), *self.schedule(now)]
         self._counts.statements_fetched += len(statements)
         self._counts.block_bytes += sum(map(len, message.statements)) + leaves_bytes(len(message.leaves))
         return self._continue_download(peer, ask, now)
@@ -165,7 +165,7 @@ class BodySync(BodyRequester):
                 assembly.set_leaves(message.leaves, message.byte_count)
             except RuleViolation as error:
                 self.downloads.drop(message.block_hash)
-                return [blame(peer, error), *self.schedule(now)]
+                return [penalty_for(peer, error), *self.schedule(now)]
             assembly.fill(self._source)
         return self._continue_download(peer, ask, now)
 

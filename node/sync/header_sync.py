@@ -20,7 +20,7 @@ from ..wire.limits import MAX_HEADERS
 from ..wire.messages import GetHeaders, Headers
 from .actions import Action, DropPeer, PeerId, Punish, Send
 from .equivocation import Equivocations
-from .limits_and_peer_state import ChainPort, SyncLimits, SyncPeer, blame
+from .limits_and_peer_state import ChainPort, SyncLimits, SyncPeer, penalty_for
 from .low_work_header_check import ChainChanged, ChainEnded, HeaderRules, Presync, check_own_work
 
 ZERO_HASH = bytes(32)
@@ -177,7 +177,7 @@ class HeaderSync:
                 try:
                     work += check_own_work(sealed, self._rules.params)
                 except (RuleViolation, DecodeError) as error:
-                    return ScreenedHeaders(actions=(blame(peer, error),))
+                    return ScreenedHeaders(actions=(penalty_for(peer, error),))
         known = headers and self._chain.tree.get(headers[-1].hash)
         if self._rules is None or known:
             state.presync = None  # these headers are already stored, or presync is disabled
@@ -229,7 +229,7 @@ class HeaderSync:
             return ScreenedHeaders(actions=(DropPeer(peer, "headers-changed", f"headers: {error}"),))
         except RuleViolation as error:
             state.presync = None
-            return ScreenedHeaders(actions=(blame(peer, error),))
+            return ScreenedHeaders(actions=(penalty_for(peer, error),))
         if released:
             return ScreenedHeaders(headers=released, is_full=is_full)
         return ScreenedHeaders(actions=(self.ask(peer, now),))
@@ -256,7 +256,7 @@ class HeaderSync:
                 break
             except RuleViolation as error:
                 state.presync = None
-                return [blame(peer, error)], None, False
+                return [penalty_for(peer, error)], None, False
         if state.presync is not None and not state.presync.is_done:
             return [self.ask(peer, now)], last, False
         state.presync = None

@@ -321,7 +321,7 @@ class SyncPeer:
         put_bounded(self.known, block_hash, None, limit, refresh=True)
 
 
-def blame(peer: PeerId, error: ConsensusError) -> Action:
+def penalty_for(peer: PeerId, error: ConsensusError) -> Action:
     """Return the action for a peer that broke a rule: punish it, or only disconnect it if the rule has no penalty."""
     if isinstance(error, RuleViolation) and not error.rule.punish:
         return DropPeer(peer, error.code, error.message)

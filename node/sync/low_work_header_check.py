@@ -22,7 +22,7 @@ from typing import Final
 from ...consensus.base.errors import RuleViolation
 from ...consensus.base.hashing import sha256
 from ...consensus.block import SealedHeader
-from ...consensus.header_node import HeaderNode, child_node, context_headers, header_context
+from ...consensus.header_tree_node import HeaderNode, child_node, context_headers, header_context
 from ...consensus.params import Params, Retarget
 from ...consensus.proof_of_work import bits_to_target, block_work, meets_target
 from ...consensus.retarget import fixed_bits

@@ -12,8 +12,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from ...consensus.chain import HeaderNode
+from .bodies_to_download import ChainPaths
 from .limits_and_peer_state import SyncPeer
-from .missing_bodies import ChainPaths
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -48,7 +48,7 @@ from .body_sync import BodySync
 from .equivocation import Equivocations
 from .header_sync import HeaderSync, ScreenedHeaders
 from .high_bandwidth_peers import HighBandwidthPeers
-from .limits_and_peer_state import DEFAULT_LIMITS, ChainPort, SyncLimits, SyncPeer, blame
+from .limits_and_peer_state import DEFAULT_LIMITS, ChainPort, SyncLimits, SyncPeer, penalty_for
 from .low_work_header_check import HeaderRules
 from .relay_counts import RelayCounts, announcement_bytes
 from .request_timeouts import ReplyClock
@@ -267,7 +267,7 @@ class Synchronizer:
             return []
         except RuleViolation as error:
             # The peer announces a block before connecting it, so it may not have checked the state rules.
-            return [] if error.code in UNKNOWN_TO_ANNOUNCERS else [blame(peer, error)]
+            return [] if error.code in UNKNOWN_TO_ANNOUNCERS else [penalty_for(peer, error)]
         self.equivocations.on_header(node, now_ms)
         state.note_best(node, self._limits.announce_known)
         return self._bodies.on_announced(peer, node, sealed, message, now)

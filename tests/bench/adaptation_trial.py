@@ -21,8 +21,8 @@ from PIL import Image
 
 from facechain.gan.data.datasets import FaceSet, Pixels, open_dataset, split_by_identity
 from facechain.gan.device import open_device
+from facechain.gan.faces.contact_sheets import sample_grid
 from facechain.gan.faces.generation import quantize
-from facechain.gan.faces.sheets import sample_grid
 from facechain.gan.metrics.extractors import RESNET18, open_network
 from facechain.gan.metrics.frechet import frechet_distance
 from facechain.gan.metrics.record_run_quality import evenly_spaced
@@ -30,9 +30,9 @@ from facechain.gan.model.config import PrivacyConfig, PrivacyUnit
 from facechain.gan.model.presets import PPSA_ADAPT
 from facechain.gan.training.dp.private_fine_tuning import PrivateAdaptingTrainer
 from facechain.gan.training.dp.secret_noise import KEY_BYTES, Secret
-from facechain.gan.training.feature_fine_tuning import AdaptingTrainer
-from facechain.gan.training.runs import DEFAULT_HOLDOUT_SHARE
+from facechain.gan.training.fine_tune_on_feature_sums import AdaptingTrainer
 from facechain.gan.training.starting_weights import EMBEDDED, open_start
+from facechain.gan.training.train_generator import DEFAULT_HOLDOUT_SHARE
 
 GREY, PLAIN, PRIVATE = "embedded generator, turned grey", "adapted without noise", "adapted at ε = 10"
 COLUMNS = 16

@@ -21,7 +21,7 @@ import numpy as np
 
 from facechain.gan.data.aligned_crops import open_aligned_crops
 from facechain.media.anonymization.alignment import Array
-from facechain.media.anonymization.face_crop import VALUES, scaled
+from facechain.media.anonymization.crop_geometry_and_attributes import VALUES, scaled
 from facechain.media.anonymization.k_anonymous import CHUNK, _group_block, group_points
 from facechain.media.anonymization.painter import shipped_painter
 

@@ -31,14 +31,14 @@ from typing import Any
 import numpy as np
 
 from facechain.consensus.block import Block, seal_header
+from facechain.consensus.image_records import RECORD_BYTES
 from facechain.consensus.pixel_hash_index import MAX_RUN_ROWS, MERGE_FAN_IN
-from facechain.consensus.records import RECORD_BYTES
 from facechain.node.chain import reorg_execution
 from facechain.node.chain.active_chain import ChainState
 from facechain.node.index import block_store, chain_index
 from facechain.node.store.lmdb_file_check import DATA_NAME
 from facechain.node.store.lmdb_store import LmdbStore
-from facechain.node.store.record_runs.run_list import live_runs
+from facechain.node.store.record_runs.run_directory_and_merges import live_runs
 from support.chain import PRODUCER, ChainBuilder, make_genesis, pack_batch, seed, solve
 from support.memory import resident_kib, sampled
 from support.trial import synced_write_ms

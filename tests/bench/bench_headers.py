@@ -21,7 +21,7 @@ from typing import Final
 from facechain.consensus.block import SEAL_BYTES
 from facechain.consensus.chain import BlockTree
 from facechain.consensus.state_transition import genesis_block
-from facechain.node.chain.evicted_headers import HEADERS_KEPT, StoredPast
+from facechain.node.chain.evicted_headers import HEADERS_KEPT, EvictedHeaderReader
 from facechain.node.chain.header_load import load_headers
 from facechain.node.index.chain_index import HEADER_FLAG_BODY
 from facechain.node.store.lmdb_store import LmdbStore
@@ -59,7 +59,7 @@ def load(folder: Path) -> dict[str, float]:
         before, started = resident_kib()["RssAnon"], time.process_time()
         tree = BlockTree(genesis_block(genesis)[0].sealed, genesis.params)
         with store.read() as reader:
-            marks = load_headers(reader, tree, StoredPast(store), keep=HEADERS_KEPT)
+            marks = load_headers(reader, tree, EvictedHeaderReader(store), keep=HEADERS_KEPT)
         store.transact(lambda writer: writer.put_many(Table.META, marks))
         seconds = time.process_time() - started
         return {

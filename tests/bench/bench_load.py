@@ -36,15 +36,15 @@ import aiohttp
 from facechain.consensus.base.encoding import pack
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.enums_and_permissions import Role
+from facechain.consensus.image_records import Record, Records
 from facechain.consensus.params import Genesis, Grant
 from facechain.consensus.payloads import ImageBatch
-from facechain.consensus.records import Record, Records
 from facechain.consensus.statement import Statement, group_id
 from facechain.consensus.validation import check_statement
 from facechain.node.api.base.limits import STATEMENTS_PER_REQUEST_MAX
 from facechain.node.api.handlers.write_handlers import MANY
 from facechain.node.keys.keystore import Keystore
-from facechain.node.keys.private_files import create_private_file
+from facechain.node.keys.owner_only_files import create_private_file
 from facechain.node.service import clock_ms
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.data_dir import DataDir

@@ -31,9 +31,9 @@ import numpy as np
 
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block
+from facechain.consensus.image_records import RECORD_BYTES
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import ImageBatch
-from facechain.consensus.records import RECORD_BYTES
 from facechain.consensus.statement import (
     NEVER_EXPIRES,
     Statement,

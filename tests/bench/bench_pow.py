@@ -24,7 +24,7 @@ from facechain.node.mining.backends import (
     open_search,
     resolve_backend,
 )
-from facechain.node.mining.search import PREFIX_BYTES
+from facechain.node.mining.hashlib_nonce_search import PREFIX_BYTES
 from facechain.node.mining.worker import REPORT_SECONDS
 from facechain.node.mining.worker_pool import MiningWorkerPool
 

@@ -22,8 +22,8 @@ import numpy as np
 from facechain.consensus.audit.absence import AbsenceProof
 from facechain.consensus.base.encoding import pack
 from facechain.consensus.base.kv import Bucket, Overlay
+from facechain.consensus.image_records import RECORD_BYTES, Records
 from facechain.consensus.pixel_hash_index import MAX_RUN_ROWS, MERGE_FAN_IN, RunStack, sorted_hashes
-from facechain.consensus.records import RECORD_BYTES, Records
 from facechain.node.index.block_store import apply_delta
 from facechain.node.store.interface import Writer
 from facechain.node.store.lmdb_store import LmdbStore

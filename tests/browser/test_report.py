@@ -9,10 +9,10 @@ import pytest
 from click.testing import CliRunner
 from playwright.async_api import Browser, Page
 
-from facechain.cli.production.report import report
+from facechain.cli.production.paper_report import report
 from facechain.gan.device import open_device
 from facechain.gan.model.presets import TINY
-from facechain.gan.training.runs import TrainingRun
+from facechain.gan.training.train_generator import TrainingRun
 from support.browser import browse
 from support.faces import made_faces
 from support.report_sources import OPTIONS, make_report_sources

@@ -200,7 +200,7 @@ async def test_a_host_name_is_advertised_once_it_resolves_and_when_it_moves(
         return real(names.get(host, host), *rest, **options)
 
     monkeypatch.setattr(socket, "getaddrinfo", look_up)
-    monkeypatch.setattr("facechain.node.peers.advertised_name.LOOKUP_SECONDS", 0.01)
+    monkeypatch.setattr("facechain.node.peers.own_hostname_resolver.LOOKUP_SECONDS", 0.01)
     async with (
         live_node(tmp_path / "a", genesis, advertise=Endpoint(host="node.test", port=7_460)) as node,
         visit(node, genesis, "asker") as asker,

@@ -8,7 +8,7 @@ from facechain.consensus.payloads import Attestation, Retract, RoleProposal
 from facechain.media.pixels.perceptual_hashing import hamming
 from facechain.media.watermark.registration_code import watermark_code
 from facechain.node.api.base.chain_snapshot import SnapshotReader
-from facechain.node.api.views.images import image_view
+from facechain.node.api.views.image_registrations import image_view
 from facechain.node.proofs.related_statements import MEASUREMENTS_EACH
 from support.api import register, serve
 from support.chain import ADMIN, PRODUCER, SUBMITTER, make_stage, seed

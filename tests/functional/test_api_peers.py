@@ -9,8 +9,8 @@ import pytest
 from aiohttp.test_utils import make_mocked_request
 
 from facechain.node.api.auth.admin_access import AdminAccess
+from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.limits import BAN_SECONDS_MAX
-from facechain.node.api.base.problems import ApiProblem
 from facechain.node.settings.value_types import PeerPattern
 from facechain.node.wire.limits import MAX_MANUAL_PEERS
 from support.api import ADMIN_TOKEN, TOKEN, Served, bearer, serve

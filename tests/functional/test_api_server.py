@@ -9,10 +9,10 @@ import pytest
 
 from facechain.node.api.auth.token_file import TokenFileError, load_or_create_token
 from facechain.node.api.base.events import QUEUED_EVENTS_MAX, EventHub, TipChanged
-from facechain.node.api.handlers.context import ApiConfig
+from facechain.node.api.handlers.server_config_and_context import ApiConfig
 from facechain.node.api.routes import ROUTES
 from facechain.node.http_server import ApiListenError, ApiServer
-from facechain.node.keys.private_files import UnsafePermissions
+from facechain.node.keys.owner_only_files import UnsafePermissions
 from facechain.node.wire.limits import MAX_HTTP_FIELD_BYTES, MAX_HTTP_HEADERS, MAX_HTTP_LINE_BYTES
 from support.api import TOKEN, Served, bearer, serve
 from support.chain import SUBMITTER, make_stage

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from facechain.consensus.publication import Publication
+from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.marks import MarkOptions, SourceType
 from facechain.node.client import MarkingClient, NodeClient
 from support.api_thread import ApiThread

@@ -15,7 +15,7 @@ from facechain.media.marks.manifest_parser import REGISTRATION
 from facechain.media.pixels.pixel_hashing import decode_image
 from facechain.media.watermark import read
 from facechain.node.client import MarkingClient, NodeClient, UsageError
-from facechain.node.client.marking import queue_delivery, repeated_requests
+from facechain.node.client.marking import idempotency_cache, queue_delivery
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.data_dir import DataDir
 from support.chain import PRODUCER, SUBMITTER
@@ -208,8 +208,8 @@ def test_a_repeated_call_returns_the_same_file_and_keeps_it_unreadable(
         for other in ({"image": 1}, {"publish": True}):
             with pytest.raises(UsageError, match="already used"):
                 mark(**other)
-        monkeypatch.setattr(repeated_requests, "KEPT_BYTES_MAX", len(first.data))
+        monkeypatch.setattr(idempotency_cache, "KEPT_BYTES_MAX", len(first.data))
         second = mark("order 2")
         assert (mark("order 2"), mark() == first) == (second, False)
-        monkeypatch.setattr(repeated_requests, "KEPT_MS", 0)
+        monkeypatch.setattr(idempotency_cache, "KEPT_MS", 0)
         assert mark(image=1).pixel_hash != first.pixel_hash

@@ -17,7 +17,7 @@ from facechain.consensus.base.signing import LedgerKey
 from facechain.media.marks import certificates
 from facechain.media.marks.mark_summary import read_marks
 from facechain.node.api.auth.named_tokens import Scope, Tokens
-from facechain.node.keys.command_key import CommandPrivateKey
+from facechain.node.keys.external_signer_key import CommandPrivateKey
 from facechain.node.maintenance.doctor_checks import examine_files
 from facechain.node.settings.config import NodeConfig
 from facechain.node.upload_registration import MarkingClients, register

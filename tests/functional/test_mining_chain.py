@@ -10,8 +10,8 @@ import pytest
 from facechain.consensus.block import Block, SealedHeader
 from facechain.node.chain import chain_writer as runner_module
 from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.block_template import Template
 from facechain.node.chain.chain_writer import ChainRunner
-from facechain.node.chain.template import Template
 from facechain.node.mining import controller as controller_module
 from facechain.node.mining.controller import MinerController, MiningSituation, mining_situation
 from facechain.node.mining.worker_pool import MiningWorkerPool

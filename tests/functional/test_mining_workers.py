@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from facechain.node.mining.backends import MiningBackend
-from facechain.node.mining.search import PREFIX_BYTES, search
+from facechain.node.mining.hashlib_nonce_search import PREFIX_BYTES, search
 from facechain.node.mining.worker import NICENESS
 from facechain.node.mining.worker_pool import IMPORT_ROOT, MinerBroken, MiningWorkerPool, WorkersBusy
 from support.deadline import eventually, wait_until

@@ -14,7 +14,7 @@ import pytest
 from facechain.consensus.base.signing import NodeKey
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Cancel
-from facechain.node.peers.peer_send_queue import PeerLink
+from facechain.node.peers.peer_link_and_send_queue import PeerLink
 from facechain.node.peers.persistence import StoredPeers, load_stored_peers
 from facechain.node.peers.rules.bans import Ban
 from facechain.node.peers.rules.outbound import DialKind

@@ -13,7 +13,7 @@ import pytest
 from facechain.cli.main import run
 from facechain.gan.device import open_device
 from facechain.gan.model.presets import TINY
-from facechain.gan.training.runs import TrainingRun
+from facechain.gan.training.train_generator import TrainingRun
 from support.deadline import wait_until
 from support.faces import made_faces, write_zip
 from support.namespaces import ONLY_LOOPBACK

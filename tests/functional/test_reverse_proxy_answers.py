@@ -11,7 +11,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.node.client import NodeBusy, NodeClient
-from facechain.node.client.base import http
+from facechain.node.client.base import node_requests
 from support.commands import Capture
 from support.ports import free_ports
 
@@ -32,7 +32,7 @@ class Proxy:
 
 @pytest.fixture
 def proxy(monkeypatch: pytest.MonkeyPatch) -> Iterator[Proxy]:
-    monkeypatch.setattr(http, "RETRY_SECONDS_MIN", 0.001)
+    monkeypatch.setattr(node_requests, "RETRY_SECONDS_MIN", 0.001)
     monkeypatch.delenv("FACECHAIN_API_TOKEN", raising=False)
     state = Proxy()
 

@@ -19,8 +19,8 @@ from facechain.media.errors import CertificateError
 from facechain.media.marks.trial_certificates import TrialChain, make_trial_chain
 from facechain.media.verdict.results import Detection, Finding
 from facechain.media.verdict.signed_result import CertifiedKey, Detector, sign_result, verify_result
-from facechain.node.api.base import result_signing
-from facechain.node.api.base.result_signing import ResultSigner
+from facechain.node.api.base import sign_detection_results
+from facechain.node.api.base.sign_detection_results import ResultSigner
 from facechain.node.settings.config import load_config
 from support.api import register, serve
 from support.commands import failure, output, report
@@ -159,9 +159,11 @@ def test_a_certificate_counts_for_the_times_at_which_it_was_valid(make_key):
 
 
 def test_the_node_key_signs_from_the_end_of_a_certificate_until_its_renewal(tmp_path, monkeypatch, caplog):
-    signer, is_valid_at = certified(tmp_path), result_signing.is_valid_at
+    signer, is_valid_at = certified(tmp_path), sign_detection_results.is_valid_at
     monkeypatch.setattr(
-        result_signing, "is_valid_at", lambda found, now: is_valid_at(found, now + dt.timedelta(days=100))
+        sign_detection_results,
+        "is_valid_at",
+        lambda found, now: is_valid_at(found, now + dt.timedelta(days=100)),
     )
     assert not verify_result(signed_by(signer)).certificates
     assert "signed with the node key" in caplog.text

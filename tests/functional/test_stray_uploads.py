@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from facechain.node.api import upload_cleanup
-from facechain.node.api.base.image_file_storage import ObjectFolder
+from facechain.node.api.base.image_file_storage import ImageFileStore
 from support.api import register, serve, write_objects
 from support.chain import SUBMITTER
 from support.pictures import make_picture, picture_batch
@@ -88,7 +88,7 @@ async def test_a_node_sweeps_by_itself(tmp_path, monkeypatch):
 )
 def test_an_image_stays_that_is_offered_again_during_a_sweep(offer, tmp_path):
     write_objects(tmp_path, (STRAY,))
-    folder = ObjectFolder.open(tmp_path)
+    folder = ImageFileStore.open(tmp_path)
     before = folder.promises
     offer(folder)
     assert folder.remove([STRAY.file_hash], promises=before) == 0

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from facechain.cli.errors import RefusedError
-from facechain.cli.testnet.network import TrialNetwork, have_one_tip
+from facechain.cli.testnet.control_nodes import TrialNetwork, have_one_tip
 from facechain.cli.testnet.process import clean_environment, facechain_command
 from support.deadline import wait_until
 from support.node_processes import error_line, run_command
@@ -268,7 +268,7 @@ def test_a_killed_node_comes_back_at_the_same_address(root: Path) -> None:
 
 
 def test_what_does_not_listen_to_sigterm_is_killed(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("facechain.cli.testnet.network.STOP_SECONDS", 1.0)
+    monkeypatch.setattr("facechain.cli.testnet.control_nodes.STOP_SECONDS", 1.0)
     network = TrialNetwork.found(root, count=2, mines=True)
     network.start_all()
     stuck = network.node("node-1").process

@@ -24,7 +24,7 @@ from pathlib import Path
 import pytest
 from huggingface_hub import try_to_load_from_cache
 
-from facechain.cli.testnet.network import TrialNetwork
+from facechain.cli.testnet.control_nodes import TrialNetwork
 from facechain.media.anonymization.detection import yunet
 from support.deadline import wait_until
 from support.photographs import YUNET, file_of, scene

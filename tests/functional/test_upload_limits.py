@@ -10,8 +10,8 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.node.api.base import image_file_storage
+from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.limits import OBJECT_FREE_DISK_BYTES
-from facechain.node.api.base.problems import ApiProblem
 from facechain.node.maintenance.doctor_checks import CheckSeverity, examine_uploads
 from facechain.node.wire.limits import MAX_FILE_BYTES, MAX_HTTP_BODY_BYTES
 from support.api_thread import ApiThread
@@ -109,7 +109,7 @@ def test_the_operator_is_warned_before_the_quota_is_full(start, tmp_path, capsys
 
 
 def test_uploads_leave_disk_space_for_the_chain(tmp_path, monkeypatch):
-    folder, picture = image_file_storage.ObjectFolder.open(tmp_path), make_picture(1)
+    folder, picture = image_file_storage.ImageFileStore.open(tmp_path), make_picture(1)
     nearly_full = shutil.disk_usage(tmp_path)._replace(free=OBJECT_FREE_DISK_BYTES + len(picture.data) - 1)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: nearly_full)
     with pytest.raises(ApiProblem, match=r"object-folder.*free disk space"):

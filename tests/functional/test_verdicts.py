@@ -18,7 +18,7 @@ from facechain.media.pixels.pixel_hashing import decode_image
 from facechain.media.watermark import read
 from facechain.media.watermark.embedding import embed
 from facechain.media.watermark.registration_code import watermark_code
-from facechain.node.api.views import images
+from facechain.node.api.views import image_registrations
 from facechain.node.client import MarkingClient
 from facechain.node.maintenance.prune import prune_store
 from support.answers import check_answer
@@ -277,7 +277,9 @@ def test_a_search_that_the_node_did_not_complete_settles_nothing(keeper, tmp_pat
     path.write_bytes(make_picture(900, side=64).data)
     assert (run(["audit", str(path)]), run(["detect", str(path)])) == (1, 1)
     # Only nodes of earlier releases answer so.
-    monkeypatch.setattr(images, "search_perceptual_hashes", lambda *_, **__: ([], 2_000_000, False))
+    monkeypatch.setattr(
+        image_registrations, "search_perceptual_hashes", lambda *_, **__: ([], 2_000_000, False)
+    )
     for command in ("audit", "detect"):
         capsys.readouterr()
         assert run([command, str(path), "--json"]) == 8

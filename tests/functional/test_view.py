@@ -9,7 +9,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.node.keys.keystore import Keystore
-from facechain.node.keys.private_files import create_private_file
+from facechain.node.keys.owner_only_files import create_private_file
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from support.api_thread import ApiThread
 from support.chain import ADMIN, PRODUCER, keys, seed

@@ -9,7 +9,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
-from facechain.node.api.base.image_file_storage import ObjectFolder
+from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.client import NodeClient
 from facechain.node.keys.image_encryption import is_encrypted_image
 from facechain.node.keys.keystore import Keystore
@@ -132,7 +132,7 @@ def test_a_node_that_sends_other_files_is_found_out(
     grant(capsys, private)
     (first, one), (second, other), (third, _) = ((path.name, path.read_bytes()) for path in private.files())
     sent = {first: other, second: one, third: one[:-1]}
-    monkeypatch.setattr(ObjectFolder, "get", lambda _, digest, **__: sent[digest.hex()])
+    monkeypatch.setattr(ImageFileStore, "get", lambda _, digest, **__: sent[digest.hex()])
     assert run([*private.shown(), "--json"]) == 2
     out, err = capsys.readouterr()
     assert (json.loads(out)["images"], json.loads(out)["damaged"]) == (0, [0, 1, 2])

@@ -12,7 +12,7 @@ from facechain.cli.main import run
 from facechain.consensus.base.signing import LedgerKey
 from facechain.node.api.handlers import read_handlers
 from facechain.node.client import AsyncMarkingClient, MarkingClient, NodeClient, RefusedError
-from facechain.node.client.submitting import delivery, key_succession
+from facechain.node.client.submitting import delivery, key_rotation_lookup
 from facechain.node.keys.keystore import Keystore
 from facechain.node.maintenance.backups.non_store_files import save_files
 from support.chain import PRODUCER, SUBMITTER
@@ -125,9 +125,9 @@ def test_a_successor_registers_what_its_predecessors_left_once(keeper, connect, 
     with NodeClient(keeper.url, network=keeper.genesis.network_id.hex()) as auditor:
         assert auditor.audit(left[0].data).result == "verified"
     (height,) = {
-        start for start, _ in ask(keeper, lambda api: key_succession._role_intervals(api, LAST.public))
+        start for start, _ in ask(keeper, lambda api: key_rotation_lookup._role_intervals(api, LAST.public))
     }
-    assert ask(keeper, lambda api: key_succession._rotation_from_roles(api, height)) == [
+    assert ask(keeper, lambda api: key_rotation_lookup._rotation_from_roles(api, height)) == [
         (NEXT.public, LAST.public)
     ]
 

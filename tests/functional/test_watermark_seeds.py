@@ -17,8 +17,8 @@ from facechain.media.watermark.registration_code import NUMBERING_FILE, Numberin
 from facechain.node.api.auth.named_tokens import Scope, Tokens
 from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.client.batch.batch_reader import read_batch, read_images
-from facechain.node.client.batch.open_input import open_source
-from facechain.node.client.batch.worker_process import HashingWorker
+from facechain.node.client.batch.hashing_worker_process import HashingWorker
+from facechain.node.client.batch.open_folder_or_archive import open_source
 from facechain.node.upload_registration import register
 from support.api import serve
 from support.chain import SUBMITTER, make_genesis

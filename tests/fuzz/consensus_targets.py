@@ -9,9 +9,9 @@ from typing import Any, Final
 
 from facechain.consensus.audit.checkpoint_chain import CheckpointLink, SeenLink
 from facechain.consensus.audit.evidence_verification import read_checkpoint, verify_evidence
+from facechain.consensus.audit.extract_provenance import read_provenance
 from facechain.consensus.audit.light_client import ProvenHeader
 from facechain.consensus.audit.proof_file_format import Evidence
-from facechain.consensus.audit.provenance import read_provenance
 from facechain.consensus.audit.role_and_header_files import (
     RoleFile,
     decode_headers_file,
@@ -26,10 +26,10 @@ from facechain.consensus.base.kv import Delta
 from facechain.consensus.base.sparse_merkle import SparseProof
 from facechain.consensus.block import Body, Header, SealedHeader
 from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.image_records import Record, Records
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import ImageBatch, decode_payload
 from facechain.consensus.proof_of_work import bits_to_target, target_to_bits
-from facechain.consensus.records import Record, Records
 from facechain.consensus.state import ProposalEntry, RoleEntry, StageEntry
 from facechain.consensus.statement import Statement, StatementHeader
 from facechain.consensus.upgrade import Schedule

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from facechain.cli.errors import CheckFailedError, CommandError, NotFoundError, UsageError
-from facechain.cli.testnet.network import _run_file
+from facechain.cli.testnet.control_nodes import _run_file
 from facechain.cli.testnet.process import ProcessId
 from facechain.cli.testnet.state_file import NetworkRecord, NodeRecord
 from facechain.consensus.base.errors import DecodeError
@@ -23,7 +23,7 @@ from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.node.api.auth.token_file import TokenFileError, load_or_create_token
 from facechain.node.client.auditing.image_reading import open_image
-from facechain.node.client.base.http import read_answer
+from facechain.node.client.base.node_requests import read_answer
 from facechain.node.client.base.responses import (
     Account,
     BlockName,
@@ -37,7 +37,7 @@ from facechain.node.client.batch.batch_rejection import BatchRejected
 from facechain.node.client.batch.provenance_stages import StageDraft, read_stage_list
 from facechain.node.client.submitting.outbox import Draft, OutboxBatch
 from facechain.node.keys.keystore import KeystoreError, read_key_file, write_key_file
-from facechain.node.keys.private_files import FILE_MODE
+from facechain.node.keys.owner_only_files import FILE_MODE
 from facechain.node.maintenance.errors import MaintenanceRefused, StoreDamage
 from facechain.node.maintenance.snapshot import export_snapshot, import_snapshot
 from facechain.node.maintenance.snapshot_file import SnapshotFrame, SnapshotWriter, read_frames
@@ -182,7 +182,7 @@ def _zip_of(members: dict[str, bytes]) -> bytes:
 @cache
 def _batch_files() -> dict[str, bytes]:
     """The files of a produced batch, as the node's own reader accepts them."""
-    from facechain.consensus.records import Record, Records
+    from facechain.consensus.image_records import Record, Records
     from facechain.node.client.batch.batch_reader import FORMAT
     from facechain.node.client.batch.parallel_hashing import ImageFacts, manifest_bytes
 

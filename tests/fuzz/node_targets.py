@@ -13,8 +13,8 @@ from facechain.consensus.block import Body, SealedHeader
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.statement import Statement
 from facechain.node.api.auth.token_file import carries_token
+from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.parameters import read_hash, read_uint
-from facechain.node.api.base.problems import ApiProblem
 from facechain.node.api.handlers.read_handlers import read_block_name
 from facechain.node.index.chain_index import Place, RecordPlace
 from facechain.node.index.pruned_body import PrunedBody, RowSum
@@ -23,7 +23,7 @@ from facechain.node.peers.rules.address_entry import AddressEntry
 from facechain.node.peers.rules.bans import Ban
 from facechain.node.settings.genesis_file import parse_param
 from facechain.node.settings.value_types import Endpoint, PeerPattern, PinnedBlock
-from facechain.node.store.record_runs.run_list import DirectoryRun, RunsDamaged
+from facechain.node.store.record_runs.run_directory_and_merges import DirectoryRun, RunsDamaged
 from facechain.node.sync.actions import Punish
 from facechain.node.sync.body_assembly import BodyAssembly
 from facechain.node.sync.image_fetch import FileFetch, WantedFiles

@@ -3,7 +3,7 @@ import hashlib
 import pytest
 
 from facechain.node.mining.backends import MiningBackend, has_graphics_card, open_search
-from facechain.node.mining.search import PREFIX_BYTES, search
+from facechain.node.mining.hashlib_nonce_search import PREFIX_BYTES, search
 
 pytestmark = pytest.mark.gpu
 

@@ -8,8 +8,8 @@ from facechain.gan.device import open_device
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.model.checkpoints import load_generator
 from facechain.gan.model.presets import PPSA_PAPER, PPSA_PLUS
-from facechain.gan.training.runs import TrainingRun
 from facechain.gan.training.step import Trainer
+from facechain.gan.training.train_generator import TrainingRun
 from support.faces import made_faces
 
 pytestmark = pytest.mark.gpu

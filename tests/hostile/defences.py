@@ -100,7 +100,7 @@ DEFENCES: Final[dict[str, Change]] = {
         default("node.wire.limits:ConnectionLimits", send_queue_bytes=HUGE),
         limits(SEND_TOTAL_BYTES=HUGE),
         constants(
-            "node.peers.peer_send_queue",
+            "node.peers.peer_link_and_send_queue",
             OUTBOX_MESSAGES_MAX=HUGE,
             OUTBOX_PAUSE_MESSAGES=HUGE,
             OUTBOX_PAUSE_BYTES=HUGE,

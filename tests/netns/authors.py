@@ -19,7 +19,7 @@ from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import AnyPayload, Cancel
 from facechain.consensus.statement import BatchHeader, Statement, sign_statement
-from facechain.node.client.base.http import NodeRefused
+from facechain.node.client.base.node_requests import NodeRefused
 from facechain.node.client.base.responses import Receipt
 from netns.hosts import HostNode
 from support.chain import make_batch

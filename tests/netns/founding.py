@@ -15,7 +15,7 @@ from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.params import Genesis, Grant
 from facechain.node.keys.keystore import Keystore
-from facechain.node.keys.private_files import create_private_file
+from facechain.node.keys.owner_only_files import create_private_file
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.settings.network_presets import PRESETS
 from netns.authors import Author

@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 
 from facechain.cli.errors import RefusedError
+from facechain.cli.testnet.control_nodes import TrialNetwork, have_one_tip
 from facechain.cli.testnet.fork_detection import branches_of
 from facechain.cli.testnet.namespaces import create_hosts
-from facechain.cli.testnet.network import TrialNetwork, have_one_tip
-from facechain.cli.testnet.polled_status import NodeSnapshot
+from facechain.cli.testnet.node_status import NodeSnapshot
 from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.cli.testnet.simulated_hosts import Lan, lan_lock, numbers_in_use, require
 from facechain.cli.testnet.state_file import NetworkRecord

@@ -15,9 +15,9 @@ from facechain.consensus.base.kv import Delta
 from facechain.consensus.base.sparse_merkle import SparseProof
 from facechain.consensus.block import Body, Header, SealedHeader
 from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.image_records import Record
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import decode_payload
-from facechain.consensus.records import Record
 from facechain.consensus.state import ProposalEntry, RoleEntry, StageEntry
 from facechain.consensus.statement import Statement, StatementHeader
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder, make_batch, make_genesis

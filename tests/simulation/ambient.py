@@ -24,7 +24,7 @@ from facechain.node.mempool import MempoolLimits
 from facechain.node.peers import chain_bridge as hub_work
 from facechain.node.peers import dialer, message_loop, networking_service
 from facechain.node.peers.admission import PeerAdmission
-from facechain.node.peers.peer_send_queue import PeerLink
+from facechain.node.peers.peer_link_and_send_queue import PeerLink
 from facechain.node.sync import header_sync
 from facechain.node.sync.low_work_header_check import HeaderRules, PresyncLimits
 from facechain.node.sync.statement_relay import Relay, RelayLimits

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Sequence
 
 from facechain.consensus.chain import context_headers
 from facechain.node.peers.message_loop import SMALL_BYTES
-from facechain.node.peers.peer_send_queue import OUTBOX_MESSAGES_MAX, PeerLink
-from facechain.node.peers.received_queue import BACKLOG_BYTES_MAX
+from facechain.node.peers.peer_link_and_send_queue import OUTBOX_MESSAGES_MAX, PeerLink
+from facechain.node.peers.received_block_and_statement_queue import BACKLOG_BYTES_MAX
 from facechain.node.wire.limits import (
     MAX_BANS,
     MAX_EQUIVOCATIONS_PER_KEY,

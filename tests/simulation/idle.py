@@ -17,7 +17,7 @@ from facechain.consensus.chain import HeaderNode
 from facechain.consensus.params import Params
 from facechain.consensus.proof_of_work import block_work
 from facechain.consensus.validation import next_bits
-from facechain.node.mining.producer_order import recent_producer_keys, turn_ms
+from facechain.node.mining.staggered_start import recent_producer_keys, turn_ms
 
 HASHES_PER_MS = 2_700
 HOUR_MS = 3_600_000

@@ -24,9 +24,9 @@ from facechain.consensus.upgrade import UpgradeNeeded
 from facechain.consensus.validation import earliest_time
 from facechain.node.chain.active_chain import ChainPolicy, ChainState
 from facechain.node.chain.relayed_statements import StatementIntake
-from facechain.node.chain.update_results import ChainUpdate
+from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.mempool import Drop, DurableMempool, Submission
-from facechain.node.peers.peer_send_queue import PeerLink
+from facechain.node.peers.peer_link_and_send_queue import PeerLink
 from facechain.node.peers.rules.address_book import AddressBook
 from facechain.node.peers.rules.bans import BanList
 from facechain.node.service import Node, NodeKeys

@@ -29,8 +29,8 @@ from typing import Any, Final
 from PIL import Image
 
 from facechain.cli.errors import CommandError
+from facechain.cli.testnet.control_nodes import TrialNetwork, have_one_tip
 from facechain.cli.testnet.create import ADMINISTRATOR
-from facechain.cli.testnet.network import TrialNetwork, have_one_tip
 from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.node.client.base.low_level_client import NodeApi
 

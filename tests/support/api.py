@@ -15,7 +15,7 @@ import aiohttp
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.statement import Statement
 from facechain.node.api.auth.admin_access import AdminAccess
-from facechain.node.api.handlers.context import ApiConfig
+from facechain.node.api.handlers.server_config_and_context import ApiConfig
 from facechain.node.http_server import ApiServer
 from support.answers import check_answer
 from support.chain import SUBMITTER, make_stage

@@ -10,7 +10,7 @@ from typing import Any, Self
 
 from facechain.consensus.params import Genesis
 from facechain.consensus.statement import Statement
-from facechain.node.api.handlers.context import ApiConfig
+from facechain.node.api.handlers.server_config_and_context import ApiConfig
 from facechain.node.http_server import ApiServer
 from facechain.node.mempool import Submission
 from support.lone_node import LoneNode

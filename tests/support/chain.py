@@ -16,11 +16,11 @@ from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block, Body, Header, seal_header
 from facechain.consensus.chain import BlockTree, HeaderNode
 from facechain.consensus.enums_and_permissions import Kind, Role, StageType
+from facechain.consensus.image_records import Record, Records
 from facechain.consensus.params import Genesis, Grant, Params
 from facechain.consensus.payloads import PAYLOADS, AnyPayload, Cancel, ImageBatch, Stage
 from facechain.consensus.pixel_hash_index import Run, run_root, sorted_hashes
 from facechain.consensus.proof_of_work import meets_target
-from facechain.consensus.records import Record, Records
 from facechain.consensus.state import StateView
 from facechain.consensus.state_transition import CheckedStatement, Transition
 from facechain.consensus.statement import (

@@ -6,7 +6,7 @@ import aiohttp
 
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import Stage
-from facechain.consensus.publication import UNPUBLISHED_DETAIL, Erasure
+from facechain.consensus.withhold_or_erase_requests import UNPUBLISHED_DETAIL, Erasure
 from facechain.node.service import clock_ms
 from facechain.node.wire.length_prefixed_files import join_objects
 

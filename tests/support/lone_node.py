@@ -16,15 +16,15 @@ from facechain.consensus.statement import NEVER_EXPIRES, BatchHeader, Statement,
 from facechain.node.api.base.events import EventHub, ReceiptChanged, TipChanged
 from facechain.node.api.base.node_interface import PeerInfo, RuntimeStatus, StoreTrouble
 from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.block_template import Template
 from facechain.node.chain.chain_writer import ChainRunner
 from facechain.node.chain.reorg_watch import ReorgWatch
-from facechain.node.chain.template import Template
-from facechain.node.chain.update_results import ChainUpdate
+from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.clock_health import ClockTrouble
 from facechain.node.mempool import Drop, Mempool, MempoolLimits, Submission
-from facechain.node.peers.admin import PeerAdmin
 from facechain.node.peers.admission import PeerAdmission
 from facechain.node.peers.equivocation_watch import EquivocationWatch
+from facechain.node.peers.operator_commands import PeerAdmin
 from facechain.node.peers.rules.bans import BanList
 from facechain.node.store.memory import MemoryStore
 from facechain.node.sync.equivocation import Equivocations

@@ -8,7 +8,7 @@ from facechain.consensus.block import Block
 from facechain.consensus.statement import Statement
 from facechain.node.mempool import Mempool
 from facechain.node.mining.controller import MinerController, MiningSituation, mining_situation
-from facechain.node.mining.search import search
+from facechain.node.mining.hashlib_nonce_search import search
 from support.ledger import PRODUCER, Ledger, LedgerTemplate
 
 

@@ -8,8 +8,8 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from facechain.media.anonymization.crop_geometry_and_attributes import TEMPLATE
 from facechain.media.anonymization.detection import FaceSearch
-from facechain.media.anonymization.face_crop import TEMPLATE
 from support.portrait import make_portrait, picture_of
 
 YUNET = os.environ.get("FACECHAIN_TEST_YUNET", "")

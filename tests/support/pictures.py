@@ -11,8 +11,8 @@ from typing import Any
 import numpy as np
 from PIL import Image
 
+from facechain.consensus.image_records import Record, Records
 from facechain.consensus.payloads import ImageBatch
-from facechain.consensus.records import Record, Records
 from facechain.consensus.statement import BatchHeader
 from facechain.media.pixels.perceptual_hashing import perceptual_hash
 from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash

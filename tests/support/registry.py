@@ -13,9 +13,9 @@ from PIL import Image
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block
 from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.image_records import Record, Records
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Checkpoint, ImageBatch
-from facechain.consensus.records import Record, Records
 from facechain.consensus.statement import ABSENT, BatchHeader, Statement, group_id, seed_commitment
 from facechain.media.pixels.perceptual_hashing import perceptual_hash
 from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash

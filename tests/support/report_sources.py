@@ -8,7 +8,7 @@ from pathlib import Path
 import numpy as np
 
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.consensus.records import Records
+from facechain.consensus.image_records import Records
 from facechain.consensus.statement import group_id
 from facechain.gan.ablation import ClusterRow, TrainingRow, write_ablation
 from facechain.gan.batch.produce import produce

@@ -4,7 +4,7 @@ from contextlib import asynccontextmanager
 
 from facechain.cli.anonymize.review_server import ReviewServer
 from facechain.media.anonymization.anonymize_folder import open_run
-from facechain.media.anonymization.photograph_job import Anonymizer
+from facechain.media.anonymization.anonymize_review_and_mark import Anonymizer
 from facechain.media.anonymization.review.review_folder import ReviewFolder
 from facechain.media.anonymization.review_session import ReviewSession
 from support.photographs import DETECTOR

@@ -9,7 +9,7 @@ import cv2
 import numpy as np
 
 from facechain.media.anonymization import ALIGNED, FacePainter, open_stand_ins
-from facechain.media.anonymization.face_crop import VALUES
+from facechain.media.anonymization.crop_geometry_and_attributes import VALUES
 from facechain.media.anonymization.stand_ins import portraits
 from support.photographs import file_of
 

@@ -15,7 +15,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from facechain.cli.testnet.network import TrialNetwork
+from facechain.cli.testnet.control_nodes import TrialNetwork
 from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.node.client.base.errors import NotFoundError
 from facechain.node.client.base.low_level_client import NodeApi

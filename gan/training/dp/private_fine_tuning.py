@@ -1,6 +1,6 @@
 """Fine-tune a public generator on private faces, with differential privacy.
 
-`training.feature_fine_tuning` computes features of the faces and sums them. This module adds Gaussian noise
+`training.fine_tune_on_feature_sums` computes features of the faces and sums them. This module adds Gaussian noise
 to those sums once. The noise hides any one image or person, which can change the sums by at most √3
 (`SENSITIVITY`).
 
@@ -20,7 +20,7 @@ from ...data.datasets import FaceSet
 from ...device import Device
 from ...errors import PrivacyError
 from ...model.config import TrainingConfig
-from ..feature_fine_tuning import SENSITIVITY, AdaptingTrainer
+from ..fine_tune_on_feature_sums import SENSITIVITY, AdaptingTrainer
 from .accounting import ANALYTIC_ACCOUNTANT, check_delta, single_release_epsilon, single_release_noise
 from .adjust_config import check_recipe
 from .secret_noise import Secret, require_secret

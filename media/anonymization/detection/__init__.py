@@ -1,7 +1,7 @@
 """Finds the faces in an image: the detectors, and the search that runs them at every size and angle."""
 
-from .aligned_crops import ALIGNED, AlignedCrop
-from .faces import Detector, Face, Findings
+from .detector_interface import Detector, Face, Findings
 from .search import FaceSearch, Sensitivity
+from .whole_image_as_face import ALIGNED, AlignedCrop
 
 __all__ = ("ALIGNED", "AlignedCrop", "Detector", "Face", "FaceSearch", "Findings", "Sensitivity")

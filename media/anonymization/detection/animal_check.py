@@ -15,8 +15,8 @@ import cv2
 import numpy as np
 
 from ..alignment import Array
-from ..face_crop import SIDE
-from .candidates import CLEAR, Candidate
+from ..crop_geometry_and_attributes import SIDE
+from .candidates import CERTAIN_CONFIDENCE, FaceCandidate
 
 WEAK: Final = ((0.75, 0.7), (0.85, 0.5))
 """Confidence limits below which a detected face may be dismissed as an animal.
@@ -53,7 +53,7 @@ Such a crop is black and white, or lit in one colour.
 _FOREHEAD_TO_CHIN: Final = (slice(22, 56), slice(18, 46))
 
 
-class Subject(Enum):
+class FaceOwner(Enum):
     """What a detected face probably belongs to: a person, an animal or object, or something unknown."""
 
     PERSON = auto()
@@ -63,23 +63,23 @@ class Subject(Enum):
     """Probably an animal or an object."""
 
 
-def judge_subject(image: Array, candidate: Candidate, second_opinions: Iterable[float]) -> Subject:
+def judge_subject(image: Array, candidate: FaceCandidate, second_opinions: Iterable[float]) -> FaceOwner:
     """Decide whether a face that was detected in an RGB image belongs to a person or an animal.
 
     `second_opinions` are the detector's confidences for that face in zoomed crops. They are read only if needed.
     """
     is_close_up = candidate.height > CLOSE_UP * min(image.shape[:2])
     confidence = candidate.confidence + CLOSE_UP_BONUS * is_close_up
-    if confidence >= CLEAR:
-        return Subject.PERSON
+    if confidence >= CERTAIN_CONFIDENCE:
+        return FaceOwner.PERSON
     smooth, skin = _surface(candidate.placement().cut(image, SIDE))
     if smooth >= PLAIN or (smooth if skin is None else skin) >= SKIN_TO_PAINT:
-        return Subject.PERSON
+        return FaceOwner.PERSON
     opinions = list(second_opinions)
     if fmean(opinions) >= STEADY:
-        return Subject.PERSON
+        return FaceOwner.PERSON
     is_weak = any(confidence < first and max(opinions) < again for first, again in WEAK)
-    return Subject.ANIMAL if is_weak and skin is not None and skin < SKIN_TO_COVER else Subject.UNKNOWN
+    return FaceOwner.ANIMAL if is_weak and skin is not None and skin < SKIN_TO_COVER else FaceOwner.UNKNOWN
 
 
 def _surface(crop: Array) -> tuple[float, float | None]:

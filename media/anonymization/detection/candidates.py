@@ -14,17 +14,17 @@ import numpy as np
 
 from ..alignment import Array, Placement
 
-CLEAR: Final = 0.9
+CERTAIN_CONFIDENCE: Final = 0.9
 """From this confidence on, a detected face is certain and upright. The detector never rates rotated faces so high."""
-SURE: Final = 0.88
+NO_RECHECK_CONFIDENCE: Final = 0.88
 """A detection below this confidence is checked a second time, on an upright crop."""
 CONFIRMED: Final = 0.7
 """The confidence that the second check of a doubtful detection must reach to confirm a face."""
-FILLED: Final = 0.5
-FILLED_IF_TURNED: Final = 0.8
+COVER_CONFIDENCE: Final = 0.5
+COVER_CONFIDENCE_IF_TURNED: Final = 0.8
 """Lowest confidence at which a face from a rotated copy of the image is covered although a second check failed.
 
-`FILLED` is the corresponding threshold for copies that are not rotated.
+`COVER_CONFIDENCE` is the corresponding threshold for copies that are not rotated.
 """
 UPRIGHT_RADIANS: Final = math.radians(15)
 BOX_HEIGHT: Final = 49
@@ -37,7 +37,7 @@ With a smaller crop, the area to erase could fall between the image's pixels, an
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Candidate:
+class FaceCandidate:
     """A possible face that the detector found in a scaled or rotated copy ("view") of the image."""
 
     row: Array
@@ -50,7 +50,7 @@ class Candidate:
     """Whether the face may be incomplete because it touches a border between the tiles of a large image."""
 
     @classmethod
-    def of(cls, row: Array, view: Placement, *, is_at_tile_edge: bool = False) -> Candidate:
+    def of(cls, row: Array, view: Placement, *, is_at_tile_edge: bool = False) -> FaceCandidate:
         left, top, width, height = row[:4].tolist()
         centre = view.origin + view.step * complex(left + width / 2, top + height / 2)
         return cls(
@@ -80,18 +80,18 @@ class Candidate:
         """
         return abs(cmath.phase(self.placement().step / self.view.step)) < UPRIGHT_RADIANS
 
-    def is_same(self, other: Candidate) -> bool:
+    def is_same(self, other: FaceCandidate) -> bool:
         """Return whether two detections have about the same size and place."""
         smaller, larger = sorted((self.height, other.height))
         return larger < 2 * smaller and abs(self.centre - other.centre) < 0.35 * larger
 
-    def is_part_of(self, other: Candidate) -> bool:
+    def is_part_of(self, other: FaceCandidate) -> bool:
         """Return whether this detection is probably just a part of the larger face `other`.
 
         That is so if it lies within `other`, and either has a low confidence or touches the edge of a tile.
         """
         reach = abs(self.centre - other.centre) + (0 if self.confidence < CONFIRMED else self.height / 4)
-        is_doubtful = self.is_at_tile_edge or self.confidence < SURE
+        is_doubtful = self.is_at_tile_edge or self.confidence < NO_RECHECK_CONFIDENCE
         return is_doubtful and self.height < other.height and reach < 0.4 * other.height
 
     def is_beyond_edge(self, image: Array) -> bool:
@@ -106,7 +106,9 @@ class Candidate:
 
         `threshold` is for upright copies of the image. Rotated ones give many more false detections.
         """
-        return self.confidence >= (threshold if cmath.phase(self.view.step) == 0 else FILLED_IF_TURNED)
+        return self.confidence >= (
+            threshold if cmath.phase(self.view.step) == 0 else COVER_CONFIDENCE_IF_TURNED
+        )
 
 
 class CandidateIndex:
@@ -115,33 +117,33 @@ class CandidateIndex:
     Detections are filed by their size, rounded up to a power of two, in a grid with cells of that size.
     """
 
-    def __init__(self, candidates: Iterable[Candidate] = ()) -> None:
-        self._grids: dict[int, dict[tuple[int, int], list[Candidate]]] = {}
+    def __init__(self, candidates: Iterable[FaceCandidate] = ()) -> None:
+        self._grids: dict[int, dict[tuple[int, int], list[FaceCandidate]]] = {}
         for candidate in candidates:
             self.add(candidate)
 
-    def add(self, candidate: Candidate) -> None:
+    def add(self, candidate: FaceCandidate) -> None:
         side = 1 << max(int(candidate.height), 1).bit_length()
         column, row = _cell(candidate, side)
         grid = self._grids.setdefault(side, defaultdict(list))
         for right, down in product((-1, 0, 1), repeat=2):
             grid[column + right, row + down].append(candidate)
 
-    def near(self, candidate: Candidate) -> Iterator[Candidate]:
+    def near(self, candidate: FaceCandidate) -> Iterator[FaceCandidate]:
         """Yield the stored detections near `candidate`: all whose distance is below their own height, and maybe more."""
         for side, grid in self._grids.items():
             yield from grid.get(_cell(candidate, side), ())
 
-    def has_same(self, candidate: Candidate) -> bool:
+    def has_same(self, candidate: FaceCandidate) -> bool:
         """Return whether one of the detections has about the size and place of `candidate`."""
         return any(map(candidate.is_same, self.near(candidate)))
 
-    def explains(self, candidate: Candidate) -> bool:
+    def explains(self, candidate: FaceCandidate) -> bool:
         """Return whether `candidate` shows the same face as one of the detections, or a part of it."""
         return any(candidate.is_same(other) or candidate.is_part_of(other) for other in self.near(candidate))
 
 
-def _cell(candidate: Candidate, side: int) -> tuple[int, int]:
+def _cell(candidate: FaceCandidate, side: int) -> tuple[int, int]:
     return int(candidate.centre.real // side), int(candidate.centre.imag // side)
 
 

@@ -11,7 +11,7 @@ import numpy as np
 
 from ...errors import ConfigError
 from ..alignment import Array
-from .candidates import FILLED, SURE
+from .candidates import COVER_CONFIDENCE, NO_RECHECK_CONFIDENCE
 
 FILE_BYTES_MAX: Final = 2**24
 OUTPUTS: Final = ("537", "538", "539", "540")
@@ -19,7 +19,7 @@ OUTPUTS: Final = ("537", "538", "539", "540")
 STRIDE: Final = 4
 SIDE_MULTIPLE: Final = 32
 SCORES: Final = (0.15, 0.2, 1.0)
-CONFIDENCES: Final = (0.3, FILLED, SURE - 0.01)
+CONFIDENCES: Final = (0.3, COVER_CONFIDENCE, NO_RECHECK_CONFIDENCE - 0.01)
 """The confidences on the scale of the main detector, YuNet, to which CenterFace's `SCORES` are converted.
 
 They are chosen so that a face is covered from a score of 0.2, as in the program `deface`, and is replaced

@@ -15,10 +15,10 @@ import cv2
 import numpy as np
 
 from ..alignment import Array, Box, enclosing, union
-from ..face_crop import SIDE
-from ..fill_reasons import FillReason
-from ..kept_metadata import PANORAMA_SIZES, Projection
-from .faces import Face, Findings
+from ..cover_reasons import FillReason
+from ..credit_and_panorama_metadata import PANORAMA_SIZES, Projection
+from ..crop_geometry_and_attributes import SIDE
+from .detector_interface import Face, Findings
 from .search import FaceSearch
 
 VIEWS_DEGREES: Final = (

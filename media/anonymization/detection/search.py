@@ -19,31 +19,38 @@ from typing import Final
 import cv2
 
 from ..alignment import LANDMARKS, Array, Box, Placement, enclosing
-from ..face_crop import SIDE
-from ..fill_reasons import FillReason
-from ..quality import Network
-from .animal_check import Subject, judge_subject
+from ..cover_reasons import FillReason
+from ..crop_geometry_and_attributes import SIDE
+from ..new_face_checks import Network
+from .animal_check import FaceOwner, judge_subject
 from .candidates import (
     BOX_HEIGHT,
-    CLEAR,
+    CERTAIN_CONFIDENCE,
     CONFIRMED,
-    FILLED,
+    COVER_CONFIDENCE,
+    NO_RECHECK_CONFIDENCE,
     SCALE_MIN,
-    SURE,
-    Candidate,
     CandidateIndex,
+    FaceCandidate,
     box_corners,
 )
-from .faces import Face, Findings
-from .views import TILE, diagonal_copies, scaled_copies, tile_starts, touches_tile_edge, turned_tile
+from .detector_interface import Face, Findings
+from .scaled_and_rotated_copies import (
+    TILE,
+    diagonal_copies,
+    scaled_copies,
+    tile_starts,
+    touches_tile_edge,
+    turned_tile,
+)
 
 LARGE_PIXELS: Final = 4_000_000
-DIAGONAL: Final = 0.6
+DIAGONAL_CONFIDENCE_MIN: Final = 0.6
 """In a copy of the image that is rotated by 45 degrees, detections below this confidence are ignored."""
 
 TILTS_RADIANS: Final = (0.0, math.radians(40), math.radians(-40))
 CORRECTIONS_MAX: Final = 2
-FILLED_IF_SENSITIVE: Final = 0.4
+COVER_CONFIDENCE_IF_SENSITIVE: Final = 0.4
 """With high sensitivity, the lowest confidence at which an unconfirmed upright face is covered.
 
 Below `ANIMAL_HEIGHT`, where a needless cover does little harm, every upright detection is covered.
@@ -116,7 +123,7 @@ class FaceSearch:
         """Return the faces of an RGB image, each once, and the detections that are too doubtful to count as faces."""
         candidates = self._upright_candidates(image)
         crowd = sum(item.confidence >= CONFIRMED and item.view.scale == 1 for item in candidates)
-        is_upright = any(item.confidence >= CLEAR for item in candidates)
+        is_upright = any(item.confidence >= CERTAIN_CONFIDENCE for item in candidates)
         if not upright_only:
             candidates += self._turned_candidates(image, is_upright=is_upright)
         candidates += self._extra_candidates(image)
@@ -127,11 +134,11 @@ class FaceSearch:
         for candidate, is_confirmed in self._credible(image, candidates, listed):
             if animals.has_same(candidate):
                 continue
-            subject = Subject.PERSON
+            subject = FaceOwner.PERSON
             if candidate.height >= height_min:
                 subject = judge_subject(image, candidate, self._second_opinions(image, candidate))
-            face = _face(image, candidate, cut_off, is_confirmed=is_confirmed and subject is Subject.PERSON)
-            if subject is Subject.ANIMAL and self.sensitivity is Sensitivity.NORMAL:
+            face = _face(image, candidate, cut_off, is_confirmed=is_confirmed and subject is FaceOwner.PERSON)
+            if subject is FaceOwner.ANIMAL and self.sensitivity is Sensitivity.NORMAL:
                 animals.add(candidate)  # not `listed`, so that it hides no smaller face within it
                 set_aside.append(face)
             else:
@@ -162,19 +169,19 @@ class FaceSearch:
         for quarters in range(4):
             view = crop.tilted(quarters * math.pi / 2).padded(CHECK_MARGIN)
             for row in self.network(view.cut(image, SIDE + 2 * CHECK_MARGIN)):
-                found = Candidate.of(row, view)
+                found = FaceCandidate.of(row, view)
                 is_marked = found.height > height / 2 and abs(found.centre - centre) < 0.35 * height
                 if is_marked and (checked := self._check(image, found)):
                     marked.append((checked, quarters))
         best, quarters = max(marked, key=lambda item: item[0].confidence, default=(None, 0))
-        if best is None or (quarters and best.confidence < CLEAR):
+        if best is None or (quarters and best.confidence < CERTAIN_CONFIDENCE):
             return Face(box=box, placement=None)
         return replace(_face(image, best, CandidateIndex(), is_confirmed=best.is_upright()), box=box)
 
-    def _upright_candidates(self, image: Array) -> list[Candidate]:
+    def _upright_candidates(self, image: Array) -> list[FaceCandidate]:
         return [item for copy in scaled_copies(image) for item in _detect(self.network, *copy)]
 
-    def _turned_candidates(self, image: Array, *, is_upright: bool) -> list[Candidate]:
+    def _turned_candidates(self, image: Array, *, is_upright: bool) -> list[FaceCandidate]:
         """Return the possible faces in copies of the image that are rotated by quarter turns, and by 45 degrees.
 
         The rotated copies at full size take most of the time, and add only faces below 20 pixels. They are
@@ -187,9 +194,9 @@ class FaceSearch:
         tilted = (
             item for copy in diagonal_copies(image) for item in _detect(self.network, *copy, turns=(0, 1))
         )
-        return turned + [item for item in tilted if item.confidence >= DIAGONAL]
+        return turned + [item for item in tilted if item.confidence >= DIAGONAL_CONFIDENCE_MIN]
 
-    def _extra_candidates(self, image: Array) -> Iterator[Candidate]:
+    def _extra_candidates(self, image: Array) -> Iterator[FaceCandidate]:
         """Yield the possible faces that high sensitivity and a second detector add."""
         if self.sensitivity is Sensitivity.HIGH:
             yield from _detect(self.network, image, Placement(origin=0, step=1), zoom=2)
@@ -198,8 +205,8 @@ class FaceSearch:
                 yield from _detect(self.second_network, *copy)
 
     def _credible(
-        self, image: Array, candidates: Sequence[Candidate], listed: CandidateIndex
-    ) -> Iterator[tuple[Candidate, bool]]:
+        self, image: Array, candidates: Sequence[FaceCandidate], listed: CandidateIndex
+    ) -> Iterator[tuple[FaceCandidate, bool]]:
         """Yield the detections that count as faces, each with whether it is confirmed and upright.
 
         Confirmed ones come first. A detection is skipped if `listed` already has that face. The caller may
@@ -214,25 +221,29 @@ class FaceSearch:
                 elif not listed.explains(checked):
                     yield checked, checked.is_upright()
         for candidate in doubtful:
-            threshold = FILLED
+            threshold = COVER_CONFIDENCE
             if self.sensitivity is Sensitivity.HIGH:
-                threshold = FILLED_IF_SENSITIVE if candidate.height >= ANIMAL_HEIGHT else 0
+                threshold = COVER_CONFIDENCE_IF_SENSITIVE if candidate.height >= ANIMAL_HEIGHT else 0
             if candidate.may_be_face(threshold) and not listed.explains(candidate):
                 yield candidate, False
 
-    def _second_opinions(self, image: Array, candidate: Candidate) -> Iterator[float]:
+    def _second_opinions(self, image: Array, candidate: FaceCandidate) -> Iterator[float]:
         for zoom in SECOND_ZOOMS:
             again = self._detect_in_crop(image, candidate, candidate.placement(), zoom)
             yield again.confidence if again else 0
 
-    def _check(self, image: Array, candidate: Candidate) -> Candidate | None:
+    def _check(self, image: Array, candidate: FaceCandidate) -> FaceCandidate | None:
         """Confirm a possible face by cutting it out, turning it upright and running the detector on it again.
 
         Return the more accurate detection, or None if no face is confirmed. The detector underestimates how
         far a head is tilted. Crops at other angles are therefore tried too, and a face that still looks
         tilted is rotated and detected again.
         """
-        if candidate.confidence >= SURE and not candidate.is_at_tile_edge and candidate.is_upright():
+        if (
+            candidate.confidence >= NO_RECHECK_CONFIDENCE
+            and not candidate.is_at_tile_edge
+            and candidate.is_upright()
+        ):
             return candidate
         for tilt in TILTS_RADIANS:
             best = self._detect_in_crop(image, candidate, candidate.placement().tilted(tilt))
@@ -241,23 +252,23 @@ class FaceSearch:
                     break
                 best = self._detect_in_crop(image, candidate, best.placement()) or best
             if best is not None and best.confidence >= (
-                SURE if tilt or candidate.confidence < FILLED else CONFIRMED
+                NO_RECHECK_CONFIDENCE if tilt or candidate.confidence < COVER_CONFIDENCE else CONFIRMED
             ):
                 return best
         return None
 
     def _detect_in_crop(
-        self, image: Array, candidate: Candidate, crop: Placement, zoom: float = 1
-    ) -> Candidate | None:
+        self, image: Array, candidate: FaceCandidate, crop: Placement, zoom: float = 1
+    ) -> FaceCandidate | None:
         view = crop.padded(CHECK_MARGIN).enlarged(zoom)
         rows = self.network(view.cut(image, round((SIDE + 2 * CHECK_MARGIN) * zoom)))
-        detections = (Candidate.of(row, view) for row in rows)
+        detections = (FaceCandidate.of(row, view) for row in rows)
         return max(filter(candidate.is_same, detections), key=lambda item: item.confidence, default=None)
 
 
 def _detect(
     network: Network, copy: Array, in_image: Placement, *, turns: Sequence[int] = (0,), zoom: int = 1
-) -> Iterator[Candidate]:
+) -> Iterator[FaceCandidate]:
     """Run a detector on each tile of a copy of the image, enlarged `zoom` times and rotated by each of `turns` quarters."""
     height, width = copy.shape[:2]
     for quarters, top, left in product(turns, tile_starts(height), tile_starts(width)):
@@ -270,10 +281,10 @@ def _detect(
             is_at_tile_edge = max(height, width) > TILE and touches_tile_edge(
                 box_corners(row, in_copy), left, top, copy
             )
-            yield Candidate.of(row, in_copy.within(in_image), is_at_tile_edge=is_at_tile_edge)
+            yield FaceCandidate.of(row, in_copy.within(in_image), is_at_tile_edge=is_at_tile_edge)
 
 
-def _face(image: Array, candidate: Candidate, cut_off: CandidateIndex, *, is_confirmed: bool) -> Face:
+def _face(image: Array, candidate: FaceCandidate, cut_off: CandidateIndex, *, is_confirmed: bool) -> Face:
     """Turn a detection into a `Face`, deciding whether it can be replaced or must be hidden.
 
     `cut_off` has the detections that extend beyond the image's edge. The face is hidden if one of them shows

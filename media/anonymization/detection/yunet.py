@@ -13,7 +13,7 @@ import cv2
 import numpy as np
 
 from ...errors import ConfigError, MissingPackageError
-from ...system.packages import install_hint
+from ...system.install_hints import install_hint
 from ..alignment import Array
 from ..onnx_network import OnnxNetwork
 from .centerface import CenterFace

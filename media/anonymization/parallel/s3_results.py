@@ -18,8 +18,8 @@ from ...files.result_folder import RESULT_GROWTH_MAX
 from ...files.s3_folders import CONNECTIONS, KEY_BYTES_MAX, S3Path, S3Source
 from ...files.temporary import temporary_folder
 from ...formats.identification import MAX_FILE_BYTES
-from ..record import RECORD_BYTES_MAX, RECORD_FILE, SHEET_FILE, AnonymizationMethod, ResultEntry
-from ..recorded_folder import RecordedFolder, not_empty_error
+from ..anonymization_json import RECORD_BYTES_MAX, RECORD_FILE, SHEET_FILE, AnonymizationMethod, ResultEntry
+from ..output_listings import RecordedFolder, not_empty_error
 
 UPLOAD_SECONDS: Final = 2
 """The shortest time between two uploads. A killed run loses the results since the last one."""

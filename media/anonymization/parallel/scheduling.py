@@ -24,8 +24,8 @@ from ...system.resources import usable_cores, usable_memory_bytes
 from ...workers.memory_budget import MemoryBudget
 from ...workers.python_process import can_start
 from ...workers.ray_cluster import cluster_cores, connected
+from ..anonymize_review_and_mark import Anonymizer, FinishedPhotograph, PhotographJob, draw_photograph
 from ..detection import FaceSearch
-from ..photograph_job import Anonymizer, FinishedPhotograph, PhotographJob, draw_photograph
 from .local_workers import LocalWorkers, WorkerDiedError
 from .ray_workers import RayWorkers
 from .worker import WorkerStartError, raising_memory_error, read_answer

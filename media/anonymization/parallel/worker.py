@@ -20,8 +20,8 @@ import cv2
 
 from ....consensus.base.exit_codes import ReportedError
 from ...system.resources import KEEP_FREED_MEMORY, prefer_for_oom_kill, set_malloc_options
+from ..anonymize_review_and_mark import Anonymizer, FinishedPhotograph, draw_photograph
 from ..onnx_network import OnnxNetwork
-from ..photograph_job import Anonymizer, FinishedPhotograph, draw_photograph
 
 LENGTH: Final = struct.Struct(">Q")
 """The length prefix of each message on the pipes to and from a worker process."""

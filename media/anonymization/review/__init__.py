@@ -1,5 +1,5 @@
 """Lets a person or a program correct anonymised photographs, and remembers the corrections.
 
-`decisions` is the file format of the corrections, and `areas` applies them to the faces that were found.
+`decisions` is the file format of the corrections, and `apply_decisions` applies them to the faces that were found.
 `redraw` changes the pixels. `review_folder` keeps all this outside the folder that gets published.
 """

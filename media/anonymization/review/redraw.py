@@ -15,10 +15,10 @@ import numpy as np
 
 from ...pixels.full_depth_frame import OPAQUE
 from ..alignment import Array, Box, clipped, within
+from ..match_result_to_original import FACE_MARGIN
 from ..replacement import CoveredFace, Treatment
-from ..same_photograph import FACE_MARGIN
 from ..strip_metadata import BareImage
-from .areas import Area
+from .apply_decisions import Area
 
 CONTEXT: Final = 0.5
 """How far around a face the pixels influence what is drawn for it, as a fraction of its longer side."""

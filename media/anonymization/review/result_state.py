@@ -10,12 +10,12 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from ..alignment import Placement
-from ..covers import Cover
+from ..anonymization_json import ResultEntry
+from ..cover_reasons import FillReason
 from ..detection import Face
-from ..fill_reasons import FillReason
-from ..record import ResultEntry
+from ..face_covers import Cover
 from ..replacement import Action, CoveredFace
-from .areas import Area, AreaKind
+from .apply_decisions import Area, AreaKind
 from .decisions import Decision, PhotographDecisions
 
 

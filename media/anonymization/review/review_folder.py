@@ -18,7 +18,7 @@ from ...errors import ConfigError, ExplainedError
 from ...files.atomic_write import Durability, write_file
 from ...files.file_sources import read_path
 from ...files.s3_folders import S3Path
-from ..record import RECORD_BYTES_MAX
+from ..anonymization_json import RECORD_BYTES_MAX
 from .decisions import PhotographDecisions, decode_decisions, encode_decisions
 from .result_state import ResultState
 

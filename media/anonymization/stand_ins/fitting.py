@@ -13,7 +13,7 @@ import cv2
 import numpy as np
 
 from ..alignment import Array
-from ..face_crop import PADDED_SIDE, POSE, SKIN, TONE, YAW
+from ..crop_geometry_and_attributes import PADDED_SIDE, POSE, SKIN, TONE, YAW
 from .outline import ANGLES, CENTRE, DARK_OFFSET, depth_in, points_of, sample, skin_zone, smoothed, towards
 
 GAP_MARGIN: Final = 1.1

@@ -14,7 +14,7 @@ import cv2
 import numpy as np
 
 from ..alignment import Array
-from ..face_crop import MARGIN, PADDED_SIDE
+from ..crop_geometry_and_attributes import MARGIN, PADDED_SIDE
 
 CENTRE: Final = complex(31.5, 42)
 ANGLES: Final = np.linspace(-np.pi, np.pi, 120, endpoint=False)

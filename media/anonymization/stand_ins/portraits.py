@@ -21,9 +21,9 @@ from ...errors import ConfigError, ExplainedError
 from ...files.image_finder import open_images
 from ...pixels.limits import ImageRejected
 from ..alignment import Array, Placement
-from ..face_crop import AGE, DETAIL, MARGIN, PADDED_SIDE, SIDE, SKIN, VALUES, YAW, mirrored
+from ..anonymization_json import STAND_INS_MAX, stand_ins_digest
+from ..crop_geometry_and_attributes import AGE, DETAIL, MARGIN, PADDED_SIDE, SIDE, SKIN, VALUES, YAW, mirrored
 from ..painter import shipped_painter
-from ..record import STAND_INS_MAX, stand_ins_digest
 from ..strip_metadata import read_bare
 from .fitting import fit_face
 from .outline import ANGLES, DARK_OFFSET, find_outline

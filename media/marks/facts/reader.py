@@ -22,7 +22,7 @@ from .generator_labels import STEALTH, read_labels, tool_of
 from .origin_from_history import facts_of, follow_chain, shorten_name
 from .trust_lists import NO_TRUST, TrustLists
 from .unverified_manifest import read_unchecked
-from .validation import validate
+from .verify_manifest import validate
 
 ADDRESS_CHARACTERS_MAX: Final = 2000
 
@@ -43,7 +43,7 @@ def read_facts(data: bytes, *, trust: TrustLists = NO_TRUST) -> FileFacts:
 
 def _hidden_label(data: bytes) -> tuple[Label, ...]:
     """Return the generator that hid its settings in the lowest bits of the image's pixels, if one did."""
-    from .hidden_text import read_hidden_text
+    from .prompts_hidden_in_pixels import read_hidden_text
 
     text = read_hidden_text(data)
     if text is None:

@@ -15,7 +15,7 @@ from typing import Final
 from aiohttp import web
 
 from ...settings.value_types import PeerPattern
-from ..base.problems import ApiProblem
+from ..base.error_responses import ApiProblem
 from .named_tokens import Scope, Tokens
 from .token_file import carries_token
 

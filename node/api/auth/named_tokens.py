@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from ....consensus.base.hashing import sha256
 from ....consensus.base.signing import LedgerKey
-from ...keys.private_files import (
+from ...keys.owner_only_files import (
     UnsafePermissions,
     create_private_file,
     make_private_directory,

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from ....consensus.base.exit_codes import CodedError
-from ...keys.private_files import create_private_file, read_private_file
+from ...keys.owner_only_files import create_private_file, read_private_file
 
 TOKEN_BYTES: Final = 32
 TOKEN_CHARACTERS_MIN: Final = 32

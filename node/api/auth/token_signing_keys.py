@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from ....consensus.base.signing import SEED_BYTES, LedgerKey
-from ...keys.command_key import CommandPrivateKey
+from ...keys.external_signer_key import CommandPrivateKey
 
 PURPOSE: Final = b"facechain/token-signer/v1"
 KEY_BYTES: Final = 32

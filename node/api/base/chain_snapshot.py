@@ -24,7 +24,7 @@ from ...index.perceptual_index import HashIndex
 from ...index.watermark_index import WatermarkIndex
 from ...proofs.batch_cache import BatchCache
 from ...proofs.file_serving_status import FileStates
-from .grouped_reads import GroupedReads
+from .batched_store_reads import GroupedReads
 from .limits import BLOCK_COUNTS_KEPT, READER_THREADS, TRANSFER_THREADS
 
 T = TypeVar("T")

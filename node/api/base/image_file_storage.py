@@ -24,6 +24,7 @@ from ...image_store.operator_hidden import HiddenImages
 from ...image_store.s3_bucket import StorageUnavailable
 from ...image_store.uploaded import UploadedFiles
 from ...keys.image_encryption import MAGIC, is_encrypted_image
+from .error_responses import ApiProblem
 from .limits import (
     BUCKET_WRITES_AT_ONCE,
     OBJECT_BYTES_MAX,
@@ -32,7 +33,6 @@ from .limits import (
     OBJECT_WARNING_SHARE,
     RETRY_AFTER_SECONDS,
 )
-from .problems import ApiProblem
 
 _log = logging.getLogger(__name__)
 
@@ -69,7 +69,7 @@ class UploadSpace:
         return f"uploads use {used:,.1f} of {capacity:,.1f} MiB; the node's operator can raise uploaded_images_mib"
 
 
-class ObjectFolder:
+class ImageFileStore:
     """The node's image files by SHA-256: both those uploaded by clients and those fetched from peers."""
 
     def __init__(
@@ -108,7 +108,7 @@ class ObjectFolder:
         hidden: HiddenImages | None = None,
         files: UploadedFiles | None = None,
         max_file_bytes: int = OBJECT_BYTES_MAX,
-    ) -> ObjectFolder:
+    ) -> ImageFileStore:
         """Create the image folder if necessary, delete partly written files, and count the stored images."""
         folder = cls(
             root,

@@ -12,11 +12,11 @@ if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
     from ....media.marks.generator_model import Model
     from ....media.marks.marker import MarkOptions
-    from ...image_store.reference_copies import References
+    from ...image_store.comparison_thumbnails import References
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Sender:
+class RegistrationCredentials:
     """The credentials with which the node registers an image on behalf of an API client.
 
     `key` is the signing key that belongs to the client's token. `api` and `token` let the node submit the
@@ -84,10 +84,14 @@ class MarkingPort(Protocol):
     Its methods raise `ApiProblem` on failure.
     """
 
-    async def mark(self, content: bytes, choices: MarkChoices, sender: Sender) -> MarkedUpload:
+    async def mark(
+        self, content: bytes, choices: MarkChoices, sender: RegistrationCredentials
+    ) -> MarkedUpload:
         """Mark an image, and return the result once its registration is queued on disk."""
 
-    async def receipt(self, file_hash: bytes, sender: Sender, *, wait: int) -> dict[str, Any]:
+    async def receipt(
+        self, file_hash: bytes, sender: RegistrationCredentials, *, wait: int
+    ) -> dict[str, Any]:
         """Return, as JSON, how far the registration of a marked image file has got.
 
         The call first waits, for a limited time, until the registration has `wait` confirmations.

@@ -16,7 +16,7 @@ from ...chain.active_chain import ChainState
 from ...chain.reorg_watch import ReorgWatch
 from ...clock_health import ClockTrouble
 from ...mempool import Mempool, Submission
-from ...peers.admin import PeerAdmin
+from ...peers.operator_commands import PeerAdmin
 from ...sync.equivocation import Equivocations
 from ...sync.relay_counts import RelayCounts
 from .events import EventHub

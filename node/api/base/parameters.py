@@ -9,8 +9,8 @@ from typing import Any
 
 from aiohttp import web
 
+from .error_responses import ApiProblem, bad_request
 from .limits import RETRY_AFTER_SECONDS
-from .problems import ApiProblem, bad_request
 
 HASH_BYTES = 32
 UINT_MAX = 2**63 - 1

@@ -9,6 +9,8 @@ from typing import Final
 
 from aiohttp import web
 
+from ..base.error_responses import bad_request
+from ..base.image_not_found_response import search_of
 from ..base.limits import (
     HASHES_LOOKED_UP_MAX,
     IMAGES_PER_PAGE,
@@ -16,9 +18,7 @@ from ..base.limits import (
     STAGES_PER_PAGE,
     STAGES_PER_PAGE_MAX,
 )
-from ..base.not_registered import search_of
 from ..base.parameters import optional_uint, path_hash, query_uint, read_fields, read_hash
-from ..base.problems import bad_request
 from ..views.batch_listings import (
     STEPS,
     StageFilter,
@@ -27,8 +27,8 @@ from ..views.batch_listings import (
     clusters_view,
     stages_view,
 )
-from ..views.viewer_grants import grants_view
-from .context import context_of, json_view
+from ..views.decryption_key_grants import grants_view
+from .server_config_and_context import context_of, json_view
 
 CLUSTER_MAX: Final = 65_534
 

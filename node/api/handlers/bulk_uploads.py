@@ -15,17 +15,17 @@ from ....consensus.base.errors import ConsensusError
 from ....consensus.base.hashing import HASH_BYTES, sha256
 from ...keys.image_encryption import is_encrypted_image
 from ...wire.length_prefixed_files import split_objects
-from ..base.image_file_storage import ObjectFolder, storage_error
+from ..base.error_responses import ApiProblem, bad_request, problem_of
+from ..base.image_file_storage import ImageFileStore, storage_error
 from ..base.limits import OBJECTS_PER_REQUEST_MAX
 from ..base.parameters import read_body
-from ..base.problems import ApiProblem, bad_request, problem_of
-from .context import context_of
-from .upload_policy import Acceptance, waiting_batches
+from .server_config_and_context import context_of
+from .upload_policy import UploadPolicy, waiting_batches
 
 OCTETS: Final = "application/octet-stream"
 
 
-def held_objects(request: web.Request) -> ObjectFolder:
+def held_objects(request: web.Request) -> ImageFileStore:
     """Return the node's image store. Raises `ApiProblem` 404 if this node stores no images."""
     objects = context_of(request).objects
     if objects is None:
@@ -66,7 +66,7 @@ async def post_objects(request: web.Request) -> web.Response:
         files = split_objects(data, max_objects=OBJECTS_PER_REQUEST_MAX, max_bytes=objects.max_file_bytes)
         async with context.keeping:
             accepted, refusal = await context.reader.view(
-                lambda snapshot: _accept(Acceptance(snapshot, waiting), files)
+                lambda snapshot: _accept(UploadPolicy(snapshot, waiting), files)
             )
             kept = await context.reader.transfer(lambda: objects.keep_all(accepted))
     except ConsensusError as error:
@@ -79,7 +79,7 @@ async def post_objects(request: web.Request) -> web.Response:
 
 
 def _accept(
-    acceptance: Acceptance, files: Sequence[bytes]
+    acceptance: UploadPolicy, files: Sequence[bytes]
 ) -> tuple[list[tuple[bytes, bytes]], ApiProblem | None]:
     """Check uploaded files in order, stopping at the first that is rejected.
 

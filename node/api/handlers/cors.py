@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from aiohttp import web
 
 if TYPE_CHECKING:
-    from .context import ApiConfig
+    from .server_config_and_context import ApiConfig
 
 READING: Final = frozenset({"GET", "HEAD"})
 

@@ -22,13 +22,13 @@ from ....media.verdict.results import Detection
 from ....media.verdict.signed_result import ANSWER_KEY
 from ...proofs.local_audit import judge_places
 from ..base.chain_snapshot import ChainSnapshot
+from ..base.error_responses import bad_request
+from ..base.image_not_found_response import judge_missing, search_in, search_of
 from ..base.limits import CLAIMS_MAX
-from ..base.not_registered import judge_missing, search_in, search_of
 from ..base.parameters import read_body
-from ..base.problems import bad_request
 from ..views.watermarks import watermark_view
-from .context import ApiContext, context_of
 from .near_duplicates import compare_registered, search_near_duplicates
+from .server_config_and_context import ApiContext, context_of
 
 DROPPED: Final = "it pruned the records of that block"
 

@@ -15,14 +15,14 @@ from aiohttp import web
 
 from ...chain.reorg_watch import ReorgAlarm
 from ...sync.equivocation import Equivocation
+from ..base.error_responses import try_again
 from ..base.events import Event, StoreChanged, Subscription, TipChanged, TooManyListeners
 from ..base.limits import EVENT_KEEPALIVE_SECONDS
 from ..base.parameters import read_hash
-from ..base.problems import try_again
 from ..views.equivocations import equivocation_view
 from ..views.node_status import alarm_view
-from .context import SECURITY_HEADERS, ApiContext, context_of
 from .cors import set_sharing_headers
+from .server_config_and_context import SECURITY_HEADERS, ApiContext, context_of
 
 
 def event_view(event: Event) -> tuple[str, dict[str, Any]]:

@@ -9,8 +9,8 @@ from typing import Final
 
 from prometheus_client.core import CounterMetricFamily, Metric
 
+from ..base.error_responses import ApiProblem
 from ..base.marking_interface import MarkingStatus
-from ..base.problems import ApiProblem
 from .metric_builders import counter, gauge, labelled
 
 _REASONS: Final = (

@@ -11,7 +11,7 @@ from prometheus_client import CollectorRegistry, Counter, Histogram, generate_la
 from prometheus_client.core import Metric
 
 from ...sync.relay_counts import COUNTS
-from ..base.image_file_storage import ObjectFolder
+from ..base.image_file_storage import ImageFileStore
 from ..base.node_interface import NodePort
 from ..views.blocks import JsonObject
 from ..views.node_status import live_status, uploads_view
@@ -50,7 +50,7 @@ SYNC_GAUGES = (
 class _NodeCollector:
     """A Prometheus collector that reads the node's current status at every scrape."""
 
-    def __init__(self, node: NodePort, objects: ObjectFolder | None) -> None:
+    def __init__(self, node: NodePort, objects: ImageFileStore | None) -> None:
         self._node = node
         self._objects = objects
 
@@ -97,7 +97,7 @@ class _NodeCollector:
         yield from _stored_images(self._objects)
 
 
-def _stored_images(objects: ObjectFolder | None) -> Iterator[Metric]:
+def _stored_images(objects: ImageFileStore | None) -> Iterator[Metric]:
     if objects is not None:
         yield gauge("object_bytes", "Bytes of stored images", objects.size_bytes)
         yield gauge("objects", "Stored images", objects.count)
@@ -129,7 +129,7 @@ def _reorganisations(counts: JsonObject) -> Iterator[Metric]:
 class Metrics:
     """The Prometheus registry of one API server, with its HTTP request counters."""
 
-    def __init__(self, node: NodePort, objects: ObjectFolder | None) -> None:
+    def __init__(self, node: NodePort, objects: ImageFileStore | None) -> None:
         self.registry = CollectorRegistry()
         self.registry.register(_NodeCollector(node, objects))
         self.marking = MarkingMetrics()

@@ -15,8 +15,8 @@ from ....media.pixels.query_transforms import QueryHash
 from ....media.verdict.registry_search import Candidate, VisualSearch, compare_nominated
 from ...index.hamming_scan import HashQuery
 from ..base.chain_snapshot import ChainSnapshot
-from ..views.images import older_matches, search_perceptual_hashes
-from .context import ApiContext
+from ..views.image_registrations import older_matches, search_perceptual_hashes
+from .server_config_and_context import ApiContext
 
 
 async def search_near_duplicates(

@@ -9,16 +9,16 @@ from typing import Final
 
 from aiohttp import web
 
-from ...peers.admin import NamedPeer, TooManyPeers
+from ...peers.operator_commands import NamedPeer, TooManyPeers
 from ...peers.rules.bans import Ban
 from ...settings.value_types import Endpoint, PeerPattern
 from ...wire.limits import BAN_SECONDS, MAX_BAN_REASON_BYTES
+from ..base.error_responses import ApiProblem, bad_request
 from ..base.limits import BAN_SECONDS_MAX
 from ..base.parameters import read_fields
-from ..base.problems import ApiProblem, bad_request
 from ..views.blocks import JsonObject
 from ..views.node_status import peer_view
-from .context import context_of
+from .server_config_and_context import context_of
 
 JSON: Final = "application/json"
 DEFAULT_REASON: Final = "banned by the operator"

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from ...peers.admin import PeerAdmin
-from ...peers.peer_send_queue import INBOUND
+from ...peers.operator_commands import PeerAdmin
+from ...peers.peer_link_and_send_queue import INBOUND
 from ...peers.rules.outbound import DialKind
 from ...sync.equivocation import EquivocationKind
 from ..views.blocks import JsonObject

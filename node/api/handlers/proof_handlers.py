@@ -10,13 +10,13 @@ from aiohttp import web
 from ....consensus.audit.role_and_header_files import encode_frames
 from ....consensus.base.encoding import pack
 from ....consensus.enums_and_permissions import Role
-from ...proofs.cached_proof_files import ProofFiles
 from ...proofs.errors import EvidenceUnavailable
+from ...proofs.proof_file_builder import ProofFiles
 from ...proofs.role_and_header_proofs import prove_role
 from ..base.chain_snapshot import ChainSnapshot
+from ..base.error_responses import bad_request, not_found
 from ..base.parameters import HASH_BYTES, check_media_type, path_hash, query_uint, read_body
-from ..base.problems import bad_request, not_found
-from .context import context_of
+from .server_config_and_context import context_of
 
 HEADERS_PROVEN: Final = 500
 HEADERS_PROVEN_MAX: Final = 5_000

@@ -19,8 +19,10 @@ from ...proofs.absence import AbsenceUnprovable
 from ...proofs.errors import EvidenceUnavailable
 from ...settings.genesis_file import params_to_json
 from ..base.chain_snapshot import ChainSnapshot
+from ..base.error_responses import ApiProblem, bad_request, not_found, try_again
 from ..base.http_caching import IMMUTABLE, with_etag
 from ..base.image_file_storage import media_type
+from ..base.image_not_found_response import search_of
 from ..base.limits import (
     BATCHES_BY_ROOT_MAX,
     BLOCKS_PER_PAGE,
@@ -32,7 +34,6 @@ from ..base.limits import (
     LOOKS_FOUND_DEFAULT,
     LOOKS_FOUND_MAX,
 )
-from ..base.not_registered import search_of
 from ..base.parameters import (
     optional_uint,
     path_hash,
@@ -42,19 +43,18 @@ from ..base.parameters import (
     read_uint,
     wants_bytes,
 )
-from ..base.problems import ApiProblem, bad_request, not_found, try_again
 from ..views.accounts import account_view, proposals_view, roles_view
 from ..views.blocks import block_view, blocks_view
 from ..views.cached_image_lookup import image_json
 from ..views.checkpoints import checkpoints_view
 from ..views.equivocations import equivocations_view
-from ..views.images import find_places, visual_matches_view
+from ..views.image_registrations import find_places, visual_matches_view
 from ..views.node_status import genesis_view, images_view, live_status, stored_status, uploads_view
 from ..views.provenance import provenance_view
 from ..views.statements import statement_bytes, statement_view
 from ..views.upgrades import upgrades_view
 from ..views.watermarks import watermark_view
-from .context import ApiContext, context_of, json_view
+from .server_config_and_context import ApiContext, context_of, json_view
 
 OCTETS: Final = "application/octet-stream"
 _DIGITS: Final = re.compile(r"[0-9]{1,19}")

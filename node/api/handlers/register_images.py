@@ -11,11 +11,11 @@ from typing import Final
 from aiohttp import web
 
 from ....media.pixels.pixel_hashing import MEDIA_TYPES
+from ..base.error_responses import ApiProblem, try_again
 from ..base.limits import REGISTRATIONS_MAX
-from ..base.marking_interface import Sender
+from ..base.marking_interface import RegistrationCredentials
 from ..base.parameters import check_media_type, read_body
-from ..base.problems import ApiProblem, try_again
-from .context import context_of
+from .server_config_and_context import context_of
 
 ARCHIVE: Final = "application/zip"
 TAKEN: Final = (*MEDIA_TYPES, ARCHIVE)
@@ -47,13 +47,13 @@ async def post_images(request: web.Request) -> web.Response:
     return web.json_response(receipt, status=200 if receipt["resubmission"] else 202)
 
 
-def sender_of(request: web.Request) -> Sender:
+def sender_of(request: web.Request) -> RegistrationCredentials:
     """Return the signing key attached to a request's token. Raises `ApiProblem` 403 if it has none."""
     config = context_of(request).config
     key = config.tokens.signer(request.headers.get("Authorization", ""))
     if key is None:
         raise _no_signer()
-    return Sender(key=key, api=_own_address(request), token=config.token)
+    return RegistrationCredentials(key=key, api=_own_address(request), token=config.token)
 
 
 def _no_signer() -> ApiProblem:

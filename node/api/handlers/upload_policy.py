@@ -14,17 +14,17 @@ from functools import cached_property
 from aiohttp import web
 
 from ....consensus.base.errors import DecodeError
-from ....consensus.publication import FileState
 from ....consensus.statement import Statement
-from ....media.matching.reference_thumbnail import REFERENCE_BYTES_MAX
+from ....consensus.withhold_or_erase_requests import FileState
+from ....media.matching.private_image_thumbnail import REFERENCE_BYTES_MAX
 from ...image_store.block_images import batch_files
 from ...proofs.file_serving_status import BatchChoice, FileStatus
-from ...wire.reference_upload import read_references
+from ...wire.thumbnail_upload_body import read_references
 from ..base.chain_snapshot import ChainSnapshot
+from ..base.error_responses import ApiProblem, problem_of
 from ..base.image_file_storage import storage_error
 from ..base.parameters import read_body
-from ..base.problems import ApiProblem, problem_of
-from .context import ApiContext, context_of
+from .server_config_and_context import ApiContext, context_of
 
 Waiting = Sequence[tuple[Statement, Statement | None]]
 """The image batches in the mempool, as pairs of statements.
@@ -50,7 +50,7 @@ def waiting_batches(context: ApiContext) -> Waiting:
 
 
 @dataclass(frozen=True)
-class Acceptance:
+class UploadPolicy:
     """Decides whether to accept uploaded files, from one request's view of the chain and the mempool."""
 
     snapshot: ChainSnapshot
@@ -134,7 +134,7 @@ async def post_references(request: web.Request) -> web.Response:
         raise problem_of(error) from error
 
     def choose(snapshot: ChainSnapshot) -> dict[bytes, bytes]:
-        acceptance = Acceptance(snapshot, waiting)
+        acceptance = UploadPolicy(snapshot, waiting)
         return {name: data for name, data in sent.items() if acceptance.takes_reference(name, author)}
 
     own, now_s = await context.reader.view(choose), context.node.now_ms() // 1_000

@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ....media.pixels.pixel_hashing import ImageRejected, Pixels, decode_as_displayed, decode_image
-from .context import ApiContext
+from .server_config_and_context import ApiContext
 
 if TYPE_CHECKING:
-    from ....media.watermark import Found
+    from ....media.watermark import DecodedWatermark
 
 
-async def find_watermark(context: ApiContext, data: bytes) -> Found | None:
+async def find_watermark(context: ApiContext, data: bytes) -> DecodedWatermark | None:
     """Decode an uploaded image file and return its invisible watermark, or None if it has none.
 
     Only a few uploads are decoded at a time, so the call may have to wait for its turn.
@@ -19,7 +19,7 @@ async def find_watermark(context: ApiContext, data: bytes) -> Found | None:
     return await context.uploads.run(data, _read)
 
 
-def read_watermark(data: bytes, pixels: Pixels) -> Found | None:
+def read_watermark(data: bytes, pixels: Pixels) -> DecodedWatermark | None:
     """Return the invisible watermark in the image file `data`, whose decoded image is `pixels`, or None.
 
     If the file's metadata rotates the image for display, both orientations are tried. This call is slow, so
@@ -30,7 +30,7 @@ def read_watermark(data: bytes, pixels: Pixels) -> Found | None:
     return read_in_file(data, pixels, read)
 
 
-def _read(data: bytes) -> Found | None:
+def _read(data: bytes) -> DecodedWatermark | None:
     pixels: Pixels | None
     try:
         pixels = decode_image(data)

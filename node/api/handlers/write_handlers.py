@@ -15,14 +15,14 @@ from ...keys.image_encryption import is_encrypted_image
 from ...mempool import Submission
 from ...wire.limits import MAX_HTTP_BODY_BYTES
 from ..base.chain_snapshot import ChainSnapshot
+from ..base.error_responses import ApiProblem, problem_of
 from ..base.image_file_storage import storage_error
 from ..base.limits import STATEMENTS_PER_REQUEST_MAX
 from ..base.parameters import check_media_type, path_hash, read_body
-from ..base.problems import ApiProblem, problem_of
 from ..views.statements import receipt_of
 from .bulk_uploads import held_objects
-from .context import ApiContext, context_of, pooled_batch_holds
-from .upload_policy import Acceptance, waiting_batches
+from .server_config_and_context import ApiContext, context_of, pooled_batch_holds
+from .upload_policy import UploadPolicy, waiting_batches
 
 ONE: Final = "application/octet-stream"
 MANY: Final = "application/x-facechain-statements"
@@ -211,7 +211,7 @@ async def put_object(request: web.Request) -> web.Response:
 
     def check(snapshot: ChainSnapshot) -> None:
         holding = [item for item in waiting if pooled_batch_holds(item[0].payload, digest)]
-        Acceptance(snapshot, holding).check(digest, is_encrypted=is_encrypted_image(data))
+        UploadPolicy(snapshot, holding).check(digest, is_encrypted=is_encrypted_image(data))
 
     await context.reader.view(check)
     try:

@@ -14,18 +14,18 @@ from typing import TypeAlias
 from ....consensus.audit.combine_registrations import result_of
 from ....consensus.audit.not_found_reliability import Search
 from ....consensus.enums_and_permissions import Kind, StageType
+from ....consensus.image_records import NO_CLUSTER, RECORD_BYTES, Records
 from ....consensus.payloads import Stage
-from ....consensus.records import NO_CLUSTER, RECORD_BYTES, Records
 from ....consensus.state import StageEntry
 from ...index.chain_index import Place, RecordPlace
 from ...proofs.batch_cache import CachedBatch
 from ...proofs.revocation_status import RevocationReader
 from ...store.schema import Table
 from ..base.chain_snapshot import ChainSnapshot
-from ..base.image_file_storage import ObjectFolder
-from ..base.problems import ApiProblem, batch_not_found, not_found
+from ..base.error_responses import ApiProblem, batch_not_found, not_found
+from ..base.image_file_storage import ImageFileStore
 from .blocks import JsonObject
-from .images import image_view
+from .image_registrations import image_view
 from .statements import batch_view, stage_view
 
 STEPS = (Kind.IMAGE_BATCH.label, *(item.label for item in StageType))
@@ -128,7 +128,7 @@ def _cut(entries: list[Entry], limit: int) -> tuple[list[Entry], bool]:
 def batch_images_view(
     snapshot: ChainSnapshot,
     batch: bytes,
-    objects: ObjectFolder | None,
+    objects: ImageFileStore | None,
     *,
     first: int,
     limit: int,

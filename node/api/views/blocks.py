@@ -10,7 +10,7 @@ from ....consensus.proof_of_work import bits_to_target, block_work
 from ....consensus.statement import Statement
 from ....consensus.validation import median_time_past
 from ..base.chain_snapshot import ChainSnapshot
-from ..base.problems import not_found
+from ..base.error_responses import not_found
 
 JsonObject = dict[str, Any]
 

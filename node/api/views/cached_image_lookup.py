@@ -12,7 +12,7 @@ from ...index.chain_index import RecordPlace
 from ...proofs.batch_cache import CachedBatch
 from ..base.chain_snapshot import ChainSnapshot
 from .blocks import JsonObject
-from .images import RECORD_FIELDS, find_places, image_view, record_view
+from .image_registrations import RECORD_FIELDS, find_places, image_view, record_view
 
 
 def image_json(

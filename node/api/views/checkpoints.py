@@ -12,7 +12,7 @@ from ...store.schema import Table, prefix_stop
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.limits import ENDORSED_BLOCKS_MAX, ROLE_ENTRIES_MAX
 from .blocks import JsonObject
-from .images import checkpoint_view
+from .image_registrations import checkpoint_view
 
 _HEIGHT_END = len(ENDORSEMENTS_PREFIX) + 8
 

@@ -10,11 +10,11 @@ from ...chain.reorg_watch import ReorgAlarm, ReorgWatch
 from ...clock_health import ClockTrouble
 from ...settings.genesis_file import GenesisDocument
 from ..base.chain_snapshot import ChainSnapshot
-from ..base.image_file_storage import ObjectFolder
+from ..base.image_file_storage import ImageFileStore
 from ..base.node_interface import NodePort, PeerInfo, RuntimeStatus, StoreTrouble
 from .blocks import JsonObject
 from .equivocations import counts_view
-from .images import checkpoint_view
+from .image_registrations import checkpoint_view
 from .upgrades import live_upgrade
 
 
@@ -72,14 +72,14 @@ def live_status(node: NodePort) -> JsonObject:
     }
 
 
-def images_view(objects: ObjectFolder | None) -> JsonObject | None:
+def images_view(objects: ImageFileStore | None) -> JsonObject | None:
     """Return the number and size of the stored images as JSON, or None if this node stores no images."""
     if objects is None:
         return None
     return {"held": objects.count, "fetched": objects.fetched_count, "bytes": objects.size_bytes}
 
 
-def uploads_view(objects: ObjectFolder | None) -> JsonObject | None:
+def uploads_view(objects: ImageFileStore | None) -> JsonObject | None:
     """Return the limits and usage of upload space as JSON, or None if this node stores no images."""
     if objects is None:
         return None

@@ -17,8 +17,8 @@ from ...index.chain_index import Place
 from ...proofs.related_statements import RelatedStatements
 from ...proofs.revocation_status import RevocationReader
 from ..base.chain_snapshot import ChainSnapshot
+from ..base.error_responses import STATEMENT_NOT_FOUND, not_found
 from ..base.limits import TRAIL_STEPS_MAX
-from ..base.problems import STATEMENT_NOT_FOUND, not_found
 from .blocks import JsonObject
 from .revocation_status import reasons_view
 from .statements import batch_view, stage_view

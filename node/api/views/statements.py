@@ -27,7 +27,7 @@ from ....consensus.statement import ABSENT, NEVER_EXPIRES, BatchHeader, Statemen
 from ...index.chain_index import Place
 from ...mempool import Drop
 from ..base.chain_snapshot import ChainSnapshot
-from ..base.problems import STATEMENT_NOT_FOUND, not_found
+from ..base.error_responses import STATEMENT_NOT_FOUND, not_found
 from .blocks import JsonObject
 
 CONFIRMED_FROM: Final = 2

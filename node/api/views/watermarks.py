@@ -9,7 +9,7 @@ from ...index.watermark_index import records_with
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.limits import CLAIMS_MAX, WATERMARKED_BATCHES_MAX
 from .blocks import JsonObject
-from .images import claim_view
+from .image_registrations import claim_view
 
 
 def watermark_view(snapshot: ChainSnapshot, code: bytes) -> JsonObject:

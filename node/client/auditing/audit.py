@@ -24,10 +24,10 @@ from .registration_evidence import (
 
 if TYPE_CHECKING:
     from ....consensus.audit.evidence_verification import Subject, Verdict
+    from ....consensus.audit.extract_provenance import Provenance
     from ....consensus.audit.judgement import JudgedClaim, Judgement
     from ....consensus.audit.light_client import LightClient
-    from ....consensus.audit.provenance import Provenance
-    from ....consensus.records import Record
+    from ....consensus.image_records import Record
     from ....media.verdict.registry_search import Candidate, Lookup
     from ..base.low_level_client import NodeApi
     from .image_reading import AuditedImage
@@ -96,7 +96,7 @@ class Audit:
     @property
     def erased_by(self) -> bytes | None:
         """The public key that asked nodes to delete the image's file; None if the evidence shows no such request."""
-        from ....consensus.audit.provenance import erased_by
+        from ....consensus.audit.extract_provenance import erased_by
 
         story = None if self.primary is None else self.primary.story
         return None if story is None else erased_by(story, (claim.story for claim in self.claims))
@@ -182,7 +182,7 @@ def audit_proof(
     from ....consensus.audit.evidence_verification import Subject
     from ....consensus.audit.judgement import TrustAnchors, judge
     from ....consensus.audit.proof_file_format import Evidence
-    from ....consensus.records import Record
+    from ....consensus.image_records import Record
 
     evidence = Evidence.decode(proof)
     own = TrustAnchors(network_id=trusted) if keeper is None else keeper.own(genesis_of(evidence))
@@ -208,7 +208,7 @@ def check_proof(
     """
     from ....consensus.audit.judgement import TrustAnchors, judge_claim
     from ....consensus.audit.proof_file_format import Evidence
-    from ....consensus.records import Record
+    from ....consensus.image_records import Record
 
     evidence = Evidence.decode(proof)
     about = subject(Record.decode(evidence.record.record))

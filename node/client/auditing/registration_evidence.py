@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError, NotFoundError
-from .not_found_context import search_of
+from .node_facts_for_not_found import search_of
 
 if TYPE_CHECKING:
     from ....consensus.audit.evidence_verification import Subject

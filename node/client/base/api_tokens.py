@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
-from .http import ADMIN_TOKEN_VARIABLE, COMMAND_PATIENCE_SECONDS, TOKEN_VARIABLE
 from .low_level_client import NodeApi
+from .node_requests import ADMIN_TOKEN_VARIABLE, COMMAND_PATIENCE_SECONDS, TOKEN_VARIABLE
 
 if TYPE_CHECKING:
     from ...settings.data_dir import DataDir

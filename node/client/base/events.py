@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from .errors import UnreachableError
-from .http import NodeBusy, split_events
+from .node_requests import NodeBusy, split_events
 from .responses import AnswerError, Fields, Receipt
 
 if TYPE_CHECKING:

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
 from .errors import CheckFailedError, NotFoundError, RefusedError
-from .http import MAX_ANSWER_BYTES, OCTETS, NodeRefused, NodeSession
 from .image_responses import PerceptualMatch, PerceptualSearch, Registration
 from .listing_responses import BatchImage, ImageStatus, RegisteredStep
+from .node_requests import MAX_ANSWER_BYTES, OCTETS, NodeRefused, NodeSession
 from .responses import (
     Account,
     AnswerError,
@@ -389,11 +389,11 @@ class NodeApi(NodeSession):
         """Upload thumbnails of images whose files stay unpublished, so that the node can confirm visual matches.
 
         `references` maps each image's file hash to its thumbnail; see
-        `media.matching.reference_thumbnail.make_reference`. `key` must be the first key that registered the
+        `media.matching.private_image_thumbnail.make_reference`. `key` must be the first key that registered the
         images. Return how many of the thumbnails the node now has. The result is 0 if the node is too old to
         store thumbnails (release 0.2.0 or earlier).
         """
-        from ...wire.reference_upload import REFERENCES_MAX, sign_references
+        from ...wire.thumbnail_upload_body import REFERENCES_MAX, sign_references
 
         items, held, network_id = list(references.items()), 0, (await self.status()).network_id
         for start in range(0, len(items), REFERENCES_MAX):

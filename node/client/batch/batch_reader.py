@@ -17,18 +17,18 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.base.hashing import sha256
-from ....consensus.records import NO_CLUSTER, RECORD_BYTES, Record, Records
+from ....consensus.image_records import NO_CLUSTER, RECORD_BYTES, Record, Records
 from ....media.files.file_sources import Source, SubSource
 from ....media.watermark.registration_code import NUMBERING_FILE
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts
 from .image_folder import SizeRun, read_images_of
-from .image_list import ListedImages
-from .open_input import open_source
+from .image_list_as_folder import ListedImages
+from .open_folder_or_archive import open_source
 from .parallel_hashing import IMAGES_MAX, Progress, examine_all, manifest_bytes
 from .provenance_stages import MODEL_LABEL, StageDraft, model_stage, read_stage_list
-from .recognize_anonymized import select_results
-from .watermark_numbers import find_numbers, indices_of
+from .recognize_anonymized import select_anonymized
+from .watermark_seeds_and_numbers import find_numbers, indices_of
 
 if TYPE_CHECKING:
     from ....media.marks.generator_model import Model
@@ -153,7 +153,7 @@ def read_images(
     return replace(_read_plain(Path(f"{len(images)} images"), source, on_progress), source=source)
 
 
-def read_objects(
+def read_image_files(
     folder: BatchFolder, wanted: frozenset[bytes] | None = None
 ) -> Iterator[tuple[bytes, bytes]]:
     """Yield the file hash and bytes of each distinct image of a batch, in the batch's order.
@@ -198,7 +198,7 @@ def _read_plain(
 ) -> BatchFolder:
     _check_none_produced(source)
     found = read_images_of(path, source, _sidecars(source), on_progress, skip_damaged=skip_damaged)
-    found, replacement = select_results(path, source, found) or (found, None)
+    found, replacement = select_anonymized(path, source, found) or (found, None)
     watermarks = find_numbers(path, source, found.images)
     seeds = {name: seed for name, (seed, _) in watermarks.by_name.items()}
     numbers = {name: number for name, (_, number) in watermarks.by_name.items()}

@@ -12,12 +12,12 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from ...keys.image_encryption import content_key, encrypt_image, encrypted_image_size
-from .batch_reader import read_objects
+from .batch_reader import read_image_files
 from .batch_rejection import BatchRejected
 
 if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
-    from ....consensus.records import Records
+    from ....consensus.image_records import Records
     from .batch_reader import BatchFolder
 
 ENCRYPTED_FILE_BYTES_MAX: Final = 24 << 20
@@ -33,10 +33,10 @@ def encrypted_records(
         BatchRejected: an encrypted image exceeds `max_bytes`, or a file has changed since it was read.
     """
     from ....consensus.base.hashing import sha256
-    from ....consensus.records import Records
+    from ....consensus.image_records import Records
 
     key, names = content_key(author, folder.manifest_hash), dict[bytes, bytes]()
-    for digest, data in read_objects(folder):
+    for digest, data in read_image_files(folder):
         if encrypted_image_size(len(data)) > max_bytes:
             file = folder.names[folder.records.file_hashes().index(digest)]
             raise BatchRejected(
@@ -57,7 +57,7 @@ def read_encrypted_files(
     """
     from ....consensus.base.hashing import sha256
 
-    sealed = (encrypt_image(data, key) for _, data in read_objects(folder))
+    sealed = (encrypt_image(data, key) for _, data in read_image_files(folder))
     named = ((sha256(data), data) for data in sealed)
     found = (item for item in named if wanted is None or item[0] in wanted)
     # Stop reading once all wanted files are found.

@@ -17,7 +17,7 @@ from ....media.files.nested_archives import NestedSource
 from ....media.formats.identification import IMAGE_SUFFIXES, SUFFIXES
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts
-from .image_list import ListedImages
+from .image_list_as_folder import ListedImages
 from .parallel_hashing import Progress, examine_each
 
 SKIPPED: Final = "to leave them out, add --skip-damaged"

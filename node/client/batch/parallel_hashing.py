@@ -20,7 +20,7 @@ from typing import Final
 from ....media.files.file_sources import FolderSource, Source
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts, examine_names
-from .worker_process import HashingWorker, can_start
+from .hashing_worker_process import HashingWorker, can_start
 
 MANIFEST_FORMAT: Final = "facechain-manifest-1"
 IMAGES_MAX: Final = 2**20

@@ -15,7 +15,7 @@ from ....consensus.audit.declared_image_kind import COMPOSITE_DETAIL
 from ....consensus.base.errors import DecodeError
 from ....consensus.enums_and_permissions import StageType
 from ....consensus.payloads import MAX_STAGE_DETAILS, Stage
-from ....consensus.publication import UNPUBLISHED_DETAIL
+from ....consensus.withhold_or_erase_requests import UNPUBLISHED_DETAIL
 from .batch_rejection import BatchRejected
 
 if TYPE_CHECKING:

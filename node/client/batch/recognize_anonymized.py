@@ -12,9 +12,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from ....consensus.audit.anonymization_review_claims import review_details
 from ....consensus.audit.declared_image_kind import REPLACED_FACES_DETAIL, stand_in_details
-from ....consensus.audit.declared_review import review_details
-from ....media.anonymization.record import (
+from ....media.anonymization.anonymization_json import (
     MODEL_NAME,
     RECORD_BYTES_MAX,
     RECORD_FILE,
@@ -22,11 +22,11 @@ from ....media.anonymization.record import (
     AnonymizationRecord,
 )
 from ....media.files.file_sources import Source, read_path
-from ....media.marks.anonymized_guard import record_above
 from ....media.marks.generator_model import Model
+from ....media.marks.refuse_anonymized_images import record_above
 from .batch_rejection import BatchRejected
 from .image_folder import PlainImages
-from .image_list import ListedImages
+from .image_list_as_folder import ListedImages
 from .provenance_stages import StageDraft, model_stage
 
 METHODS_MAX: Final = 15
@@ -36,7 +36,9 @@ The batch's provenance statement has room to list only this many.
 """
 
 
-def select_results(path: Path, source: Source, found: PlainImages) -> tuple[PlainImages, StageDraft] | None:
+def select_anonymized(
+    path: Path, source: Source, found: PlainImages
+) -> tuple[PlainImages, StageDraft] | None:
     """If a folder holds output of `facechain anonymize`, select the images in which a face was replaced.
 
     Return those images, and an unsigned provenance statement that describes the anonymisation. Every other

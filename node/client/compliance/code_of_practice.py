@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 from ....media.watermark.embedding import LEAST_SIDE
 
 if TYPE_CHECKING:
-    from ....consensus.audit.provenance import Provenance
+    from ....consensus.audit.extract_provenance import Provenance
     from .image_checks import ImageMarks
 
 DETECT: Final = "facechain detect IMAGE"

@@ -19,7 +19,7 @@ from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, UsageError
 
 if TYPE_CHECKING:
-    from ....consensus.records import Record
+    from ....consensus.image_records import Record
     from ....consensus.statement import BatchHeader
     from ....media.watermark.trustmark_reader import TrustMarkReader
     from ..auditing.trust_store import TrustStore
@@ -53,7 +53,7 @@ class ImageMarks:
     @property
     def is_marked(self) -> bool:
         """Whether a valid, signed manifest says that the image is synthetic."""
-        from ....media.verdict.file_signals import SYNTHETIC
+        from ....media.verdict.metadata_signals import SYNTHETIC
 
         manifest = self.manifest
         return (
@@ -232,7 +232,7 @@ def _files(folder: Path, records: Sequence[Record], *, is_public: bool) -> dict[
     from ....consensus.base.hashing import sha256
     from ....media.marks.manifest_parser import find_store
     from ....media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
-    from ..batch.open_input import open_source
+    from ..batch.open_folder_or_archive import open_source
 
     by_file = {record.file_hash: record.pixel_hash for record in records}
     pending = set(by_file.values())

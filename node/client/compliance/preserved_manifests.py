@@ -11,7 +11,7 @@ from pathlib import Path, PurePosixPath
 from ....consensus.base.errors import DecodeError
 from ....media.marks.facts.unverified_manifest import read_unchecked
 from ....media.marks.manifest_parser import find_store, maps_in, split_store
-from ..batch.open_input import open_source
+from ..batch.open_folder_or_archive import open_source
 
 
 def manifests_in(data: bytes) -> dict[str, bytes] | None:

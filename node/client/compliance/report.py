@@ -12,19 +12,19 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from ....consensus.payloads import ImageBatch
-from ....consensus.publication import Publication
 from ....consensus.statement import BatchHeader, Statement
+from ....consensus.withhold_or_erase_requests import Publication
 from ....media.watermark.trustmark_reader import TrustMarkReader
 from ..auditing.audit import Result, audit_hash
 from ..base.errors import NotFoundError, RefusedError, UsageError
-from ..base.http import NotANode
+from ..base.node_requests import NotANode
 from .code_of_practice import ComplianceFacts, Measure, MeasureState, judge_measures
 from .image_checks import CopyTracer, check_image_marks
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from ....consensus.audit.provenance import Provenance
+    from ....consensus.audit.extract_provenance import Provenance
     from ....media.marks.facts.trust_lists import TrustLists
     from ..auditing.trust_store import TrustStore
     from ..base.low_level_client import NodeApi

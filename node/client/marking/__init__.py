@@ -2,6 +2,6 @@
 
 Labelling ("marking") adds a watermark and a signed C2PA manifest; see docs/service.md. The registration
 follows in the background. The module `queue` stores pending registrations on disk, and `queue_delivery` sends
-them to a node in batches. `key_takeover` moves them to a new signing key after a key rotation, and `backlog`
+them to a node in batches. `queue_move_after_key_rotation` moves them to a new signing key after a key rotation, and `manage_queued_images`
 lets commands work on them.
 """

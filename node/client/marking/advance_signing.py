@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Final
 from ....consensus.enums_and_permissions import Kind
 from ..base.asyncio_bridge import in_thread
 from ..batch.provenance_stages import MODEL_LABEL
+from ..submitting.batch_splitting_and_receipts import part_header, split
 from ..submitting.outbox import Outbox
-from ..submitting.parts_and_receipts import part_header, split
 from ..submitting.statement_signing import sign_now, status_if_held
 from .batch_drafts import draft_of, keep_in_outbox
 from .queue import RUN_NUMBERS, BatchKey, ImageQueue, PendingBatch
@@ -27,9 +27,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from ....consensus.base.signing import LedgerKey
+    from ....consensus.image_records import Record
     from ....consensus.params import Genesis
     from ....consensus.payloads import AnyPayload
-    from ....consensus.records import Record
     from ....consensus.statement import BatchHeader, Statement
     from ..base.low_level_client import NodeApi
 
@@ -77,7 +77,7 @@ class AdvanceSigner:
         Return (batch, queue id of its last image, its images) for each. An image is given as its record and
         its perceptual hash.
         """
-        from ....consensus.records import NO_CLUSTER, Record
+        from ....consensus.image_records import NO_CLUSTER, Record
 
         rows = self._queue.rows(
             f"SELECT {_SAME_BATCH}, id, pixel_hash, file_hash, number, look FROM images "  # noqa: S608 - a constant

@@ -15,13 +15,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
-from ....consensus.publication import Publication
+from ....consensus.withhold_or_erase_requests import Publication
 from ....media.errors import CertificateError, MarkError, SigningError, WatermarkImpossibleError
 from ....media.marks.generator_model import Model
 from ...settings.data_dir import DataDir
 from ..auditing.bulk_inputs import read_digest
 from ..auditing.trust_store import read_network
-from ..base.address import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
 from ..base.api_tokens import api_token
 from ..base.asyncio_bridge import in_thread
 from ..base.checkpoint_status import MARGIN_BLOCKS
@@ -35,13 +34,14 @@ from ..base.errors import (
     UsageError,
 )
 from ..base.low_level_client import POLL_SECONDS, NodeApi
-from ..submitting.key_succession import successors
+from ..base.node_url import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
+from ..submitting.key_rotation_lookup import successors
 from ..submitting.statement_signing import Author, status_if_held
-from .mark_request import Markable as Markable  # noqa: PLC0414 - exported
-from .mark_request import MarkRequest, mark_and_queue
+from .mark_and_queue_image import Markable as Markable  # noqa: PLC0414 - exported
+from .mark_and_queue_image import MarkRequest, mark_and_queue
 from .queue import BacklogLimits, ImageQueue, queue_folder
-from .queue_delivery import Courier, QueueKey
-from .recognition import ASK_SECONDS, KeyImages
+from .queue_delivery import QueueKey, QueueSender
+from .recognize_own_images import ASK_SECONDS, OwnImageFinder
 from .results import ImageReceipt, MarkedImage
 
 if TYPE_CHECKING:
@@ -64,7 +64,7 @@ class _Resources:
     queue: ImageQueue
     api: NodeApi
     author: Author
-    courier: Courier
+    courier: QueueSender
 
 
 def _named_data_dir(data_dir: Path | str | None) -> DataDir:
@@ -167,7 +167,7 @@ class AsyncMarkingClient:
             folder = queue_folder(self._data_dir.root, self._key.public)
             queue = await in_thread(lambda: stack.enter_context(closing(ImageQueue.open(folder))))
             key = QueueKey(public=self._key.public, network_id=author.network_id, open=lambda: self._key)
-            courier = Courier(
+            courier = QueueSender(
                 queue, api, key, confirmations=self._confirmations, sign_in_advance=self._sign_in_advance
             )
             self._parts = _Resources(marker=marker, queue=queue, api=api, author=author, courier=courier)
@@ -269,7 +269,7 @@ class AsyncMarkingClient:
 
             with _client_errors():
                 origin = Origin(network=parts.author.network_id, author=self._key.public, model=request.model)
-                own = KeyImages(parts.queue.folder, self._key.public, ask_node, parts.queue)
+                own = OwnImageFinder(parts.queue.folder, self._key.public, ask_node, parts.queue)
                 marker = parts.marker.using(origin, request.options).recognizing(own)
                 return mark_and_queue(
                     image,

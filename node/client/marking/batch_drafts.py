@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ....consensus.base.hashing import sha256
-from ....consensus.publication import Publication
+from ....consensus.withhold_or_erase_requests import Publication
 from ..batch.provenance_stages import MODEL_LABEL, StageDraft, mark_composite, mark_unpublished, model_stage
 from ..submitting.outbox import Draft, Outbox, OutboxBatch
 
 if TYPE_CHECKING:
-    from ....consensus.records import Record, Records
+    from ....consensus.image_records import Record, Records
     from .queue import ImageQueue, PendingBatch
 
 
@@ -22,7 +22,7 @@ def draft_of(
     `images` has each image's record (its exact hashes) and perceptual hash. `author` is the public key that
     will sign.
     """
-    from ....consensus.records import Records
+    from ....consensus.image_records import Records
     from ....consensus.statement import seed_commitment
 
     records = Records.of(record for record, _ in images)

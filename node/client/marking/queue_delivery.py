@@ -18,20 +18,20 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from ....consensus.base.exit_codes import ReportedError
-from ....consensus.publication import Erasure, Publication
+from ....consensus.withhold_or_erase_requests import Erasure, Publication
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, NotFoundError, RefusedError, UnreachableError, UsageError
-from ..base.http import NodeBusy, NodeRefused
-from ..submitting.key_succession import NO_ROLE
+from ..base.node_requests import NodeBusy, NodeRefused
+from ..submitting.key_rotation_lookup import NO_ROLE
 from ..submitting.outbox import Outbox
 from ..submitting.pending_erasures import PendingErasures
 from ..submitting.statement_signing import check_network, status_if_held
 from ..submitting.submitter import Submitter
 from .advance_signing import AdvanceSigner, use_advance_signatures
+from .already_marked_files import check_resent_files
 from .batch_drafts import keep_in_outbox
-from .key_takeover import Lineage, take_over
 from .queue import delivery_lock
-from .resent_files import check_resent_files
+from .queue_move_after_key_rotation import KeyLineage, take_over
 
 if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
@@ -75,7 +75,7 @@ class QueueKey:
     """
 
 
-class Courier:
+class QueueSender:
     """Registers images with a node in the background, after they were marked as AI-generated.
 
     The images wait in a queue on disk, one for each signing key. Several processes may share the queue. A
@@ -102,7 +102,7 @@ class Courier:
         self._genesis: Genesis | None = None
         self._reported_at: float | None = None
         self._warned: set[str] = set()
-        self.lineage = Lineage(queue.folder, api, key.public)
+        self.lineage = KeyLineage(queue.folder, api, key.public)
         self.problem: Exception | None = None
         """The error from the last attempt to send the queued images to the node; None if that attempt succeeded."""
 

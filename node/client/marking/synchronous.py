@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
-from ..base.blocking_client import BlockingClient, blocking
+from ..base.blocking_wrapper import BlockingClient, blocking
 from ..base.checkpoint_status import MARGIN_BLOCKS
 from .asynchronous import BACKLOG_BYTES_MAX, BACKLOG_MAX, AsyncMarkingClient
 

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Final
 
 from ....media.watermark.registration_code import NUMBERS
-from .own_watermarks import FILE, record_codes
+from .issued_watermarks_file import FILE, record_codes
 
 RUN_NUMBERS: Final = 8_192
 """The size of the range of serial numbers that is reserved at a time for images that can share a batch.

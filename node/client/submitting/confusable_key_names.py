@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from ..base.responses import Proposals, Roles
 
 
-async def named_note(client: NodeApi, name: str, note: str, *, role: str, subject: bytes) -> str:
+async def note_with_key_name(client: NodeApi, name: str, note: str, *, role: str, subject: bytes) -> str:
     """Return the text `note` with a key's display name added, for use in a proposal to grant that key a role.
 
     `subject` is the key, and `name` is its display name.

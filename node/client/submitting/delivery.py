@@ -16,21 +16,28 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.enums_and_permissions import Kind
-from ....consensus.publication import Erasure, Publication
+from ....consensus.withhold_or_erase_requests import Erasure, Publication
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
-from ..base.http import NodeRefused
+from ..base.node_requests import NodeRefused
 from ..base.responses import Receipt
+from .batch_splitting_and_receipts import (
+    MISSING,
+    Part,
+    StatementProgress,
+    SubmissionReceipt,
+    part_header,
+    split,
+)
 from .file_upload import send_objects
-from .key_succession import NO_ROLE, advice_without_role
-from .parts_and_receipts import MISSING, Part, StatementProgress, SubmissionReceipt, part_header, split
+from .key_rotation_lookup import NO_ROLE, advice_without_role
 from .pending_erasures import PendingErasures
 from .statement_signing import sign_now
-from .unpublished_batch_steps import (
+from .thumbnails_and_privacy_warnings import (
     ALREADY_PUBLIC,
     OLD_NODE_PUBLISHES,
-    find_public,
-    is_too_old,
+    already_public_warnings,
+    predates_erasure,
     publication_of,
     send_references,
 )
@@ -118,8 +125,12 @@ class BatchDelivery:
         self._deadline = asyncio.get_running_loop().time() + self._timeout_seconds
         await in_thread(self._prepare, await self._client.genesis())
         if self._folder is not None and self.draft.publication is not Publication.PUBLISHED:
-            self._warnings += await find_public(self._client, self._folder, self.draft.publication)
-        if self.draft.publication is Publication.UNPUBLISHED and is_too_old(await self._client.status()):
+            self._warnings += await already_public_warnings(
+                self._client, self._folder, self.draft.publication
+            )
+        if self.draft.publication is Publication.UNPUBLISHED and predates_erasure(
+            await self._client.status()
+        ):
             self._warnings.append(OLD_NODE_PUBLISHES)
         try:
             await self._submit_all()
@@ -458,7 +469,7 @@ def _update(item: StatementProgress, status: StatementStatus) -> None:
     item.confirmations = status.confirmations
 
 
-def kept_in_outbox(error: ClientError) -> ClientError:
+def add_resume_advice(error: ClientError) -> ClientError:
     """Add to an error's advice that the batch is still saved on disk, and that its submission can be resumed."""
     error.advice = RESUME_ADVICE if error.advice is None else f"{error.advice}; {RESUME_ADVICE}"
     return error

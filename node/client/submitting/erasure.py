@@ -14,13 +14,13 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from ....consensus.enums_and_permissions import Kind
-from ....consensus.publication import Erasure
+from ....consensus.withhold_or_erase_requests import Erasure
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError, NotFoundError, RefusedError, UnreachableError, UsageError
-from .key_succession import predecessors
+from .key_rotation_lookup import predecessors
 from .pending_erasures import PendingErasures, WaitingImage
 from .statement_signing import status_if_held
-from .unpublished_batch_steps import is_too_old
+from .thumbnails_and_privacy_warnings import predates_erasure
 from .withdrawal_targets import (
     RegistrationRecord,
     WithdrawalTarget,
@@ -94,7 +94,7 @@ async def erase(
     waiting = [*await in_thread(list, _waiting_in(outbox, target)), *queued]
     withheld = await _withhold([item for item in waiting if item.author == key])
     try:
-        is_old_node = is_too_old(await author.greet(client))
+        is_old_node = predates_erasure(await author.greet(client))
     except UnreachableError:
         if not withheld or withheld != waiting or any(item.request for item in waiting):
             raise

@@ -20,10 +20,10 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from ...wire.limits import MAX_FILE_BYTES
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError
-from ..base.http import NodeRefused, NotANode
+from ..base.node_requests import NodeRefused, NotANode
 
 if TYPE_CHECKING:
-    from ....consensus.records import Records
+    from ....consensus.image_records import Records
     from ..base.low_level_client import NodeApi
     from ..batch.batch_reader import BatchFolder
     from .outbox import Draft
@@ -74,7 +74,7 @@ async def send_objects(
     - `skipped`: the reason why it lacks them.
     - `not_shared`: the number of uploaded files that are too large for nodes to pass on to each other.
     """
-    from ..batch.batch_reader import read_objects
+    from ..batch.batch_reader import read_image_files
 
     hashes = records.file_hashes()
     unique = [digest for digest in dict.fromkeys(hashes) if digest not in erased]
@@ -87,7 +87,7 @@ async def send_objects(
                 return upload.result()
         if folder is None:
             folder = await read_again(draft)
-        is_same, read = folder.records == records, read_objects
+        is_same, read = folder.records == records, read_image_files
         if erased and content_key is None:  # the user may have deleted the erased files too
             hashes = folder.records.file_hashes()
             is_same = set(unique) <= set(hashes)

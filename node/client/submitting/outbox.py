@@ -27,14 +27,14 @@ from pathlib import Path
 from types import MappingProxyType, NoneType
 from typing import TYPE_CHECKING, Any, Final
 
-from ....consensus.publication import Publication
+from ....consensus.withhold_or_erase_requests import Publication
 from ....media.files.atomic_write import Durability, sync_folder, write_file
 from ....media.files.locks import file_lock
 from ....media.files.temporary import temporary_folder
 from ..base.errors import CheckFailedError, RefusedError
 
 if TYPE_CHECKING:
-    from ....consensus.records import Records
+    from ....consensus.image_records import Records
     from ....consensus.statement import Statement
     from ...settings.data_dir import DataDir
     from ..batch.provenance_stages import StageDraft
@@ -331,7 +331,7 @@ class OutboxBatch:
         return Draft.from_json(content, what)
 
     def records(self) -> Records:
-        from ....consensus.records import Records
+        from ....consensus.image_records import Records
 
         return Records((self.path / "records.bin").read_bytes())
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ....consensus.enums_and_permissions import Kind
-from ....consensus.publication import Erasure
+from ....consensus.withhold_or_erase_requests import Erasure
 from ..base.asyncio_bridge import in_thread
 from .outbox import HASH_BYTES, write_durably
 from .statement_signing import Author, status_if_held

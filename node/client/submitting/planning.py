@@ -7,7 +7,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypedDict
 
-from .parts_and_receipts import make_draft, records_per_part, split
+from .batch_splitting_and_receipts import make_draft, records_per_part, split
 
 if TYPE_CHECKING:
     from ....consensus.params import Genesis
@@ -106,8 +106,8 @@ def draft_batch(
     needs neither.
     """
     from ....media.marks.generator_model import Model
+    from ..batch.apply_privacy_level import apply_publication
     from ..batch.attach_model import with_model
-    from ..batch.publication_choice import apply_publication
 
     folder = with_model(folder, None if model is None else Model.of(model))
     folder = apply_publication(folder, private=private or encrypt, unpublished=unpublished, upload=upload)

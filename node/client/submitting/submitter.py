@@ -18,16 +18,16 @@ from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, UnreachableError, UsageError
 from .delivery import BatchDelivery, Progress
 from .file_upload import max_file_bytes
-from .key_succession import predecessors
+from .key_rotation_lookup import predecessors
 from .planning import DraftOptions, draft_batch
 
 if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
-    from ....consensus.records import Records
+    from ....consensus.image_records import Records
     from ..base.low_level_client import NodeApi
     from ..batch.batch_reader import BatchFolder
+    from .batch_splitting_and_receipts import SubmissionReceipt
     from .outbox import Draft, Outbox, OutboxBatch
-    from .parts_and_receipts import SubmissionReceipt
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,7 +56,7 @@ class Submitter:
     async def submit(self, folder: BatchFolder, **options: Unpack[DraftOptions]) -> SubmissionReceipt:
         """Save a batch in the on-disk queue (the outbox), send it to the node, and return its receipt."""
         if folder.stand_in_files:
-            from .stand_in_source import with_stand_in_source
+            from .replacement_face_provenance import with_stand_in_source
 
             folder = await with_stand_in_source(self.client, folder)
         folder, draft = draft_batch(folder, **options)

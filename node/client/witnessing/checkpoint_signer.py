@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, Self
 from ..base.asyncio_bridge import in_thread
 from ..base.checkpoint_status import MARGIN_BLOCKS
 from ..base.errors import RefusedError, UsageError
-from ..base.http import NodeRefused
+from ..base.node_requests import NodeRefused
 from ..submitting.delivery import SEQUENCE_REFUSALS, SIGNINGS_MAX
 from .vote_file import Vote, VoteFile
 

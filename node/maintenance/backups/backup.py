@@ -14,7 +14,7 @@ from pathlib import Path
 from ....media.files.atomic_write import sync_folder
 from ...index.chain_index import TIP_KEY
 from ...settings.data_dir import DataDir
-from ...settings.service_user import access_to, current_access
+from ...settings.run_as_data_dir_owner import access_to, current_access
 from ...store.errors import INTACT
 from ...store.lmdb_file_check import DATA_NAME, find_damage
 from ...store.schema import Table, height_key

@@ -18,7 +18,7 @@ from ....media.files.atomic_write import Durability, write_file
 from ....media.files.temporary import is_temporary, temporary_folder
 from ....media.system.file_access import sync_everything
 from ...settings.data_dir import PRIVATE_MODE, DataDir
-from ...settings.service_user import Access
+from ...settings.run_as_data_dir_owner import Access
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

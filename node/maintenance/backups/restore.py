@@ -11,7 +11,7 @@ from pathlib import Path
 
 from ...settings.data_dir import DataDir
 from ...settings.genesis_file import read_genesis
-from ...settings.service_user import access_to
+from ...settings.run_as_data_dir_owner import access_to
 from ...store.instance_lock import InstanceLock
 from ...store.lmdb_file_check import DATA_NAME
 from ..errors import MaintenanceRefused

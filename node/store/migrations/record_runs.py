@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 from ..interface import Reader, Store, Writer
 from ..record_runs.row_arrays import chunks, heights_of
 from ..record_runs.row_layout import ROW_BYTES
-from ..record_runs.run_list import LIVE, DirectoryRun, RunsDamaged, directory_of
+from ..record_runs.run_directory_and_merges import LIVE, DirectoryRun, RunsDamaged, directory_of
 from ..record_runs.update_and_lookup import RUN_TABLES
 from ..schema import RETIRED, SCHEMA_KEY, Table, height_key, prefix_stop
 

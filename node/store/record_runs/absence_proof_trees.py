@@ -25,8 +25,8 @@ from ...bounded_dict import put_bounded
 from ..interface import Reader
 from ..schema import Table, height_key
 from .row_layout import HASH_BYTES
-from .run_list import DirectoryRun as StoredRun
-from .run_list import RunsDamaged, live_runs
+from .run_directory_and_merges import DirectoryRun as StoredRun
+from .run_directory_and_merges import RunsDamaged, live_runs
 from .update_and_lookup import pixel_hashes_from, read_run
 
 if TYPE_CHECKING:

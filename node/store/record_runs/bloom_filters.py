@@ -16,7 +16,7 @@ from typing import Final
 from ..interface import Reader
 from ..schema import Table, height_key
 from .row_layout import ROW_BYTES
-from .run_list import DirectoryRun
+from .run_directory_and_merges import DirectoryRun
 from .update_and_lookup import checked_live_runs, chunk_rows
 
 BITS_PER_ROW: Final = 12

@@ -13,7 +13,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from ....consensus.records import RECORD_BYTES
+from ....consensus.image_records import RECORD_BYTES
 from ..schema import height_key
 from .row_layout import CHUNK_ROWS, HASH_BYTES, ROW_BYTES, PlacedRecords, count_rows
 

@@ -17,7 +17,7 @@ from ....consensus.pixel_hash_index import Run as RunShape
 from ..interface import Reader, Writer
 from ..schema import Table, height_key, prefix_stop
 from .row_layout import CHUNK_ROWS, HASH_BYTES, ROW_BYTES, PlacedRecords, count_rows, plain_rows
-from .run_list import (
+from .run_directory_and_merges import (
     DirectoryRun,
     RunsDamaged,
     due_runs,

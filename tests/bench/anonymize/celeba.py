@@ -12,9 +12,9 @@ import cv2
 import numpy as np
 
 from facechain.gan.anonymizer_training.training_data import open_split, read_attributes
-from facechain.gan.faces.sheets import sample_grid
+from facechain.gan.faces.contact_sheets import sample_grid
 from facechain.media.anonymization.alignment import LANDMARKS
-from facechain.media.anonymization.face_crop import MASK, SIDE
+from facechain.media.anonymization.crop_geometry_and_attributes import MASK, SIDE
 
 from .cache import cached
 from .figures import show

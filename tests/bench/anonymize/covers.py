@@ -7,7 +7,7 @@ unchanged neutral portraits. A better one (`parrot`, after Newton et al. 2005) f
 import numpy as np
 
 from facechain.media.anonymization import anonymize_image
-from facechain.media.anonymization.covers import Cover
+from facechain.media.anonymization.face_covers import Cover
 
 from .figures import show
 from .photographs import decode, open_detector

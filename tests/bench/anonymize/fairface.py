@@ -14,7 +14,7 @@ import torch
 
 from facechain.gan.metrics.dinov2 import open_dinov2
 from facechain.gan.metrics.frechet import frechet_distance
-from facechain.media.anonymization.face_crop import AGE, AGE_GROUPS, MALE
+from facechain.media.anonymization.crop_geometry_and_attributes import AGE, AGE_GROUPS, MALE
 from facechain.media.anonymization.painter import FacePainter
 
 from .cache import cached

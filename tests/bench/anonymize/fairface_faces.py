@@ -13,8 +13,8 @@ from facechain.gan.anonymizer_training.fairface import (
 )
 from facechain.gan.anonymizer_training.training_data import VALIDATION_SHARE
 from facechain.media.anonymization.alignment import Placement
+from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
 from facechain.media.anonymization.detection import Face
-from facechain.media.anonymization.face_crop import SIDE
 from facechain.media.anonymization.replacement import replace_faces
 
 from .photographs import decode, open_detector

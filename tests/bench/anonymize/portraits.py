@@ -9,7 +9,7 @@ import sys
 import numpy as np
 
 from facechain.media.anonymization.alignment import Placement
-from facechain.media.anonymization.face_crop import SIDE
+from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
 
 from .cache import cached
 from .figures import show

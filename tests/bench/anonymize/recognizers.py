@@ -17,7 +17,7 @@ from scipy.stats import binomtest
 
 from facechain.gan.model.face_embedding import CELEBA_CROP, FaceEmbedding
 from facechain.media.anonymization.alignment import Placement
-from facechain.media.anonymization.face_crop import SIDE, to_planes
+from facechain.media.anonymization.crop_geometry_and_attributes import SIDE, to_planes
 from facechain.media.anonymization.onnx_network import OnnxNetwork
 
 from .figures import percent

@@ -10,6 +10,7 @@ import pytest
 from facechain.consensus.base.encoding import pack, unpack
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.enums_and_permissions import Kind, Role, RoleAction, StageType
+from facechain.consensus.image_records import RECORD_BYTES
 from facechain.consensus.payloads import (
     MAX_BATCH_RECORDS,
     MAX_STAGE_DETAILS,
@@ -20,7 +21,6 @@ from facechain.consensus.payloads import (
     decode_payload,
     first_version,
 )
-from facechain.consensus.records import RECORD_BYTES
 from support.chain import PRODUCER, STRANGER, make_stage, seed
 from support.statements import sample_payloads
 

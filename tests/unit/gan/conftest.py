@@ -14,8 +14,8 @@ from facechain.gan.model.checkpoints import LoadedGenerator, load_generator
 from facechain.gan.model.presets import TINY
 from facechain.gan.model.resnet_weights import FILE, REPOSITORY, REVISION
 from facechain.gan.plots import loss_curves
-from facechain.gan.training import runs
-from facechain.gan.training.runs import TrainingRun
+from facechain.gan.training import train_generator
+from facechain.gan.training.train_generator import TrainingRun
 from support.faces import made_faces
 
 
@@ -30,7 +30,7 @@ def _one_drawing(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
         shutil.copyfile(drawn, path)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(runs, "loss_curves", draw)
+        patch.setattr(train_generator, "loss_curves", draw)
         yield
 
 

@@ -16,7 +16,7 @@ from facechain.gan.faces.load_generator import open_generator
 from facechain.gan.model.checkpoints import newest_state
 from facechain.gan.model.presets import PRESETS
 from facechain.gan.training.run_lock import lock_run_folder
-from facechain.gan.training.runs import DEFAULT_CHECKPOINT_IMAGES, DEFAULT_HOLDOUT_SHARE
+from facechain.gan.training.train_generator import DEFAULT_CHECKPOINT_IMAGES, DEFAULT_HOLDOUT_SHARE
 from facechain.media.marks.mark_summary import read_marks
 from support.deadline import wait_until
 from support.faces import made_faces, write_folder, write_zip
@@ -27,7 +27,7 @@ DEADLINE_SECONDS = 280
 TRAINS = "from facechain.cli.main import main; main()"
 DIES_AFTER_A_CHECKPOINT = """
 import os, signal
-from facechain.gan.training.runs import TrainingRun
+from facechain.gan.training.train_generator import TrainingRun
 save, saved = TrainingRun._save, []
 def save_once(run):
     if saved:

@@ -6,7 +6,7 @@ from urllib.request import urlopen
 import pytest
 
 from facechain.cli.main import run
-from facechain.node.maintenance import doctor_decisions
+from facechain.node.maintenance import doctor_quorum_checks
 from support.api_thread import ApiThread
 from support.commands import Capture, output
 from unit.cli.conftest import BOB
@@ -25,7 +25,7 @@ def findings(node: ApiThread) -> dict[str, tuple[str, str, str]]:
         with urlopen(f"{node.url}/v1/{name}") as answer:
             return json.load(answer)
 
-    found = doctor_decisions.examine_decisions(get("proposals"), get("checkpoints"))
+    found = doctor_quorum_checks.examine_decisions(get("proposals"), get("checkpoints"))
     return {item.name: (item.state, item.found, item.cure) for item in found}
 
 
@@ -53,7 +53,7 @@ def test_approvals_that_are_not_in_a_block_yet_are_counted(node: ApiThread, caps
 
 @pytest.mark.slow
 def test_doctor_warns_of_what_has_waited_long(node: ApiThread, capsys: Capture, monkeypatch) -> None:
-    monkeypatch.setattr(doctor_decisions, "WAITING_BLOCKS", 3)
+    monkeypatch.setattr(doctor_quorum_checks, "WAITING_BLOCKS", 3)
     node.node.blocks_after_submit = 1
     forgotten = output(capsys, *GRANT, "--key", "alice", "--wait", "1")
     output(capsys, "checkpoint", "create", "1", "--key", "alice", "--wait", "1")

@@ -17,7 +17,7 @@ from facechain.cli.demo.sample_images import (
 )
 from facechain.cli.demo.steps import EXIT_CODES, Demonstration, DemoOutcome
 from facechain.cli.main import run
-from facechain.consensus.records import Record
+from facechain.consensus.image_records import Record
 from facechain.media.pixels.perceptual_hashing import MATCH_DISTANCE, hamming, perceptual_hash
 from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
 from support.faces import made_faces

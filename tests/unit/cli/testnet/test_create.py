@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.errors import RefusedError
+from facechain.cli.testnet.control_nodes import TrialNetwork
 from facechain.cli.testnet.create import PRODUCER, SUBMITTER, WALLET_KEYS, create_testnet
-from facechain.cli.testnet.network import TrialNetwork
 from facechain.cli.testnet.state_file import NetworkRecord
 from facechain.consensus.enums_and_permissions import Role
 from facechain.node.api.auth.named_tokens import Scope, Tokens

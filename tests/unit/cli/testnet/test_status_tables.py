@@ -8,7 +8,7 @@ import pytest
 from rich.console import Console
 
 from facechain.cli.testnet.fork_detection import Branch, SharedTip
-from facechain.cli.testnet.polled_status import NodeSnapshot
+from facechain.cli.testnet.node_status import NodeSnapshot
 from facechain.cli.testnet.state_file import NetworkRecord, NodeRecord, node_names
 from facechain.cli.testnet.status_tables import (
     HEADINGS,

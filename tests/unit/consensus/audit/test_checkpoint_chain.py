@@ -17,8 +17,8 @@ from facechain.consensus.audit.checkpoint_chain import (
     check_links,
 )
 from facechain.consensus.audit.evidence_verification import Status, Subject, verify_evidence
+from facechain.consensus.audit.extract_provenance import read_provenance
 from facechain.consensus.audit.proof_file_format import Evidence
-from facechain.consensus.audit.provenance import read_provenance
 from facechain.consensus.base.errors import ConsensusError, DecodeError, ProofError
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import SealedHeader

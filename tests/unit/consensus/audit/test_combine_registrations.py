@@ -3,7 +3,7 @@
 import pytest
 
 from facechain.consensus.audit.combine_registrations import LocalRegistration, Outcome, Result, outcome_of
-from facechain.consensus.audit.provenance import StageFact
+from facechain.consensus.audit.extract_provenance import StageFact
 from facechain.consensus.audit.revocation import (
     Cause,
     Reason,

@@ -5,8 +5,8 @@ from itertools import pairwise
 import pytest
 
 from facechain.consensus.audit.evidence_verification import LAYERS, Status, Subject, verify_evidence
+from facechain.consensus.audit.extract_provenance import read_provenance
 from facechain.consensus.audit.proof_file_format import MAGIC, MAX_EVIDENCE_BYTES, Evidence
-from facechain.consensus.audit.provenance import read_provenance
 from facechain.consensus.audit.state_proof import EntryProof
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.block import Header, seal_header

@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 
 from facechain.consensus.audit.evidence_verification import verify_evidence
+from facechain.consensus.audit.extract_provenance import read_provenance
 from facechain.consensus.audit.key_names import confusable_name, name_in, with_name
 from facechain.consensus.audit.proof_file_format import Evidence
-from facechain.consensus.audit.provenance import read_provenance
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block

@@ -13,8 +13,8 @@ from facechain.consensus.audit.evidence_verification import (
     read_checkpoint,
     verify_evidence,
 )
+from facechain.consensus.audit.extract_provenance import read_provenance
 from facechain.consensus.audit.proof_file_format import CheckpointProof, Evidence, StatementProof
-from facechain.consensus.audit.provenance import read_provenance
 from facechain.consensus.audit.state_proof import EntryProof
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.kv import Bucket

@@ -8,8 +8,8 @@ from functools import cache
 import pytest
 
 from facechain.consensus.audit.evidence_verification import Subject, Verdict, verify_evidence
+from facechain.consensus.audit.extract_provenance import read_provenance
 from facechain.consensus.audit.proof_file_format import MAGIC, Evidence
-from facechain.consensus.audit.provenance import read_provenance
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import SealedHeader, seal_header

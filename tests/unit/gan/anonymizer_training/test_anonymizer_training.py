@@ -10,13 +10,13 @@ import torch
 from PIL import Image
 
 from facechain.gan.anonymizer_training import training
+from facechain.gan.anonymizer_training.assemble_generator import FaceSampler
 from facechain.gan.anonymizer_training.batches import (
     draw_faces,
     draw_for_probe,
     painter_chances,
     probe_chances,
 )
-from facechain.gan.anonymizer_training.exported_generator import FaceSampler
 from facechain.gan.anonymizer_training.muon_optimizer import Muon
 from facechain.gan.anonymizer_training.networks import OUTSIDE, Enlarger
 from facechain.gan.anonymizer_training.train_and_export import RECORD_FILE, train_anonymizer
@@ -29,7 +29,7 @@ from facechain.gan.anonymizer_training.training_data import (
 )
 from facechain.gan.errors import ConfigError, DatasetError, MissingPackageError
 from facechain.gan.model.checkpoints import newest_state
-from facechain.media.anonymization.face_crop import (
+from facechain.media.anonymization.crop_geometry_and_attributes import (
     AGE,
     POSE,
     TEMPLATE,

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from facechain.consensus.records import Records
+from facechain.consensus.image_records import Records
 from facechain.gan.batch.engine import LocalEngine
 from facechain.gan.batch.imagestore import ImageStore
 from facechain.gan.batch.produce import ProducedBatch, produce
@@ -26,7 +26,7 @@ from facechain.gan.faces.load_generator import (
     export_generator,
     open_generator,
 )
-from facechain.gan.faces.reproduction import reproduces
+from facechain.gan.faces.regenerate_image import reproduces
 from facechain.gan.model.checkpoints import LoadedGenerator, load_generator, save_generator
 from facechain.gan.model.config import hash_of_parts
 from facechain.gan.model.networks import make_generator

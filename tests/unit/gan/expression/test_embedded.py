@@ -9,7 +9,7 @@ from click.testing import CliRunner
 
 from facechain.cli.producer import produce
 from facechain.gan.device import Device
-from facechain.gan.expression.batch_predictions import read_annotation
+from facechain.gan.expression.annotate_batch_folder import read_annotation
 from facechain.gan.expression.checkpoints import EMBEDDED, load_classifier
 from facechain.gan.expression.classes import CLASSES
 from facechain.gan.expression.config import FER_RESNET, FER_WIDE

@@ -17,10 +17,10 @@ from facechain.gan.model.config import PrivacyConfig, PrivacyUnit, to_json
 from facechain.gan.model.presets import TINY
 from facechain.gan.provenance_records import read_stages
 from facechain.gan.report.held_out_faces import pick_held_out_faces
-from facechain.gan.training import runs
+from facechain.gan.training import train_generator
 from facechain.gan.training.dp.adjust_config import private_recipe
 from facechain.gan.training.dp.group_privacy import group_epsilon
-from facechain.gan.training.runs import TrainingRun
+from facechain.gan.training.train_generator import TrainingRun
 from support.faces import made_faces, png, write_folder
 
 FACES = made_faces(people=44, per_person=3)
@@ -162,7 +162,7 @@ def test_a_guarantee_per_person_is_refused_for_dated_folders(data, start):
 def test_a_resumed_run_keeps_its_split(is_of_earlier_release, data, start, monkeypatch):
     with monkeypatch.context() as patch:
         if is_of_earlier_release:
-            patch.setattr(runs, "private_people_rule", lambda *_: PeopleRule.TABLES_OR_GUESS)
+            patch.setattr(train_generator, "private_people_rule", lambda *_: PeopleRule.TABLES_OR_GUESS)
         first = start(private())
     first.run(stop=lambda: first.trainer.step == 1)
     assert ("people" in json.loads(to_json(first.config))) != is_of_earlier_release

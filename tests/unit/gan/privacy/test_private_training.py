@@ -33,7 +33,7 @@ from facechain.gan.training.dp.step import (
     records_of,
     with_noise_multiplier,
 )
-from facechain.gan.training.runs import TrainingRun, read_stats
+from facechain.gan.training.train_generator import TrainingRun, read_stats
 from support.faces import made_faces
 
 FACES = made_faces(people=40, per_person=2)

@@ -29,7 +29,7 @@ from facechain.gan.model.presets import TINY
 from facechain.gan.privacy.membership_attacks import CALIBRATED, NEAREST
 from facechain.gan.privacy.report import REPORT_SEED, ReportOptions, report_on
 from facechain.gan.provenance_records import anchor, read_stages
-from facechain.gan.training.runs import TrainingRun
+from facechain.gan.training.train_generator import TrainingRun
 from support.faces import made_faces, write_zip
 
 OPTIONS = ReportOptions(generated=96, probes=10_000, false_match_rate=1e-4, verifier=False)

@@ -8,7 +8,7 @@ import pytest
 from PIL import Image
 
 from facechain.cli.main import run
-from facechain.cli.reports.audit_privacy import privacy_line
+from facechain.cli.output_formatting.model_privacy_summary import privacy_line
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.batch.build_release_filter import calibrate_filter
 from facechain.gan.batch.face_recognition_filter import choose_framing
@@ -19,7 +19,7 @@ from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.load_generator import open_generator
 from facechain.gan.model.config import PrivacyUnit
 from facechain.gan.model.face_embedding import CELEBA_CROP
-from facechain.gan.privacy.readiness import NOT_ALIGNED, UNKNOWN_PEOPLE, data_warnings
+from facechain.gan.privacy.dataset_warnings_before_training import NOT_ALIGNED, UNKNOWN_PEOPLE, data_warnings
 from facechain.gan.provenance_records import StageRecord
 from support.faces import made_faces, write_folder
 

@@ -1,10 +1,10 @@
 import pytest
 
-from facechain.cli.production.report import mine_blocks
+from facechain.cli.production.paper_report import mine_blocks
 from facechain.consensus.block import Header
-from facechain.consensus.records import RECORD_BYTES
+from facechain.consensus.image_records import RECORD_BYTES
 from facechain.gan.report.mining_benchmark import MinedBlocks, rows
-from facechain.node.mining import search as miner
+from facechain.node.mining import hashlib_nonce_search as miner
 
 
 def test_what_the_papers_hour_would_have_taken_follows_from_its_zeros() -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from facechain.cli.production.report import report
+from facechain.cli.production.paper_report import report
 from facechain.gan.device import Device
 from facechain.gan.errors import ReportError
 from facechain.gan.report.collect import Sources, gather

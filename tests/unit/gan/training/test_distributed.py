@@ -14,7 +14,7 @@ from facechain.cli.main import run
 from facechain.gan.errors import ConfigError
 from facechain.gan.model.checkpoints import load_state, newest_state, state_tensors
 from facechain.gan.training.distributed import ALONE, ProcessGroup, open_group
-from facechain.gan.training.runs import read_stats
+from facechain.gan.training.train_generator import read_stats
 from support.faces import made_faces, write_zip
 
 LAYOUT = Path(__file__).parents[4] / ".layout"

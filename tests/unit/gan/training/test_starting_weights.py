@@ -11,9 +11,9 @@ from facechain.gan.model.config import TrainingConfig
 from facechain.gan.model.presets import PPSA_PLUS, TINY
 from facechain.gan.provenance_records import read_stages
 from facechain.gan.training.dp.adjust_config import private_recipe
-from facechain.gan.training.runs import TrainingRun
 from facechain.gan.training.starting_weights import EMBEDDED, StartingWeights, open_start
 from facechain.gan.training.step import Trainer
+from facechain.gan.training.train_generator import TrainingRun
 from support.faces import made_faces
 
 FACES = made_faces(people=12, per_person=3)

@@ -15,8 +15,8 @@ from facechain.gan.model import winograd
 from facechain.gan.model.checkpoints import checkpoint_folder, load_generator
 from facechain.gan.model.presets import PPSA_PAPER, R3_ATTN_32, TINY
 from facechain.gan.provenance_records import read_stages
-from facechain.gan.training.runs import TrainingRun, read_stats
 from facechain.gan.training.step import Trainer, shifted
+from facechain.gan.training.train_generator import TrainingRun, read_stats
 from support.faces import made_faces
 
 FACES = made_faces(people=12, per_person=3)

@@ -13,8 +13,8 @@ from urllib.parse import unquote
 import numpy as np
 import pytest
 
-from facechain.media.anonymization import ALIGNED, anonymize_files, recorded_folder
-from facechain.media.anonymization.record import AnonymizationRecord
+from facechain.media.anonymization import ALIGNED, anonymize_files, output_listings
+from facechain.media.anonymization.anonymization_json import AnonymizationRecord
 from facechain.media.errors import FileRejected, TargetExistsError
 from support import marking
 from support.photographs import DETECTOR, file_of, opened, scene
@@ -148,8 +148,8 @@ def test_a_killed_run_has_listed_every_result_and_the_next_run_finishes_it(tmp_p
 
 
 def test_a_run_rewrites_record_and_sheet_twice_however_many_images_it_has(tmp_path, monkeypatch):
-    rewritten, write = [], recorded_folder.write_file
-    monkeypatch.setattr(recorded_folder, "write_file", lambda *given: rewritten.append(write(*given)))
+    rewritten, write = [], output_listings.write_file
+    monkeypatch.setattr(output_listings, "write_file", lambda *given: rewritten.append(write(*given)))
     for number in range(6):
         (tmp_path / f"{number}.png").write_bytes(FILES["view.jpg"])
     assert len(anonymize_files(tmp_path, tmp_path / "out", DETECTOR).files) == 6

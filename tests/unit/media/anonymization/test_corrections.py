@@ -9,10 +9,14 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from facechain.media.anonymization import anonymize_files, recorded_folder
+from facechain.media.anonymization import anonymize_files, output_listings
 from facechain.media.anonymization.anonymize_folder import open_run
+from facechain.media.anonymization.anonymize_review_and_mark import (
+    OTHER_ORIGINAL,
+    Anonymizer,
+    finish_photograph,
+)
 from facechain.media.anonymization.detection import FaceSearch
-from facechain.media.anonymization.photograph_job import OTHER_ORIGINAL, Anonymizer, finish_photograph
 from facechain.media.anonymization.review.decisions import FORMAT, decode_decisions
 from facechain.media.anonymization.review.review_folder import ReviewFolder
 from facechain.media.errors import ConfigError, FileRejected
@@ -229,7 +233,7 @@ def test_an_edited_result_is_not_checked_and_a_correction_hides_its_faces_again(
 
 @pytest.mark.parametrize("is_written", [False, True])
 def test_the_next_run_knows_whichever_file_an_interrupted_rewrite_left(folders, monkeypatch, is_written):
-    def die(path, content, write=recorded_folder.write_file):
+    def die(path, content, write=output_listings.write_file):
         if is_written and path == folders.result:
             write(path, content)
         raise SystemExit
@@ -237,7 +241,7 @@ def test_the_next_run_knows_whichever_file_an_interrupted_rewrite_left(folders, 
     folders.run()
     before = folders.pixels()
     with monkeypatch.context() as patch:
-        patch.setattr(recorded_folder, "write_file", die)
+        patch.setattr(output_listings, "write_file", die)
         with pytest.raises(SystemExit):
             folders.run(KEEP_AND_COVER)
     assert folders.is_recorded() != is_written

@@ -9,10 +9,10 @@ from PIL import Image
 
 from facechain.media.anonymization import anonymize_image
 from facechain.media.anonymization.alignment import LANDMARKS, Placement
+from facechain.media.anonymization.crop_geometry_and_attributes import TEMPLATE
 from facechain.media.anonymization.detection import ALIGNED, FaceSearch
-from facechain.media.anonymization.detection.candidates import Candidate
-from facechain.media.anonymization.detection.views import TILE
-from facechain.media.anonymization.face_crop import TEMPLATE
+from facechain.media.anonymization.detection.candidates import FaceCandidate
+from facechain.media.anonymization.detection.scaled_and_rotated_copies import TILE
 from facechain.media.pixels.limits import ImageRejected
 from support.photographs import BOX, DETECTOR, drawn_faces, file_of, scene
 
@@ -172,8 +172,8 @@ def test_high_sensitivity_finds_tiny_and_weak_faces():
 
 
 def test_a_crowd_is_searched_without_comparing_every_pair_of_faces(monkeypatch):
-    comparisons, is_same = [], Candidate.is_same
-    monkeypatch.setattr(Candidate, "is_same", lambda *pair: comparisons.append(1) or is_same(*pair))
+    comparisons, is_same = [], FaceCandidate.is_same
+    monkeypatch.setattr(FaceCandidate, "is_same", lambda *pair: comparisons.append(1) or is_same(*pair))
     crowd = [(10 + 22 * column, 10 + 22 * row, 16) for column in range(20) for row in range(20)]
     assert len(DETECTOR.find(scene(460, 460, *crowd))) == 400
     assert len(comparisons) < 400 * 40

@@ -10,7 +10,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from facechain.media.anonymization.face_crop import CROP, SKIN, VALUES, rounded
+from facechain.media.anonymization.crop_geometry_and_attributes import CROP, SKIN, VALUES, rounded
 from facechain.media.anonymization.painter import (
     SHIPPED_MODEL,
     FacePainter,

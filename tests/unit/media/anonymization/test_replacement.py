@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 
 from facechain.media.anonymization.alignment import LANDMARKS, Placement
+from facechain.media.anonymization.crop_geometry_and_attributes import CROP
 from facechain.media.anonymization.detection import Face
-from facechain.media.anonymization.face_crop import CROP
 from facechain.media.anonymization.painter import FacePainter, shipped_painter
 from facechain.media.anonymization.replacement import replace_faces
 from support.photographs import scene

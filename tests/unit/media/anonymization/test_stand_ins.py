@@ -8,8 +8,8 @@ import numpy as np
 import pytest
 
 from facechain.media.anonymization import ALIGNED, anonymize_files, anonymize_image, open_stand_ins
-from facechain.media.anonymization.face_crop import VALUES
-from facechain.media.anonymization.record import AnonymizationRecord
+from facechain.media.anonymization.anonymization_json import AnonymizationRecord
+from facechain.media.anonymization.crop_geometry_and_attributes import VALUES
 from facechain.media.anonymization.stand_ins import portraits
 from facechain.media.errors import ConfigError
 from support.photographs import file_of, opened

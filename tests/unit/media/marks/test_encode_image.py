@@ -10,7 +10,7 @@ from facechain.media.marks.encode_image import Encoding, plain_image
 from facechain.media.pixels.perceptual_hashing import perceptual_hash
 from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
 from facechain.media.reencoding.edit_helpers import encoded
-from facechain.media.reencoding.png import encode_png
+from facechain.media.reencoding.replace_png_pixels import encode_png
 from facechain.media.watermark import read
 from facechain.media.watermark.embedding import embed
 from support.marking import marker

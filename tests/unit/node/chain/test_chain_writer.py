@@ -16,7 +16,7 @@ from facechain.consensus.statement import Statement
 from facechain.node.chain import active_chain as chainstate
 from facechain.node.chain.active_chain import ChainState
 from facechain.node.chain.chain_writer import ChainRunner, StorePaused
-from facechain.node.chain.update_results import ChainUpdate
+from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.store.errors import StoreFull
 from facechain.node.store.memory import MemoryStore, Operation
 from facechain.node.store.schema import Table

@@ -8,10 +8,10 @@ import pytest
 
 from facechain.consensus.base.errors import RuleViolation, Temporary
 from facechain.consensus.block import Block
-from facechain.consensus.header_node import StoredHeaderNode
+from facechain.consensus.header_tree_node import StoredHeaderNode
 from facechain.node.chain import evicted_headers, header_load
 from facechain.node.chain.active_chain import ChainState
-from facechain.node.chain.update_results import InvalidBlock
+from facechain.node.chain.tip_change_types import InvalidBlock
 from facechain.node.maintenance.verify import Level, VerifyReport, verify_reader
 from facechain.node.store.memory import MemoryStore
 from facechain.node.store.meta_keys import WORK_PREFIX

@@ -4,8 +4,8 @@ import asyncio
 
 from facechain.node.chain.active_chain import ChainState
 from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.image_store.combined_store import ImageFolders
 from facechain.node.image_store.fetching import ImageFetcher
-from facechain.node.image_store.storage_locations import ImageFolders
 from facechain.node.service import clock_ms
 from facechain.node.store.memory import MemoryStore
 from facechain.node.sync import image_fetch_schedule

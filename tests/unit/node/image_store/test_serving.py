@@ -2,9 +2,9 @@
 
 from facechain.consensus.base.hashing import sha256
 from facechain.node.image_store import serving
+from facechain.node.image_store.combined_store import ImageFolders
 from facechain.node.image_store.operator_hidden import hide
 from facechain.node.image_store.serving import ImageServer
-from facechain.node.image_store.storage_locations import ImageFolders
 from facechain.node.sync.byte_rate_limit import ByteAllowance
 from facechain.node.wire.messages import GetFiles, GetHeldFiles
 

@@ -3,7 +3,7 @@
 import pytest
 
 from facechain.consensus.payloads import Cancel
-from facechain.consensus.publication import Erasure
+from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.node.chain.active_chain import ChainState
 from facechain.node.index.erasure_requests import ErasureIndex
 from facechain.node.store.memory import MemoryStore

@@ -8,7 +8,7 @@ import pytest
 
 from facechain.consensus.block import Block
 from facechain.node.chain.active_chain import ChainState
-from facechain.node.index import multi_index_hashing, perceptual_index, perceptual_segment
+from facechain.node.index import multi_index_hashing, perceptual_index, perceptual_index_segment
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.index.hamming_scan import HashQuery, find_near
 from facechain.node.index.multi_index_hashing import MultiIndex
@@ -97,7 +97,7 @@ class Chain:
 @pytest.fixture
 def chain(monkeypatch: pytest.MonkeyPatch) -> Iterator[Chain]:
     monkeypatch.setattr(perceptual_index, "SEGMENT_HASHES_MIN", 2 * BATCH)
-    monkeypatch.setattr(perceptual_segment, "TABLES_FROM_HASHES", 4 * BATCH)
+    monkeypatch.setattr(perceptual_index_segment, "TABLES_FROM_HASHES", 4 * BATCH)
     monkeypatch.setattr(multi_index_hashing, "HASHES_PER_CANDIDATE", 0)
     with MemoryStore.open() as store:
         yield Chain(store)

@@ -23,7 +23,11 @@ from facechain.node.keys.keystore import (
     read_key_file,
     write_key_file,
 )
-from facechain.node.keys.private_files import UnsafePermissions, create_private_file, make_private_directory
+from facechain.node.keys.owner_only_files import (
+    UnsafePermissions,
+    create_private_file,
+    make_private_directory,
+)
 
 PASSPHRASE = b"correct horse"
 SEED = bytes(range(32))
@@ -235,7 +239,7 @@ def test_private_folder_may_exist(tmp_path: Path) -> None:
 
 def test_a_killed_writer_leaves_no_readable_rest(tmp_path: Path) -> None:
     script = (
-        "import os, signal, sys; from pathlib import Path; import facechain.node.keys.private_files as p\n"
+        "import os, signal, sys; from pathlib import Path; import facechain.node.keys.owner_only_files as p\n"
         "p.os.link = lambda *_: os.kill(os.getpid(), signal.SIGKILL)\n"
         "os.umask(0); p.create_private_file(Path(sys.argv[1]), b'secret')"
     )

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 
 from facechain.node.keys import pkcs8
 from facechain.node.keys.keystore import KeyFileInvalid, KeyRefused
-from facechain.node.keys.private_files import UnsafePermissions, create_private_file
+from facechain.node.keys.owner_only_files import UnsafePermissions, create_private_file
 from facechain.node.keys.view_keys import (
     WRAPPED_BYTES,
     KeyWrapContext,

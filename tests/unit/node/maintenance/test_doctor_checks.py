@@ -13,7 +13,7 @@ import pytest
 from facechain.node.maintenance import doctor_checks
 from facechain.node.maintenance.doctor_checks import CheckSeverity, examine_files, examine_start
 from facechain.node.maintenance.errors import MaintenanceRefused
-from facechain.node.maintenance.find_and_stop_node import stop_node, user_of
+from facechain.node.maintenance.find_and_stop_node import process_using_store, stop_node
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.settings.value_types import Endpoint
@@ -89,15 +89,15 @@ def test_a_clock_behind_the_newest_block_is_found(config: NodeConfig) -> None:
 
 def test_only_a_node_on_this_system_is_stopped(config: NodeConfig) -> None:
     store = config.layout.store
-    assert (user_of(store), stop_node(store, seconds=1)) == (None, None)
+    assert (process_using_store(store), stop_node(store, seconds=1)) == (None, None)
     with InstanceLock.acquire(store):
-        assert user_of(store) == f"process {os.getpid()}"
+        assert process_using_store(store) == f"process {os.getpid()}"
         with pytest.raises(MaintenanceRefused, match="which is not a node"):
             stop_node(store, seconds=1)
         (store / LOCK_NAME).write_text("1\n")  # as another container's process would have it
         with pytest.raises(MaintenanceRefused, match="stop it where it was started"):
             stop_node(store, seconds=1)
-    assert user_of(store) is None
+    assert process_using_store(store) is None
 
 
 def test_a_node_that_does_not_end_in_time_is_told(config: NodeConfig) -> None:

@@ -4,8 +4,8 @@ import pytest
 
 from facechain.node.mining import backends
 from facechain.node.mining.backends import MiningBackend, backend_from_setting, open_search, resolve_backend
+from facechain.node.mining.hashlib_nonce_search import search
 from facechain.node.mining.llvm_search import CompiledSearch
-from facechain.node.mining.search import search
 from facechain.node.mining.worker import Worker, speed_up
 
 

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from facechain.node.mining.fast_nonce_search_base import FirstWordSearch, SearchSelfTestFailed, words_of
+from facechain.node.mining.hashlib_nonce_search import NONCE_SPACE, PREFIX_BYTES, search
 from facechain.node.mining.llvm_search import CompiledSearch, best_form
-from facechain.node.mining.prefilter_search import FirstWordSearch, SearchSelfTestFailed, words_of
-from facechain.node.mining.search import NONCE_SPACE, PREFIX_BYTES, search
 from facechain.node.mining.sha256_llvm import Form, arm_form, build_module, vector_form
 from facechain.node.mining.sha256_midstate import BLOCK_BYTES, state_after
 

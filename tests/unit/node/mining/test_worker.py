@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from facechain.node.mining.search import NONCE_SPACE, PREFIX_BYTES
+from facechain.node.mining.hashlib_nonce_search import NONCE_SPACE, PREFIX_BYTES
 from facechain.node.mining.worker import JOB, REPORT, STOP, MiningJob, Worker, WorkerReport
 
 EASY_JOB = MiningJob(number=1, prefix=bytes(PREFIX_BYTES), target=2**255, start=10)

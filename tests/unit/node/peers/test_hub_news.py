@@ -12,7 +12,7 @@ from facechain.node.peers import chain_bridge as hub_work
 from facechain.node.peers.admission import PeerAdmission
 from facechain.node.peers.chain_bridge import ANNOUNCE_PEERS_MIN
 from facechain.node.peers.message_loop import PeerHub
-from facechain.node.peers.peer_send_queue import PeerLink
+from facechain.node.peers.peer_link_and_send_queue import PeerLink
 from facechain.node.peers.rules.bans import BanList
 from facechain.node.wire.messages import Inventory, Message
 from support.chain import SUBMITTER, make_stage, seed

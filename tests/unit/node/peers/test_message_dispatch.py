@@ -15,7 +15,7 @@ from facechain.node.peers import message_dispatch as hub_inbox
 from facechain.node.peers.admission import PeerAdmission
 from facechain.node.peers.message_dispatch import STATEMENTS_READ_IN_A_TURN
 from facechain.node.peers.message_loop import PeerHub
-from facechain.node.peers.peer_send_queue import PeerLink
+from facechain.node.peers.peer_link_and_send_queue import PeerLink
 from facechain.node.peers.rules.bans import BanList
 from facechain.node.sync.actions import Punish
 from facechain.node.sync.statement_relay import ReadStatements, read_statements

@@ -16,8 +16,8 @@ from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Cancel
 from facechain.node.peers import chain_bridge as hub_work
 from facechain.node.peers import message_dispatch as hub_inbox
-from facechain.node.peers import peer_send_queue as peer_link
-from facechain.node.peers.peer_send_queue import PeerLink, payload_bytes
+from facechain.node.peers import peer_link_and_send_queue as peer_link
+from facechain.node.peers.peer_link_and_send_queue import PeerLink, payload_bytes
 from facechain.node.service import clock_ms
 from facechain.node.settings.value_types import PeerPattern
 from facechain.node.store.errors import StoreFull

@@ -10,20 +10,20 @@ import pytest
 
 from facechain.consensus.audit.checkpoint_chain import SeenLink, check_links
 from facechain.consensus.audit.evidence_verification import verify_evidence
+from facechain.consensus.audit.extract_provenance import read_provenance
 from facechain.consensus.audit.proof_file_format import (
     VERSION_WITHOUT_COUNTS,
     VERSION_WITHOUT_LINKS,
     Evidence,
 )
-from facechain.consensus.audit.provenance import read_provenance
 from facechain.consensus.enums_and_permissions import Role, StageType
 from facechain.consensus.payloads import Attestation, Checkpoint, Retract
 from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
 from facechain.node.chain.active_chain import ChainState
 from facechain.node.index.chain_index import RecordPlace
 from facechain.node.proofs import checkpoint_chain as links_module
-from facechain.node.proofs.checkpoint_cache import read_links
 from facechain.node.proofs.checkpoint_chain import LinkProver
+from facechain.node.proofs.checkpoint_proof_file_cache import read_links
 from facechain.node.store.memory import MemoryStore
 from facechain.node.store.schema import Table
 from support.chain import ADMIN, PRODUCER, STRANGER, SUBMITTER, ChainBuilder, make_genesis, make_stage

@@ -3,8 +3,8 @@ from dataclasses import replace
 import pytest
 
 from facechain.consensus.audit.evidence_verification import LAYERS, Status, Subject, Verdict, verify_evidence
+from facechain.consensus.audit.extract_provenance import read_provenance
 from facechain.consensus.audit.proof_file_format import Evidence
-from facechain.consensus.audit.provenance import read_provenance
 from facechain.consensus.enums_and_permissions import Role, RoleAction, StageType
 from facechain.consensus.payloads import Attestation, Retract, RoleProposal
 from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash

@@ -7,8 +7,8 @@ from functools import cache
 import pytest
 
 from facechain.consensus.audit.evidence_verification import verify_evidence
+from facechain.consensus.audit.extract_provenance import Provenance, read_provenance
 from facechain.consensus.audit.proof_file_format import MAX_STATEMENTS, Evidence
-from facechain.consensus.audit.provenance import Provenance, read_provenance
 from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.enums_and_permissions import StageType

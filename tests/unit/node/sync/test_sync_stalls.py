@@ -12,7 +12,7 @@ from facechain.consensus.payloads import Cancel
 from facechain.node.chain.active_chain import ChainState
 from facechain.node.store.memory import MemoryStore
 from facechain.node.sync.actions import Action, BlockReady, DropPeer, Punish, Send
-from facechain.node.sync.missing_bodies import ChainPath
+from facechain.node.sync.bodies_to_download import ChainPath
 from facechain.node.sync.synchronizer import Synchronizer, SyncLimits
 from facechain.node.wire import messages as wire
 from support.chain import SUBMITTER, ChainBuilder, make_genesis

@@ -12,7 +12,7 @@ import pytest
 from PIL import Image
 
 from facechain.cli.errors import ExitCode, NotFoundError, UsageError
-from facechain.cli.reports.audit import audit_json, audit_lines
+from facechain.cli.output_formatting.audit import audit_json, audit_lines
 from facechain.consensus.audit.not_found_reliability import STALE_MS
 from facechain.consensus.audit.proof_file_format import Evidence
 from facechain.consensus.enums_and_permissions import Role, RoleAction, StageType

@@ -10,8 +10,8 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from facechain.node.client.base.errors import UnreachableError
-from facechain.node.client.base.http import _reason
 from facechain.node.client.base.low_level_client import NodeApi
+from facechain.node.client.base.node_requests import _reason
 from facechain.node.wire.tls import open_identity, server_context
 from support.web import Serve
 

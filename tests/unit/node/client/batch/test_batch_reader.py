@@ -14,13 +14,13 @@ from PIL import Image
 
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.consensus.records import NO_CLUSTER
+from facechain.consensus.image_records import NO_CLUSTER
 from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch
 from facechain.gan.provenance_records import StageRecord, write_stages
 from facechain.media.files import nested_archives
 from facechain.node.client.batch import decode_and_hash as examining_module
 from facechain.node.client.batch import parallel_hashing as images_module
-from facechain.node.client.batch.batch_reader import BatchFolder, read_batch, read_objects
+from facechain.node.client.batch.batch_reader import BatchFolder, read_batch, read_image_files
 from facechain.node.client.batch.batch_rejection import BatchRejected
 from support.registry import make_png
 
@@ -102,7 +102,7 @@ def test_a_zip_of_a_produced_batch_is_the_same_batch(tmp_path: Path, prefix: str
     left, right = read_batch(folder), read_batch(archive)
     assert left.records == right.records
     assert left.stages == right.stages
-    assert list(read_objects(left)) == list(read_objects(right))
+    assert list(read_image_files(left)) == list(read_image_files(right))
 
 
 def test_a_private_batch_keeps_its_commitment(tmp_path: Path) -> None:
@@ -331,14 +331,14 @@ def test_images_of_several_sizes_lie_side_by_side(tmp_path: Path) -> None:
         (1, 16, 16),
     ]
     assert [record.generator_index for record in batch.records] == [0, 1, 2, 3]
-    assert [sha256(data) for _, data in read_objects(batch)] == [item.file_hash for item in batch.records]
+    assert [sha256(data) for _, data in read_image_files(batch)] == [item.file_hash for item in batch.records]
 
 
 def test_one_image_is_a_batch(tmp_path: Path) -> None:
     (tmp_path / "face.png").write_bytes(make_png(1))
     batch = read_batch(tmp_path / "face.png")
     assert [record.file_hash for record in batch.records] == [sha256(make_png(1))]
-    assert list(read_objects(batch)) == [(sha256(make_png(1)), make_png(1))]
+    assert list(read_image_files(batch)) == [(sha256(make_png(1)), make_png(1))]
 
 
 def test_archives_in_a_folder_are_read_and_copies_in_them_are_not(tmp_path: Path) -> None:
@@ -352,7 +352,7 @@ def test_archives_in_a_folder_are_read_and_copies_in_them_are_not(tmp_path: Path
     batch = read_batch(folder)
     assert batch.names == ("0.png", "copy.zip/deep.zip/1.png")
     assert batch.left_out == ("copy.zip/deep.zip/0.png",)
-    assert [data for _, data in read_objects(batch)] == [make_png(0), make_png(1)]
+    assert [data for _, data in read_image_files(batch)] == [make_png(0), make_png(1)]
     (folder / "broken.zip").write_bytes(b"PK\x03\x04 no archive")
     with pytest.raises(BatchRejected, match=r"broken\.zip: the zip data is damaged"):
         read_batch(folder)
@@ -432,13 +432,13 @@ def test_objects_are_read_once_and_never_another_file(tmp_path: Path) -> None:
     for name in ("a.png", "b.png"):
         (tmp_path / name).write_bytes(make_png(1))
     batch: BatchFolder = read_batch(tmp_path)
-    assert list(read_objects(batch)) == [(sha256(make_png(1)), make_png(1))]
+    assert list(read_image_files(batch)) == [(sha256(make_png(1)), make_png(1))]
     (tmp_path / "a.png").write_bytes(make_png(2))
     with pytest.raises(BatchRejected, match="has changed since the batch was read"):
-        list(read_objects(batch))
+        list(read_image_files(batch))
     shutil.rmtree(tmp_path)
     with pytest.raises(BatchRejected):
-        list(read_objects(batch))
+        list(read_image_files(batch))
 
 
 def test_damaged_captions_and_archives_are_named_together_and_can_be_skipped(tmp_path):
@@ -455,7 +455,7 @@ def test_damaged_captions_and_archives_are_named_together_and_can_be_skipped(tmp
         read_batch(path)
     batch = read_batch(path, skip_damaged=True)
     assert batch.omitted == tuple(f"{path}/{name}" for name in ("caption.txt", "cut.zip", "huge.zip"))
-    assert [data for _, data in read_objects(batch)] == [make_png(1)]
+    assert [data for _, data in read_image_files(batch)] == [make_png(1)]
 
 
 def test_a_text_that_begins_as_a_bitmap_does_is_no_image(tmp_path: Path) -> None:

@@ -33,9 +33,9 @@ from facechain.node.client import (
     UsageError,
 )
 from facechain.node.client.marking.queue import keys_with_backlog
-from facechain.node.image_store.reference_copies import References
+from facechain.node.image_store.combined_store import ImageFolders
+from facechain.node.image_store.comparison_thumbnails import References
 from facechain.node.image_store.s3_bucket import StorageUnavailable
-from facechain.node.image_store.storage_locations import ImageFolders
 from support.api_thread import ApiThread
 from support.chain import STRANGER, SUBMITTER, make_genesis
 from support.marking import chain, signer_files
@@ -352,7 +352,7 @@ def test_an_outage_of_the_nodes_storage_delays_published_files_and_no_registrati
         raise StorageUnavailable
 
     with connect(node) as client, monkeypatch.context() as outage:
-        outage.setattr(image_file_storage.ObjectFolder, "put", fail)
+        outage.setattr(image_file_storage.ImageFileStore, "put", fail)
         outage.setattr(image_file_storage, "RETRY_AFTER_SECONDS", 3_600)
         (published,) = mark_tiny(client, publish=True)
         mark_tiny(client, model="later")

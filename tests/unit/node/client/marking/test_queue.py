@@ -8,13 +8,13 @@ from itertools import pairwise
 import pytest
 
 from facechain.consensus.base.hashing import sha256
-from facechain.consensus.publication import Publication
-from facechain.consensus.records import NO_CLUSTER, Record
+from facechain.consensus.image_records import NO_CLUSTER, Record
+from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.marks import Model
 from facechain.media.watermark.registration_code import watermark_code
 from facechain.node.client import CheckFailedError
 from facechain.node.client.marking import watermark_counter
-from facechain.node.client.marking.own_watermarks import has_issued
+from facechain.node.client.marking.issued_watermarks_file import has_issued
 from facechain.node.client.marking.queue import (
     RUN_NUMBERS,
     BacklogLimits,

@@ -24,7 +24,7 @@ from facechain.node.store.interface import Store, Writer
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.memory import MemoryStore, Operation
 from facechain.node.store.migrations import bring_up_to_date, record_runs
-from facechain.node.store.record_runs.run_list import DirectoryRun, RunsDamaged, directory_of
+from facechain.node.store.record_runs.run_directory_and_merges import DirectoryRun, RunsDamaged, directory_of
 from facechain.node.store.schema import BUCKETS, SCHEMA_KEY, Table
 from support.schema_1 import put_back, unpack_stored
 from support.stored_chain import NOW_MS, busy_block, fill_store, stored_rows

@@ -5,11 +5,11 @@ import random
 import pytest
 
 from facechain.consensus import pixel_hash_index as rules
-from facechain.consensus.records import RECORD_BYTES
+from facechain.consensus.image_records import RECORD_BYTES
 from facechain.node.store.memory import MemoryStore
 from facechain.node.store.record_runs.bloom_filters import RunFilters
 from facechain.node.store.record_runs.row_layout import CHUNK_ROWS, PlacedRecords
-from facechain.node.store.record_runs.run_list import RunsDamaged, live_runs
+from facechain.node.store.record_runs.run_directory_and_merges import RunsDamaged, live_runs
 from facechain.node.store.record_runs.update_and_lookup import RUN_TABLES, add_block, remove_block
 from facechain.node.store.schema import Table, height_key
 

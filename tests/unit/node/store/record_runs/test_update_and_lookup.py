@@ -10,14 +10,19 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from facechain.consensus import pixel_hash_index as rules
+from facechain.consensus.image_records import RECORD_BYTES
 from facechain.consensus.pixel_hash_index import is_merge_due
-from facechain.consensus.records import RECORD_BYTES
 from facechain.node.store.interface import Store, Writer
 from facechain.node.store.memory import MemoryStore
-from facechain.node.store.record_runs import run_list
+from facechain.node.store.record_runs import run_directory_and_merges
 from facechain.node.store.record_runs import update_and_lookup as table_module
 from facechain.node.store.record_runs.row_layout import CHUNK_ROWS, ROW_BYTES, PlacedRecords, plain_rows
-from facechain.node.store.record_runs.run_list import DirectoryRun, RunsDamaged, directory_of, live_runs
+from facechain.node.store.record_runs.run_directory_and_merges import (
+    DirectoryRun,
+    RunsDamaged,
+    directory_of,
+    live_runs,
+)
 from facechain.node.store.record_runs.update_and_lookup import (
     RUN_TABLES,
     add_block,
@@ -186,7 +191,7 @@ def change_a_height(writer: Writer) -> None:
 
 
 def lose_a_part(writer: Writer) -> None:
-    writer.delete(Table.RUNS, next(writer.scan(Table.RUNS, start=run_list.MERGED))[0])
+    writer.delete(Table.RUNS, next(writer.scan(Table.RUNS, start=run_directory_and_merges.MERGED))[0])
 
 
 def claim_rows_without_end(writer: Writer) -> None:

@@ -1,0 +1,271 @@
+"""`facechain view` creates viewers' keys, grants access to encrypted batches, and decrypts their images."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from ...node.client.submitting.statement_signing import known_network
+from ..common.hexadecimal import read_hash
+from ..common.key_files_and_passphrases import Passphrases, open_key, public_key
+from ..common.options import (
+    LongNameOption,
+    api_option,
+    data_dir_option,
+    examples,
+    file_option,
+    folder_option,
+    json_option,
+    passphrase_file_option,
+)
+from ..common.output import emit, facts, say
+from ..common.submit_statement import Signing, statement_options
+from ..errors import UsageError
+
+if TYPE_CHECKING:
+    from ...consensus.payloads import ViewGrant
+    from ...node.client.base.low_level_client import NodeApi
+    from ...node.client.decrypting import DecryptionKey
+    from ...node.settings.data_dir import DataDir
+
+OUT = file_option(
+    "--out",
+    cls=LongNameOption,
+    required=True,
+    metavar="FILE",
+    help="New file to write. Only you can read it.",
+)
+
+
+UNPROTECTED = (
+    "warning: the viewer's key has no passphrase: anyone who can read {path} can open the images "
+    "granted to it"
+)
+
+
+@click.group()
+def view() -> None:
+    """Share encrypted batches with viewers.
+
+    First the viewer creates a key (`view key`), and administrators grant the role with it (`role propose
+    --grant viewer --encryption-key`). The author of an encrypted batch (`submit --encrypt`) then grants
+    access (`view grant`), and the viewer decrypts the images (`view show`).
+    """
+
+
+@view.command(
+    epilog=examples(
+        "facechain view key --out viewer.pem",
+        "facechain view key --out viewer.pem --passphrase-file /run/secrets/viewer",
+    )
+)
+@OUT
+@click.option("--no-passphrase", is_flag=True, help="Store the key unencrypted; for test networks only.")
+@passphrase_file_option
+@json_option
+def key(*, out: Path, no_passphrase: bool, passphrase_file: Path | None, as_json: bool) -> None:
+    """Create the key with which a viewer decrypts private images.
+
+    The command prints the public key. Administrators need it to grant you the viewer role.
+    """
+    from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
+
+    from ...node.keys.view_keys import public_bytes, write_view_key
+
+    made = X25519PrivateKey.generate()
+    passphrase = None if no_passphrase else Passphrases(file=passphrase_file).new(out.name)
+    write_view_key(out, made, passphrase)
+    if passphrase is None:
+        say(UNPROTECTED.format(path=out))
+    public = public_bytes(made).hex()
+    emit(
+        {"encryption_key": public, "file": str(out)},
+        as_json=as_json,
+        lines=facts((("encryption key", public), ("file", out))),
+    )
+
+
+@view.command(
+    epilog=examples(
+        "facechain view grant 9d3e…01 6f1c…9a --key alice --wait 1",
+        "facechain view grant 9d3e…01 6f1c…9a --content-key batch.key --key alice --until 5000",
+    )
+)
+@click.argument("batch")
+@click.argument("viewer")
+@file_option(
+    "--content-key",
+    exists=True,
+    cls=LongNameOption,
+    metavar="FILE",
+    help="The batch's content key: a file of 32 bytes that only you can read.  [default: that of `submit "
+    "--encrypt`]",
+)
+@click.option(
+    "--until",
+    "until_height",
+    cls=LongNameOption,
+    type=click.IntRange(min=1, max=2**63 - 1),
+    metavar="HEIGHT",
+    help="Last block at which the grant is valid. Needs protocol version 2.  [default: no end]",
+)
+@statement_options
+def grant(
+    *, batch: str, viewer: str, content_key: Path | None, until_height: int | None, signing: Signing
+) -> None:
+    """Give VIEWER access to the encrypted batch with the id BATCH.
+
+    VIEWER is a public key, or the name of one of your keys. Only the batch's author can grant access. The
+    command relies on the node for the viewer's encryption key, so use your own node.
+
+    A grant cannot be taken back, because the viewer may keep the content key. After --until, `view open` and
+    `view show` refuse the grant.
+    """
+    from ...consensus.enums_and_permissions import Kind
+    from ...node.client.decrypting import draft_grant
+
+    batch_id, viewer_key = read_hash("BATCH", batch), public_key(signing.data_dir, viewer)
+    given = None if content_key is None else _content_key(content_key)
+    author, trusted = signing.open_key(), known_network(signing.data_dir)
+    payload = signing.ask(
+        lambda client: draft_grant(
+            client, batch_id, viewer_key, key=given or author, until_height=until_height, trusted=trusted
+        )
+    )
+    signing.submit("view grant", Kind.VIEW_GRANT, payload, author=author)
+
+
+@view.command("open", epilog=examples("facechain view open 51ac…7e --view-key viewer.pem --out batch.key"))
+@click.argument("grant_id", metavar="GRANT")
+@file_option(
+    "--view-key",
+    exists=True,
+    cls=LongNameOption,
+    required=True,
+    metavar="FILE",
+    help="The viewer's key, from `view key`.",
+)
+@OUT
+@passphrase_file_option
+@api_option
+@data_dir_option
+@json_option
+def open_grant(
+    *,
+    grant_id: str,
+    view_key: Path,
+    out: Path,
+    passphrase_file: Path | None,
+    api: str,
+    data_dir: DataDir,
+    as_json: bool,
+) -> None:
+    """Save the key that decrypts a batch to a file.
+
+    GRANT is the id of the statement by which the batch's author gave you access (`view grant`). That
+    statement holds the batch's key, encrypted for your view key.
+    """
+    from ...node.client.base.api_tokens import ask_node
+    from ...node.client.decrypting import find_grant
+    from ...node.keys import view_keys
+    from ...node.keys.owner_only_files import create_private_file
+
+    wanted = read_hash("GRANT", grant_id)
+    trusted = known_network(data_dir)
+
+    async def find(client: NodeApi) -> tuple[ViewGrant, bytes]:
+        status = await client.status()
+        network_id = trusted or status.network_id
+        return await find_grant(client, wanted, network_id, status.height), network_id
+
+    payload, network_id = ask_node(api, data_dir, find)
+    private = view_keys.read_view_key(view_key, Passphrases(file=passphrase_file).existing)
+    about = view_keys.KeyWrapContext(network_id=network_id, batch=payload.batch, viewer=payload.viewer)
+    create_private_file(out, view_keys.unwrap(payload.wrapped_key, private, about))
+    say(f"wrote {out}")
+    rows = {"batch": payload.batch.hex(), "viewer": payload.viewer.hex()}
+    emit({**rows, "file": str(out)}, as_json=as_json, lines=facts(tuple(rows.items())))
+
+
+@view.command(
+    epilog=examples(
+        "facechain view show 9d3e…01 --view-key viewer.pem --out faces/",
+        "facechain view show 51ac…7e --view-key viewer.pem --out faces/",
+        "facechain view show 9d3e…01 --key alice --out faces/",
+    )
+)
+@click.argument("subject", metavar="IMAGE|BATCH")
+@file_option(
+    "--view-key", exists=True, cls=LongNameOption, metavar="FILE", help="The viewer's key, from `view key`."
+)
+@file_option(
+    "--content-key",
+    exists=True,
+    cls=LongNameOption,
+    metavar="FILE",
+    help="Decrypt with the batch's content key, from `view open`.",
+)
+@click.option("--key", metavar="NAME", help="Decrypt with the key that registered the batch.")
+@folder_option(
+    "--out",
+    cls=LongNameOption,
+    required=True,
+    metavar="FOLDER",
+    help="Folder for the images. Existing files are not overwritten.",
+)
+@passphrase_file_option
+@api_option
+@data_dir_option
+@json_option
+def show(
+    *,
+    subject: str,
+    view_key: Path | None,
+    content_key: Path | None,
+    key: str | None,
+    out: Path,
+    passphrase_file: Path | None,
+    api: str,
+    data_dir: DataDir,
+    as_json: bool,
+) -> None:
+    """Decrypt the images of a batch that was submitted with --encrypt.
+
+    Name a BATCH by its id, or one IMAGE by its hash or file. Each image is checked against its record on the
+    chain.
+    """
+    from ...node.client.base.api_tokens import ask_node
+    from ..common.decrypted_images import fetch_images
+
+    if [view_key, content_key, key].count(None) != 2:
+        raise UsageError("give exactly one of --view-key, --content-key and --key")
+    passphrases = Passphrases(file=passphrase_file)
+    opener: DecryptionKey
+    if content_key is not None:
+        opener = _content_key(content_key)
+    elif view_key is not None:
+        from ...node.keys.view_keys import read_view_key
+
+        opener = read_view_key(view_key, passphrases.existing)
+    else:
+        opener = open_key(data_dir, str(key), passphrases)
+    shown = ask_node(
+        api,
+        data_dir,
+        lambda client: fetch_images(client, subject, opener, out, trusted=known_network(data_dir)),
+    )
+    emit(shown.to_json(), as_json=as_json, lines=shown.lines())
+    shown.check()
+
+
+def _content_key(path: Path) -> bytes:
+    from ...node.keys.owner_only_files import read_private_file
+    from ...node.keys.view_keys import CONTENT_KEY_BYTES
+
+    secret = read_private_file(path, max_bytes=CONTENT_KEY_BYTES)
+    if len(secret) != CONTENT_KEY_BYTES:
+        size = len(secret) if len(secret) < CONTENT_KEY_BYTES else "more"
+        raise UsageError(f"{path} is not a content key: it must have {CONTENT_KEY_BYTES} bytes, not {size}")
+    return secret

@@ -1,0 +1,221 @@
+"""Submits a batch of images to a node and reports the progress, for the commands `submit` and `produce`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from ..errors import CommandError, UsageError
+from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key
+from .options import bundle_options
+from .output import say, say_left_out
+from .progress import Progress
+from .progress import bars as bars  # noqa: PLC0414 - exported
+
+if TYPE_CHECKING:
+    from ...consensus.base.signing import LedgerKey
+    from ...media.marks.generator_model import Model
+    from ...node.client.batch.batch_reader import BatchFolder
+    from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+    from ...node.client.submitting.outbox import Outbox, OutboxBatch
+    from ...node.client.submitting.submitter import DeliveryOptions
+    from ...node.settings.data_dir import DataDir
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SubmissionTarget:
+    """The node, data directory, passphrase source and timeout (in seconds) with which a batch is submitted."""
+
+    data_dir: DataDir
+    api: str
+    passphrases: Passphrases
+    timeout: float
+
+    @classmethod
+    def of(
+        cls, *, data_dir: DataDir, api: str, passphrase_file: Path | None, timeout: float
+    ) -> SubmissionTarget:
+        """Build an instance from the values of the command-line options."""
+        return cls(data_dir=data_dir, api=api, passphrases=Passphrases(file=passphrase_file), timeout=timeout)
+
+
+target_options = bundle_options("target", SubmissionTarget.of)
+
+
+def submit_batch_folder(
+    path: Path,
+    *,
+    key: str,
+    target: SubmissionTarget,
+    wait: int = 0,
+    private: bool = False,
+    encrypt: bool = False,
+    unpublished: bool = False,
+    with_objects: bool = True,
+    skip_damaged: bool = False,
+    model: Model | None = None,
+    on_receipt: Callable[[SubmissionReceipt], object] = lambda _: None,
+) -> SubmissionReceipt:
+    """Register the batch of images at `path` through a node, and return the receipt.
+
+    With `encrypt` the batch is private, and its images are uploaded encrypted.
+
+    `on_receipt` is called with the receipt on success. It is also called after a failure, if the node had
+    already acknowledged a part of the batch. That receipt lists what is missing.
+
+    Raises:
+        BatchRejected: the batch is invalid.
+        CommandError: the submission failed. The batch stays in the outbox, the local folder of signed
+            batches.
+    """
+    from ...node.client.base.api_tokens import ask_node
+    from ...node.client.submitting.outbox import Outbox
+    from ...node.client.submitting.statement_signing import known_network
+    from ...node.client.submitting.submitter import submit_batch
+
+    with bars() as progress:
+        folder = read_folder(path, progress, skip_damaged=skip_damaged)
+        opened = open_author(target, key) if encrypt else None
+        author, network = ledger_key_info(target.data_dir, key).public, known_network(target.data_dir)
+        reporter = SubmissionReporter(target, progress, on_receipt)
+        receipt = ask_node(
+            target.api,
+            target.data_dir,
+            lambda client: submit_batch(
+                client,
+                Outbox.of(target.data_dir),
+                folder,
+                lambda: opened or open_author(target, key),
+                reporter.options,
+                author=author,
+                network=network,
+                key_name=key,
+                wait=wait,
+                private=private,
+                encrypt=encrypt,
+                unpublished=unpublished,
+                upload=with_objects,
+                model=model,
+            ),
+        )
+        return reporter.finish(receipt)
+
+
+def read_folder(path: Path, progress: Progress, *, skip_damaged: bool) -> BatchFolder:
+    """Read a batch's images, and report on stderr which files were skipped."""
+    from ...media.files.image_finder import LeftOut
+    from ...node.client.submitting.planning import load_batch
+
+    folder = load_batch(path, progress, skip_damaged=skip_damaged)
+    say_left_out(LeftOut(path=path, others=folder.left_out, litter=folder.litter))
+    for item in folder.damaged:
+        say(f"skipped: {item.diagnostics()}")
+    return folder
+
+
+def deliver(
+    target: SubmissionTarget,
+    outbox: Outbox,
+    group: OutboxBatch,
+    *,
+    key: str,
+    wait: int,
+    folder: BatchFolder | None,
+    with_objects: bool | None,
+    progress: Progress,
+    on_receipt: Callable[[SubmissionReceipt], object],
+    author: LedgerKey | None = None,
+) -> SubmissionReceipt:
+    """Send a batch that is waiting in the outbox, the local folder of signed batches, to the node.
+
+    No command uses this function. It is kept for compatibility.
+    """
+    from ...node.client.base.api_tokens import ask_node
+    from ...node.client.submitting.submitter import Submitter
+
+    reporter = SubmissionReporter(target, progress, on_receipt)
+    return reporter.finish(
+        ask_node(
+            target.api,
+            target.data_dir,
+            lambda client: Submitter(
+                client=client,
+                outbox=outbox,
+                open_key=lambda: author or open_author(target, key),
+                **reporter.options,
+            ).deliver(group, wait=wait, folder=folder, upload=with_objects),
+        )
+    )
+
+
+def open_author(target: SubmissionTarget, name: str) -> LedgerKey:
+    """Load and decrypt the signing key `name`, with which a batch is to be signed.
+
+    Raises UsageError if `name` is empty. That happens when resuming a batch that a program submitted through
+    the Python API, because the name of its key was not saved.
+    """
+    if not name:
+        raise UsageError(
+            "this batch was submitted by a program, so its key is not known",
+            advice="name the key with --key",
+        )
+    return open_key(target.data_dir, name, target.passphrases)
+
+
+class SubmissionReporter:
+    """Tells the user how the submission of a batch went.
+
+    It prints each warning only once. It passes the receipt to the callback `on_receipt`, even if only part of
+    the batch was accepted.
+    """
+
+    def __init__(
+        self, target: SubmissionTarget, progress: Progress, on_receipt: Callable[[SubmissionReceipt], object]
+    ) -> None:
+        self._progress, self._on_receipt = progress, on_receipt
+        self._warned: set[str] = set()
+        self.options: DeliveryOptions = {
+            "timeout_seconds": target.timeout,
+            "on_progress": progress,
+            "on_failure": self._fail,
+            "on_warning": self._warn,
+        }
+
+    def _warn(self, warning: str) -> None:
+        if warning not in self._warned:
+            self._warned.add(warning)
+            say(f"warning: {warning}")
+
+    def _fail(self, error: CommandError, receipt: SubmissionReceipt | None) -> None:
+        from ...node.client.submitting.delivery import add_resume_advice
+
+        add_resume_advice(error)
+        if receipt is not None:
+            self._progress("", 1, 1)
+            self._on_receipt(receipt)
+
+    def finish(self, receipt: SubmissionReceipt) -> SubmissionReceipt:
+        """Print the warnings about a submitted batch, pass its receipt to the callback, and return the receipt."""
+        for warning in receipt.warnings:
+            self._warn(warning)
+        self._on_receipt(receipt)
+        objects = receipt.objects
+        if objects.get("failed"):
+            from ...node.client.submitting.file_upload import SUBMIT_LIST_AGAIN
+
+            retry = (
+                ""
+                if SUBMIT_LIST_AGAIN in objects["skipped"]
+                else ". To try again, run `facechain submit --resume`"
+            )
+            say(
+                f"warning: {objects['failed']} of the files were not uploaded: {objects['skipped']}. "
+                f"Their registration is not affected{retry}"
+            )
+        if objects.get("not_shared"):
+            say(
+                f"note: only this node will serve {objects['not_shared']} of the files: nodes do not pass on files over 4 MiB"
+            )
+        return receipt

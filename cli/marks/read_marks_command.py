@@ -1,0 +1,82 @@
+"""`facechain read` shows the manifests, labels and watermarks in an image file, without contacting a node."""
+
+from __future__ import annotations
+
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from ...media.watermark.trustmark_reader import TrustMarkReader
+from ..common.options import data_dir_option, examples, json_option
+from ..common.output import emit_report, notes_at_end
+from ..common.trusted_certificate_options import trust_lists_option
+from ..common.watermark_options import trustmark_models_option
+from ..errors import ExitCode, NotFoundError
+from ..output_formatting.marks import marks_lines
+from .read_marks_in_folder import ReadResult, read_many
+
+if TYPE_CHECKING:
+    from ...media.marks.facts.trust_lists import TrustLists
+    from ...node.settings.data_dir import DataDir
+
+
+@click.command(
+    epilog=examples(
+        "facechain read face.png",
+        "facechain read downloads/",
+        "facechain read face.png --trust root.pem --json",
+    ),
+)
+@click.argument("image", type=click.Path(path_type=Path, exists=True))
+@trust_lists_option
+@trustmark_models_option
+@data_dir_option
+@json_option
+def read(
+    *,
+    image: Path,
+    trust_lists: TrustLists,
+    trustmark_models: Path | None,
+    data_dir: DataDir,  # noqa: ARG001 - its settings name the trust lists
+    as_json: bool,
+) -> int:
+    """Show the marks in an image file, without asking a node.
+
+    It shows C2PA manifests, the unsigned labels that generators write, and facechain's watermark. IMAGE may
+    also be a folder or zip archive. Links in the image are never followed.
+
+    Exit codes: 0 the marks are valid, 1 the file has none, 2 they are invalid or the image was changed.
+    """
+    from ...media.files.file_sources import read_path
+    from ...media.files.image_finder import is_folder_or_archive
+
+    answer = partial(_answer, trust=trust_lists, trustmarks=TrustMarkReader(trustmark_models, notes_at_end()))
+    if is_folder_or_archive(image):
+        return read_many(image, answer, as_json=as_json)
+    result = answer(read_path(str(image)))
+    if not result.content:
+        raise NotFoundError(
+            f"no mark was found in {image}",
+            advice=(
+                "a missing mark proves nothing, because marks are easy to remove; to search the "
+                "registry, run `facechain detect`"
+            ),
+        )
+    emit_report(result.content, as_json=as_json, lines=result.lines)
+    return result.exit_code
+
+
+def _answer(data: bytes, *, trust: TrustLists, trustmarks: TrustMarkReader) -> ReadResult:
+    from ...media.marks.mark_summary import read_marks, read_watermarks
+
+    metadata = read_marks(data, trust=trust)
+    marks = metadata or {"manifest": None, "source_field": None, "labels": [], "manifests": {}}
+    marks |= read_watermarks(data, trustmarks)
+    state = marks["manifest"] and marks["manifest"]["state"]
+    exit_code = ExitCode.FAILED if state == "invalid" else ExitCode.OK
+    if (metadata is None or state == "elsewhere") and not (marks["watermark"] or marks["trustmark"]):
+        exit_code = ExitCode.NOT_FOUND
+    lines = marks_lines(marks)
+    return ReadResult(exit_code=exit_code, content=marks if lines else {}, lines=lines)

@@ -1,0 +1,466 @@
+"""Formats the result of an audit as JSON and as text. The result itself is decided in `node.client.auditing`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any, Final
+
+from ...consensus.audit.anonymization_review_claims import declared_review, describe_review, is_review_list
+from ...consensus.audit.declared_image_kind import (
+    REPLACED_FACES,
+    STAND_INS,
+    STAND_INS_SOURCE,
+    claimed_as,
+    has_replaced_faces,
+)
+from ...consensus.audit.privacy_claims import epsilon_warning
+from ...media.verdict.sentence_formatting import sentence, short, short_hashes
+from ...node.client.auditing.audit import Audit, AuditedRegistration, Result
+from ..common.output import columns, facts
+from .model_privacy_summary import privacy_line
+
+if TYPE_CHECKING:
+    from ...consensus.audit.evidence_verification import Verdict
+    from ...consensus.audit.extract_provenance import Provenance, StageFact
+    from ...consensus.payloads import Stage
+    from ...media.matching.comparison import Comparison
+
+PERCEPTUAL_HASH_BITS: Final = 256
+_TRAINING_DETAILS_MAX: Final = 3
+"""The text output lists a model's training settings only if there are at most this many."""
+NONE: Final = "none"
+NONE_SHOWN: Final = "none shown"
+"""The text printed when a node lists no withdrawals or confirmations of an image, but has not proved that none exist."""
+
+HEADLINES: Final = {
+    Result.VERIFIED: "claimed synthetic: registered, verified",
+    Result.ALTERED: "altered copy of a registered image",
+    Result.NOT_FOUND: "not registered on this network",
+    Result.FAILED: "the evidence is not valid",
+}
+"""The default one-line summary for each result of an audit, used when the audit has no more detailed one."""
+
+_VERIFIED: Final = re.compile(
+    f"(?P<claim>claimed (?P<partly>partly )?synthetic|{REPLACED_FACES})(?P<reproduced> and reproduced [^:]+)?: registered, verified"
+)
+
+
+def headline(audit: Audit) -> str:
+    """Return the one-line summary of an audit, in the wording that JSON and CSV output use."""
+    if audit.judgement is None:
+        return HEADLINES[audit.result]
+    return audit.judgement.headline + ("" if audit.erased_by is None else "; the file was erased")
+
+
+def plain_headline(text: str) -> str:
+    """Turn the one-line summary of a successful audit into plainer words for the terminal.
+
+    Other summaries are returned unchanged. JSON and CSV output keep the original wording, for compatibility.
+    """
+    match = _VERIFIED.match(text)
+    if match is None:
+        return text
+    claim = claimed_as(
+        has_replaced_faces=match["claim"] == REPLACED_FACES, is_composite=bool(match["partly"])
+    )
+    return f"registered as {claim}{match['reproduced'] or ''}{text[match.end() :]}"
+
+
+def judgement_json(audit: Audit) -> dict[str, Any]:
+    """Return the JSON fields with an audit's result, severity, headline and reasons."""
+    judgement = audit.judgement
+    return {
+        "result": audit.result.value,
+        "severity": None if judgement is None else judgement.severity.label,
+        "headline": headline(audit),
+        "reasons": [
+            {
+                "cause": reason.cause.value,
+                "severity": reason.severity.label,
+                "text": reason.text,
+                "remedy": reason.remedy or None,
+            }
+            for reason in (() if judgement is None else judgement.reasons)
+        ],
+    }
+
+
+def audit_json(audit: Audit) -> dict[str, Any]:
+    """Return an audit as the object that --json prints."""
+    image, match = audit.image, _match_json(audit)
+    search = None if audit.judgement is None else audit.judgement.search
+    return {
+        **judgement_json(audit),
+        "hash": audit.digest.hex(),
+        "image": None
+        if image is None
+        else {
+            "path": image.path,
+            "file_hash": image.file_hash.hex(),
+            "pixel_hash": None if image.pixel_hash is None else image.pixel_hash.hex(),
+            "look": image.look.hex(),
+        },
+        "network_trusted": audit.network_trusted,
+        "searched": None if search is None else search.facts(),
+        "confirmed": None if match is None else match["confirmed"],
+        "match": match,
+        "erased": audit.erased_by is not None,
+        "erased_by": None if audit.erased_by is None else audit.erased_by.hex(),
+        "claims": [claim_json(claim) for claim in audit.claims],
+    }
+
+
+def _match_json(audit: Audit) -> dict[str, Any] | None:
+    from ...media.pixels.perceptual_hashing import MATCH_FALSE_RATE_BOUND, MATCH_PAIRS_MEASURED
+
+    match = None if audit.lookup is None else audit.lookup.match_json()
+    if match is None:
+        return None
+    return {
+        **match,
+        "recomputed_from_pixels": match["comparison"] is not None,
+        "false_match_rate_bound": MATCH_FALSE_RATE_BOUND,
+        "pairs_measured": MATCH_PAIRS_MEASURED,
+    }
+
+
+def claim_json(claim: AuditedRegistration) -> dict[str, Any]:
+    """Return the JSON for one registration of the audited image, with the outcome of each check."""
+    judged = claim.judged
+    return {
+        "judged": None if judged is None else judged.result.value,
+        "vouched_by": None if judged is None or judged.voucher is None else judged.voucher.value,
+        "as_of_ms": None if judged is None else judged.as_of_ms,
+        "verified": claim.verdict.is_verified,
+        "recoded": claim.verdict.is_recoded,
+        **checks_json(claim.verdict),
+        "story": None if claim.story is None else provenance_json(claim.story),
+    }
+
+
+def checks_json(verdict: Verdict) -> dict[str, Any]:
+    """Return the JSON fields that list the checks run on a proof (`layers`), and name the one that failed, if any."""
+    return {
+        "failed_layer": None if verdict.failure is None else verdict.failure.name,
+        "layers": [
+            {"name": check.name, "status": check.status.value, "detail": check.detail}
+            for check in verdict.layers
+        ],
+    }
+
+
+def provenance_json(story: Provenance) -> dict[str, Any]:
+    """Return an image's provenance as JSON."""
+    from ...consensus.image_records import NO_CLUSTER
+
+    record = story.record
+    return {
+        "network": {"name": story.network_name, "id": story.network_id.hex()},
+        "author": story.author.hex(),
+        "author_name": story.author_name,
+        "batch": story.batch.hex(),
+        "record_index": story.record_index,
+        "record_count": story.header.record_count,
+        "pixel_hash": record.pixel_hash.hex(),
+        "file_hash": record.file_hash.hex(),
+        "generator_index": record.generator_index,
+        "cluster": None if record.cluster == NO_CLUSTER else record.cluster,
+        "width": story.header.width,
+        "height_pixels": story.header.height,
+        "public": story.header.public,
+        "publication": story.publication.value,
+        "time": {
+            "not_before_ms": story.not_before_ms,
+            "not_after_ms": story.not_after_ms,
+            "claimed_ms": story.claimed_time_ms,
+        },
+        "block": {
+            "height": story.height,
+            "hash": story.block_hash.hex(),
+            "sealed_by": story.sealed_by.hex(),
+        },
+        "confirmations": story.confirmations,
+        "tip": {"height": story.tip_height, "hash": story.tip_hash.hex()},
+        "checkpoint": story.checkpoint_height,
+        "covered_by_checkpoint": _is_covered(story),
+        "model": _stage_json(story.model),
+        "filter": NONE if story.filter is None else _stage_json(story.filter),
+        "stages": [_stage_json(fact) for fact in story.stages],
+        "retracted_height": story.retracted_height or None,
+        "record_retractions": [
+            {"author": author.hex(), "reason": reason} for author, reason in story.record_retractions
+        ],
+        "disputed_since": story.disputed_since,
+        "attested_by": [author.hex() for author in story.attestations],
+        "attested_by_own_author": story.attested_by_own_author,
+        "attested_keys": story.attested_keys,
+        **({"review": _review_json(story)} if story.has_replaced_faces else {}),
+    }
+
+
+def _review_json(story: Provenance) -> dict[str, Any] | None:
+    review = story.model and declared_review(story.model.stage.details, story.record.pixel_hash)
+    return {"checked": review.is_checked, "faces_kept": review.faces_kept} if review else None
+
+
+def _stage_json(fact: StageFact | None) -> dict[str, Any] | None:
+    if fact is None:
+        return None
+    return {
+        "id": fact.id.hex(),
+        "author": fact.author.hex(),
+        "stage_type": fact.stage.stage_type.label,
+        "name": fact.stage.name,
+        "artifact": fact.stage.artifact.hex(),
+        "details": dict(fact.stage.details),
+        "warning": epsilon_warning(dict(fact.stage.details)),
+        "retractions": [{"author": author.hex(), "reason": reason} for author, reason in fact.retractions],
+    }
+
+
+def _is_covered(story: Provenance) -> bool:
+    return story.checkpoint_height is not None and story.checkpoint_height >= story.height
+
+
+def audit_lines(audit: Audit, *, trust_option: str = "--trust-network") -> list[str]:
+    """Return the result of auditing an image as text lines.
+
+    `trust_option` is the command-line option that the text suggests for naming the network to trust.
+    """
+    first = plain_headline(headline(audit))
+    if audit.primary is not None and audit.primary.story is not None:
+        original = audit.primary.story.record.pixel_hash.hex()
+        first = first.replace(f"registered image {original}", f"registered image {short(original)}")
+    lines = [f"{audit.result.value.upper().replace('-', ' ')}: {first}"]
+    if audit.result is Result.VERIFIED:
+        lines.append(
+            "The ledger proves who made this claim and when. It does not prove that the claim is true."
+        )
+    if audit.image is not None and audit.image.note is not None:
+        lines.append(f"This file cannot be registered as it is: {audit.image.note}")
+    if audit.image is not None and audit.result is Result.NOT_FOUND:
+        lines.append("No visual match was found either.")
+    if audit.judgement is not None:
+        reasons = audit.judgement.reasons
+        lines += [sentence(reason.text) for reason in reasons if reason.text not in lines[0]]
+        lines += [f"What to do: {reason.remedy}" for reason in reasons if reason.remedy]
+    lines += _match_lines(audit)
+    claim = audit.primary
+    if claim is None:
+        return lines
+    if claim.story is not None:
+        trust = (
+            "trusted"
+            if audit.network_trusted
+            else f"not confirmed: give the network that you trust with {trust_option}"
+        )
+        rows = (
+            *_provenance_rows(claim.story, trust=trust),
+            *_file_row(audit, claim.story),
+            *_trust_anchor_row(claim),
+        )
+        lines += ["", *facts(rows)]
+    lines += ["", *verdict_lines(claim.verdict)]
+    others = [item for item in audit.claims if item is not claim]
+    if others:
+        lines += [
+            "",
+            (
+                f"Other registrations of the same pixels: {len(others)}. The oldest is listed first, "
+                "which does not prove authorship."
+            ),
+        ]
+        lines += columns(("AUTHOR", "BLOCK", "EVIDENCE"), [_claim_row(item) for item in others])
+    return lines
+
+
+def comparison_lines(comparison: Comparison | None) -> Iterator[str]:
+    """Yield a line that says in which regions the audited image differs from the registered image that it resembles."""
+    if comparison is None:
+        yield "not compared with the registered image: the node does not have that file"
+    elif not comparison.regions:
+        yield "compared with the registered image: no region differs"
+    else:
+        boxes = (region.image for region in comparison.regions)
+        places = "; ".join(f"{box.width}x{box.height} at ({box.left}, {box.top})" for box in boxes)
+        yield f"compared with the registered image, these regions differ: {places}"
+
+
+def _match_lines(audit: Audit) -> Iterator[str]:
+    from ...media.matching.false_match_rate import describe_false_match_chance
+
+    if audit.lookup is None or (match := audit.lookup.match) is None:
+        return
+    if not match.lacks_detail:
+        yield from map(sentence, comparison_lines(match.comparison))
+    if match.distance is not None:
+        how = "as reported by the node" if match.comparison is None else "computed from the registered pixels"
+        yield (
+            f"The perceptual hashes differ in {match.distance} of {PERCEPTUAL_HASH_BITS} bits ({how}); up to "
+            f"{match.threshold} counts as a possible match."
+        )
+        if not match.has_watermark and (provenance := audit.lookup.provenance) is not None:
+            size = (provenance.header.width, provenance.header.height)
+            yield describe_false_match_chance(audit.lookup.visual.images, size)
+    yield "The details below describe the registered image."
+
+
+def verdict_lines(verdict: Verdict) -> list[str]:
+    """Return a table of the checks that an audit ran on the evidence, with the result of each.
+
+    Hashes are shortened, except in a failed check, where any digit may be the one that differs.
+    """
+    return columns(
+        ("CHECK", "RESULT", "DETAILS"),
+        [
+            (
+                check.name,
+                check.status.value,
+                check.detail if check == verdict.failure else short_hashes(check.detail),
+            )
+            for check in verdict.layers
+        ],
+    )
+
+
+def _claim_row(claim: AuditedRegistration) -> tuple[str, str, str]:
+    story = claim.story
+    if story is None:
+        failure = claim.verdict.failure
+        return "", "", f"failed: {failure.name}" if failure else ""
+    author = f"{story.author.hex()} {story.author_name or ''}".rstrip()
+    return author, str(story.height), "" if claim.judged is None else claim.judged.result.value
+
+
+def _file_row(audit: Audit, story: Provenance) -> Iterator[tuple[str, object]]:
+    from ...consensus.withhold_or_erase_requests import Publication
+
+    if (key := audit.erased_by) is not None:
+        yield (
+            "file",
+            f"erased at the request of {'its author' if key == story.author else f'key {key.hex()}'}",
+        )
+    elif story.publication is Publication.UNPUBLISHED:
+        yield "file", "not published"
+
+
+def _trust_anchor_row(claim: AuditedRegistration) -> Iterator[tuple[str, object]]:
+    from ...consensus.audit.judgement import TrustAnchorKind
+    from ...consensus.audit.not_found_reliability import format_iso_time
+
+    if claim.judged is not None:
+        words = {
+            TrustAnchorKind.LINKS: "the administrators' checkpoints",
+            TrustAnchorKind.HEADERS: "your own headers",
+            TrustAnchorKind.BLOCK: "your own node",
+            None: "none",
+        }
+        yield "trust anchor", f"{words[claim.judged.voucher]}, as of {format_iso_time(claim.judged.as_of_ms)}"
+
+
+def _provenance_rows(story: Provenance, *, trust: str) -> Iterator[tuple[str, object]]:
+    from ...consensus.audit.not_found_reliability import format_iso_time
+    from ...consensus.enums_and_permissions import StageType
+    from ...consensus.image_records import NO_CLUSTER
+
+    record, header = story.record, story.header
+    yield (
+        "registered by",
+        f"{story.author_name}, key {story.author.hex()}" if story.author_name else story.author.hex(),
+    )
+    yield (
+        "registered",
+        f"between {format_iso_time(story.not_before_ms)} and {format_iso_time(story.not_after_ms)}",
+    )
+    yield "position", f"record {story.record_index} of {header.record_count} in batch {story.batch.hex()}"
+    yield "image", f"{header.width} x {header.height}, pixel hash {record.pixel_hash.hex()}"
+    yield "cluster", NONE if record.cluster == NO_CLUSTER else record.cluster
+    yield "model", _stage_line(story.model, story.author)
+    if story.model is not None and STAND_INS in dict(story.model.stage.details):
+        yield "new faces", _stand_ins_line(story.model.stage)
+    if story.model is not None and story.has_replaced_faces:
+        yield "review", describe_review(story.model.stage.details, record.pixel_hash)
+    for name, kind in (("training data", StageType.DATASET), ("privacy", StageType.PRIVACY)):
+        stages = story.of_type(kind)
+        for fact in stages:
+            yield name, _stage_line(fact, story.author)
+        if not stages:
+            yield name, "no record"
+    yield (
+        "release filter",
+        NONE if story.filter is None else _stage_line(story.filter, story.author),
+    )
+    yield "block", f"{story.height} ({short(story.block_hash.hex())})"
+    yield "confirmations", f"{story.confirmations}, as of block {story.tip_height}"
+    covered = (
+        f"covered by the checkpoint at height {story.checkpoint_height}"
+        if _is_covered(story)
+        else "none covers it yet"
+    )
+    yield "checkpoint", covered
+    yield "withdrawn", _retracted(story)
+    yield "key disputed", "no" if story.disputed_since is None else f"from height {story.disputed_since}"
+    yield "reproduced", _attested(story)
+    yield "network", f"{story.network_name} {story.network_id.hex()} ({trust})"
+
+
+def _stand_ins_line(stage: Stage) -> str:
+    """Return a phrase that says where the generated portraits that replaced real faces in a photograph came from.
+
+    `stage` is the signed record of the anonymisation. If the portraits are registered, its `inputs` are the
+    ids of their batches, whose existence the chain has checked.
+    """
+    if not stage.inputs:
+        return "from stand-in portraits that the author declared synthetic"
+    batches = ", ".join(batch.hex() for batch in stage.inputs)
+    return f"from stand-in portraits in batch {batches} ({short_hashes(dict(stage.details).get(STAND_INS_SOURCE, ''))})"
+
+
+def _stage_line(fact: StageFact | None, author: bytes) -> str:
+    if fact is None:
+        return NONE
+    line = _stage_summary(fact.stage)
+    if warning := epsilon_warning(dict(fact.stage.details)):
+        line += f"; WARNING: {warning}"
+    if fact.author != author:
+        line += f", stated by {fact.author.hex()}"
+    return "; ".join((line, *(f"WITHDRAWN: {reason} ({by.hex()})" for by, reason in fact.retractions)))
+
+
+def _stage_summary(stage: Stage) -> str:
+    from ...consensus.enums_and_permissions import StageType
+    from ...media.marks.generator_model import VERSION_DETAIL, model_label, version_in
+
+    if stage.stage_type is StageType.PRIVACY:
+        return privacy_line(stage)
+    name = model_label(stage.name, version_in(stage))
+    details = [
+        f"{key.replace('_', ' ')} {short_hashes(value)}"
+        for key, value in stage.details
+        if key != VERSION_DETAIL and not (has_replaced_faces(stage.details) and is_review_list(key))
+    ]
+    if stage.stage_type is StageType.TRAINING and len(details) > _TRAINING_DETAILS_MAX:
+        details = ["--json shows its training settings"]
+    if (
+        stage.stage_type is StageType.TRAINING
+        and (not stage.inputs or STAND_INS in dict(stage.details))
+        and any(stage.artifact)
+    ):
+        details.insert(0, f"weights {stage.artifact.hex()}")
+    return f"{name} ({', '.join(details)})" if details else name
+
+
+def _retracted(story: Provenance) -> str:
+    if story.retracted_height:
+        return f"the whole batch, at height {story.retracted_height}"
+    reasons = "; ".join(f"{reason} ({author.hex()})" for author, reason in story.record_retractions)
+    return reasons or (NONE_SHOWN if story.attested_keys is None else NONE)
+
+
+def _attested(story: Provenance) -> str:
+    by = ["its own author, which proves nothing"] if story.attested_by_own_author else []
+    by = [author.hex() for author in story.attestations] + by
+    more = (story.attested_keys or 0) - len(by)
+    by += [f"{more} more"] if more > 0 else []
+    return f"attested by {', '.join(by)}" if by else NONE_SHOWN if story.attested_keys is None else NONE

@@ -1,0 +1,159 @@
+"""Formats the audits of many images with one line each, as text, JSON or CSV.
+
+CSV cells are escaped, so that a spreadsheet never evaluates a file name as a formula.
+"""
+
+from __future__ import annotations
+
+import csv
+import io
+import json
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final
+
+from ...media.files.spreadsheet_cells import without_formula
+from ...node.client.base.errors import ExitCode
+from .audit import audit_json, headline, plain_headline
+
+if TYPE_CHECKING:
+    from ...node.client.auditing.bulk_audit import Audited
+
+UNREADABLE: Final = "unreadable"
+UNPROVEN: Final = "unproven"
+"""The label in the `result` column for an image that could be read, but whose audit ended with an error."""
+
+COLUMNS: Final = (
+    *("subject", "result", "exit_code", "headline", "pixel_hash", "file_hash", "network", "author", "batch"),
+    *("record_index", "block", "not_before_ms", "not_after_ms", "match_distance"),
+)
+
+_SEVERITY: Final = {
+    ExitCode.OK: 0,
+    ExitCode.NOT_FOUND: 1,
+    ExitCode.USAGE: 2,
+    ExitCode.WITHDRAWN: 4,
+    ExitCode.FAILED: 5,
+}
+_INCONCLUSIVE_SEVERITY: Final = 3
+"""The rank of the exit code "inconclusive" among the exit codes of audits, and of any code without a rank.
+
+A command that audits many images exits with the code that ranks highest.
+"""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ResultRow:
+    """One image's name, result and exit code, from which the summary of a bulk command is computed."""
+
+    subject: str
+    result: str
+    exit_code: int
+
+
+def row_of(item: Audited) -> ResultRow:
+    """Reduce an image's audit to its name, result and exit code."""
+    if item.audit is not None:
+        result = item.audit.result.value
+    else:
+        result = UNREADABLE if item.exit_code is ExitCode.USAGE else UNPROVEN
+    return ResultRow(subject=printable_name(item.name), result=result, exit_code=int(item.exit_code))
+
+
+def printable_name(name: str) -> str:
+    """Escape undecodable bytes and unprintable characters, such as line breaks, in a file name."""
+    text = name.encode("utf-8", "backslashreplace").decode()
+    if text.isprintable():
+        return text
+    return "".join(letter if letter.isprintable() else f"\\x{ord(letter):02x}" for letter in text)
+
+
+def text_line(item: Audited) -> str:
+    """Return one image's audit as a line of text."""
+    row = row_of(item)
+    return f"{row.result.upper().replace('-', ' ')}  {row.subject}  {plain_headline(_headline(item))}"
+
+
+def json_line(item: Audited) -> str:
+    """Return one image's audit as a line of JSON, with all the fields of `facechain audit --json`."""
+    row = row_of(item)
+    content: dict[str, Any] = {"subject": row.subject, "exit_code": row.exit_code}
+    if item.audit is None:
+        content |= {"result": row.result, "headline": _headline(item)}
+    else:
+        content |= audit_json(item.audit)
+    return json.dumps(content)
+
+
+def csv_heading() -> str:
+    """Return the header row of the CSV output."""
+    return _csv(COLUMNS)
+
+
+def csv_line(item: Audited, *, columns: Iterable[str] = COLUMNS, delimiter: str = ",") -> str:
+    """Return one image's audit as a CSV row, with a cell for each name in `columns`.
+
+    A column that facechain does not know, such as one that the user added to the CSV file, is left empty.
+    """
+    row, audit = row_of(item), item.audit
+    cells: dict[str, object] = {
+        "subject": row.subject,
+        "result": row.result,
+        "exit_code": row.exit_code,
+        "headline": _headline(item),
+    }
+    if audit is not None and audit.image is not None:
+        cells["file_hash"] = audit.image.file_hash.hex()
+        cells["pixel_hash"] = "" if audit.image.pixel_hash is None else audit.image.pixel_hash.hex()
+    if audit is not None and audit.likeness is not None:
+        cells["match_distance"] = audit.likeness.distance
+    story = None if audit is None or audit.primary is None else audit.primary.story
+    if story is not None:
+        cells |= {
+            "network": story.network_id.hex(),
+            "author": story.author.hex(),
+            "batch": story.batch.hex(),
+            "record_index": story.record_index,
+            "block": story.height,
+            "not_before_ms": story.not_before_ms,
+            "not_after_ms": story.not_after_ms,
+        }
+    return _csv([cells.get(name, "") for name in columns], delimiter)
+
+
+def cell(value: object) -> str:
+    """Format a value for a CSV cell, with an apostrophe before anything that could start a formula."""
+    return without_formula(printable_name(str(value)))
+
+
+def summary(rows: Iterable[ResultRow]) -> dict[str, Any]:
+    """Return the number of images with each result, and the most severe exit code."""
+    results: Counter[str] = Counter()
+    most_severe = int(ExitCode.OK)
+    for row in rows:
+        results[row.result] += 1
+        most_severe = max(most_severe, row.exit_code, key=_severity)
+    return {"audited": results.total(), "results": dict(results.most_common()), "exit_code": most_severe}
+
+
+def summary_line(content: dict[str, Any]) -> str:
+    """Format the counts of audit results as one line, such as "3 audited: 2 verified, 1 not-found"."""
+    counts = ", ".join(f"{count} {result}" for result, count in content["results"].items())
+    return f"{content['audited']} audited: {counts or 'none'}"
+
+
+def _severity(code: int) -> int:
+    return _SEVERITY.get(ExitCode(code), _INCONCLUSIVE_SEVERITY)
+
+
+def _headline(item: Audited) -> str:
+    if item.audit is not None:
+        return headline(item.audit)
+    return "" if item.error is None else printable_name(item.error.diagnostics())
+
+
+def _csv(cells: Iterable[object], delimiter: str = ",") -> str:
+    line = io.StringIO()
+    csv.writer(line, delimiter=delimiter, lineterminator="").writerow([cell(value) for value in cells])
+    return line.getvalue()

@@ -1,0 +1,66 @@
+"""Formats the results of `facechain detect` as JSON and as text."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
+
+from ...media.verdict.sentence_formatting import sentence, short_hashes
+from ..common.output import columns
+from .audit import comparison_lines, plain_headline
+from .bulk_audit_lines import UNREADABLE, ResultRow, printable_name, summary
+
+if TYPE_CHECKING:
+    from ...node.client.detecting import Detected
+
+
+def detection_json(item: Detected) -> dict[str, Any]:
+    """Return one image's detection result as the object that --json prints."""
+    content = {"picture": printable_name(item.name), "exit_code": int(item.exit_code)}
+    if item.found is None:
+        return {**content, "result": UNREADABLE, "headline": item.error, "layers": []}
+    return {**content, **item.found.as_json()}
+
+
+def detection_lines(item: Detected) -> list[str]:
+    """Return one image's detection result as text lines, with a table row for each check, such as the watermark."""
+    if item.found is None:
+        return [_line(item)]
+    verdict = item.found
+    lines = [f"{verdict.finding.value.upper().replace('-', ' ')}: {verdict.headline}", *verdict.notes]
+    if verdict.match is not None and verdict.match.comparison is not None:
+        lines += map(sentence, comparison_lines(verdict.match.comparison))
+    rows = [
+        (signal.layer.label, signal.sure or "", short_hashes(printable_name(plain_headline(signal.text))))
+        for signal in verdict.layers
+    ]
+    omitted = (
+        ["", "Not checked:", *(f"  {printable_name(text)}" for text in verdict.not_checked)]
+        if verdict.not_checked
+        else []
+    )
+    return [*map(printable_name, lines), "", *columns(("SIGNAL", "CONFIDENCE", "RESULT"), rows), *omitted]
+
+
+def detection_row(item: Detected, *, as_json: bool) -> str:
+    """Return one image's detection result as a single line, for output about many images."""
+    return json.dumps(detection_json(item)) if as_json else _line(item)
+
+
+def detection_summary(items: Sequence[Detected]) -> tuple[str, int]:
+    """Return a line with the number of images for each result, and the most severe exit code."""
+    content = summary(
+        ResultRow(subject=item.name, result=_result(item), exit_code=int(item.exit_code)) for item in items
+    )
+    counts = ", ".join(f"{count} {result}" for result, count in content["results"].items())
+    return f"{len(items)} images: {counts}", int(content["exit_code"])
+
+
+def _line(item: Detected) -> str:
+    text = item.error if item.found is None else item.found.headline
+    return f"{_result(item).upper().replace('-', ' ')}  {printable_name(item.name)}  {printable_name(text)}"
+
+
+def _result(item: Detected) -> str:
+    return UNREADABLE if item.found is None else item.found.finding.value

@@ -1,0 +1,90 @@
+"""Formats what `facechain verify` found out about a signed detection result, as JSON and as text."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from ...consensus.base.exit_codes import ExitCode
+from ...media.marks.certificates import name_of
+from ...media.verdict.signed_result import MEANING
+from .bulk_audit_lines import printable_name
+
+if TYPE_CHECKING:
+    from ...media.verdict.signed_result import SignedResult
+    from ...node.client.auditing.detection_result_file import CheckedResult
+
+_RESULTS = {ExitCode.OK: "verified", ExitCode.FAILED: "failed", ExitCode.UNVOUCHED: "unvouched"}
+
+
+def result_json(checked: CheckedResult) -> dict[str, Any]:
+    """Return the outcome of checking a signed detection result as the object that --json prints."""
+    signed = checked.signed
+    content = {
+        "result": _RESULTS[checked.exit_code],
+        "headline": _headline(checked),
+        "signature_valid": signed is not None,
+        "signer_trusted": signed is not None and checked.distrust is None,
+        "file_matches": checked.is_of_image,
+    }
+    if signed is None:
+        return content
+    detector = signed.detector
+    return content | {
+        "signer": _signer(signed),
+        "sha256": signed.file_hash.hex(),
+        "time": signed.time.isoformat(),
+        "detector": {
+            "url": detector.url,
+            "node_key": detector.node_key.hex(),
+            "software": detector.software,
+            "network_id": detector.network_id.hex(),
+            "height": detector.height,
+        },
+        "detection": signed.detection,
+        "meaning": MEANING,
+    }
+
+
+def result_lines(checked: CheckedResult) -> list[str]:
+    """Return the outcome of checking a signed detection result as text lines."""
+    label = {ExitCode.OK: "VALID", ExitCode.FAILED: "FAILED", ExitCode.UNVOUCHED: "SIGNER NOT TRUSTED"}
+    lines, signed = [f"{label[checked.exit_code]}: {_headline(checked)}"], checked.signed
+    if signed is not None and not checked.problem:
+        detector, detection = signed.detector, signed.detection
+        compared = "the given file" if checked.is_of_image else "not compared; name the image too"
+        if checked.distrust:
+            option = "its authority with --trust FILE" if signed.certificates else "the key with --signer KEY"
+            lines.append(f"Anybody can make such a file. If you trust this signer, name {option}.")
+        lines += [
+            "",
+            f"Answer: {detection['result']}. {detection['headline']}",
+            *detection["notes"],
+            *detection["not_checked"],
+            "",
+            f"File: SHA-256 {signed.file_hash.hex()} ({compared})",
+            f"Time: {signed.time:%Y-%m-%d %H:%M:%S} UTC",
+            f"Detector: {detector.url or 'no address stated'}, {detector.software}",
+            f"Network: {detector.network_id.hex()}, at block {detector.height}",
+            "",
+            MEANING,
+        ]
+    return [printable_name(line) for line in lines]
+
+
+def _headline(checked: CheckedResult) -> str:
+    if checked.signed is None or checked.problem:
+        return checked.problem
+    signer = _signer(checked.signed)
+    if checked.distrust is None:
+        return f"This detection result was signed by {signer}, whom you trust."
+    if checked.signed.certificates:
+        signer = f"someone who calls themselves {signer}"
+    return f"This detection result was signed by {signer}, but {checked.distrust}."
+
+
+def _signer(signed: SignedResult) -> str:
+    return (
+        name_of(signed.certificates[0])
+        if signed.certificates
+        else f"node key {signed.detector.node_key.hex()}"
+    )

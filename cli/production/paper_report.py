@@ -1,0 +1,163 @@
+"""`facechain report` writes an HTML page about a training run.
+
+The page reproduces the tables and figures of the PPSA-GAN paper, which this project implements.
+"""
+
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from ..common.generator_options import load_faces, show
+from ..common.options import examples, file_option, folder_option, json_option, path_option
+
+if TYPE_CHECKING:
+    from ...gan.data.datasets import Pixels
+    from ...gan.report.mining_benchmark import MinedBlocks
+
+DEFAULT_WATTS = 100.0
+MINING_BLOCKS_MAX = 10_000
+"""The largest value of `--mining-blocks`, the number of blocks mined as a benchmark: about five minutes on one core."""
+CHUNK = 2**20
+"""The most nonces that the mining benchmark tries in one call of its search function."""
+SEARCHER = "facechain.node.mining.hashlib_nonce_search on one core"
+
+
+@click.command(
+    epilog=examples(
+        "facechain report run/ --out report.html",
+        "facechain report run/ --evaluation measured/ --batch batch/ --receipt receipt.json --out report.html",
+        "facechain report run/ --faces faces.zip --ablation ablation/ --mining-blocks 256 --out report.html",
+    )
+)
+@click.argument("run", type=click.Path(path_type=Path, exists=True, file_okay=False))
+@file_option("--out", required=True, help="HTML file to write.")
+@folder_option(
+    "--evaluation", exists=True, help="Output folder of 'evaluate --out'. [default: the run folder]"
+)
+@folder_option("--batch", exists=True, help="A batch folder of this generator.")
+@file_option(
+    "--receipt",
+    exists=True,
+    help="File with the output of 'submit --json' or 'produce --json', which locates the stages on the "
+    "chain.",
+)
+@folder_option("--ablation", exists=True, help="Output folder of 'ablation --out'.")
+@path_option(
+    "--faces",
+    exists=True,
+    help="Real faces with identities, as in the training run. Puts 64 photographs of held-out people beside the generated "
+    "faces: the page is then under the data set's terms.",
+)
+@click.option(
+    "--mining-blocks",
+    type=click.IntRange(0, MINING_BLOCKS_MAX),
+    default=64,
+    help="Number of block headers to mine at the paper's difficulty, to measure the mining time.",
+)
+@click.option(
+    "--watts",
+    type=click.FloatRange(0, min_open=True),
+    default=DEFAULT_WATTS,
+    help="Power that the energy estimate assumes for the whole machine.",
+)
+@json_option
+def report(
+    *,
+    run: Path,
+    out: Path,
+    evaluation: Path | None,
+    batch: Path | None,
+    receipt: Path | None,
+    ablation: Path | None,
+    faces: Path | None,
+    mining_blocks: int,
+    watts: float,
+    as_json: bool,
+) -> None:
+    """Write a page with the paper's tables and figures for a run.
+
+    The result is one self-contained HTML file. For anything that was not measured, it names the command that
+    measures it.
+    """
+    from ...gan.report.collect import Sources, gather
+    from ...gan.report.page import render
+    from ...media.files.atomic_write import write_atomically
+
+    sources = Sources(
+        run=run,
+        evaluation=evaluation,
+        batch=batch,
+        receipt=receipt,
+        ablation=ablation,
+        real=None if faces is None else _held_out_faces(run, faces),
+        mined=mine_blocks(mining_blocks) if mining_blocks else None,
+        watts=watts,
+    )
+    gathered = gather(sources)
+    page = render(gathered).encode()
+    write_atomically(out, lambda path: path.write_bytes(page))
+    show(
+        {"report": str(out), "bytes": len(page), "missing": list(gathered.missing)},
+        as_json=as_json,
+    )
+
+
+def _held_out_faces(run: Path, faces: Path) -> "Pixels":
+    """Return photographs of the people who were held out from training, each of a different person if possible."""
+    from ...gan.report.held_out_faces import pick_held_out_faces
+
+    return pick_held_out_faces(run, lambda side: load_faces(faces, side))
+
+
+def mine_blocks(count: int) -> "MinedBlocks":
+    """Mine `count` block headers as a benchmark, to compare the time with the one in the PPSA-GAN paper.
+
+    The difficulty is the paper's: a hash with four leading hex zeros. The blocks have no bodies and are not
+    signed.
+    """
+    from ...consensus.block import HEADER_VERSION, Header
+    from ...consensus.params import Params
+    from ...consensus.proof_of_work import target_to_bits
+    from ...gan.report.mining_benchmark import HEX, PAPER_ZERO_DIGITS, MinedBlocks
+    from ...node.client.submitting.batch_splitting_and_receipts import records_per_part
+
+    target = HEX ** (64 - PAPER_ZERO_DIGITS)
+    previous, hashes, seconds, processor = bytes(32), 0, [], time.process_time()
+    for height in range(count):
+        header = Header(
+            version=HEADER_VERSION,
+            height=height,
+            previous=previous,
+            body_root=bytes(32),
+            state_root=bytes(32),
+            time_ms=height,
+            bits=target_to_bits(target),
+            producer=bytes(32),
+            nonce=0,
+        )
+        started = time.perf_counter()
+        nonce = _find_nonce(header.midstate_prefix(), target)
+        seconds.append(time.perf_counter() - started)
+        hashes += nonce + 1
+        previous = header.with_nonce(nonce).hash
+    return MinedBlocks(
+        zero_digits=PAPER_ZERO_DIGITS,
+        hashes=hashes,
+        block_seconds=tuple(seconds),
+        processor_seconds=time.process_time() - processor,
+        images_per_statement=records_per_part(Params(), public=True),
+        searcher=SEARCHER,
+    )
+
+
+def _find_nonce(prefix: bytes, target: int) -> int:
+    from ...node.mining.hashlib_nonce_search import search
+
+    start = 0
+    while True:
+        nonce = search(prefix, target, start, CHUNK)
+        if nonce is not None:
+            return nonce
+        start += CHUNK

@@ -1,0 +1,58 @@
+"""`facechain attest` regenerates a registered image, and records on the chain that the pixels matched."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from ..common.audit_one_image import run_audit
+from ..common.options import LongNameOption, examples
+from ..common.regeneration import regenerates_identically, regeneration_options
+from ..common.submit_statement import Signing, statement_options
+from ..errors import CheckFailedError
+
+if TYPE_CHECKING:
+    from ..common.regeneration import RegenerationOptions
+
+
+@click.command(
+    epilog=examples(
+        "facechain attest face.png --key alice --wait 1",
+        "facechain attest face.png --checkpoint run/ --note 'torch 2.5, cpu' --key alice",
+    ),
+)
+@click.argument("image", type=click.Path(path_type=Path, dir_okay=False, exists=True))
+@click.option(
+    "--claim",
+    cls=LongNameOption,
+    type=click.IntRange(min=0),
+    default=0,
+    metavar="N",
+    help="Which registration to attest, if there are several. The oldest is 0.",
+)
+@click.option("--note", default="", help="A note on how you reproduced it. It is public on the chain.")
+@regeneration_options
+@statement_options
+def attest(*, image: Path, claim: int, note: str, means: RegenerationOptions, signing: Signing) -> None:
+    """Generate an image again, and confirm the match on the chain.
+
+    The command audits IMAGE to learn its model, seed and index, and generates it from those. You need the
+    model for that. An attestation with the key that registered the batch proves nothing new, and audits say
+    so.
+    """
+    from ...consensus.enums_and_permissions import Kind
+    from ...node.client.auditing.attest_reproduction import draft_attestation
+
+    audit = run_audit(str(image), trust_network=None, api=signing.api, data_dir=signing.data_dir)
+    provenance, payload = draft_attestation(audit, claim=claim, note=note)
+    if not regenerates_identically(provenance, means, api=signing.api, data_dir=signing.data_dir):
+        raise CheckFailedError(
+            "generating the image again did not give the registered pixels",
+            advice=(
+                "rounding differs between devices and versions of torch, so try those that its "
+                "generation stage names"
+            ),
+        )
+    signing.submit("attestation", Kind.ATTESTATION, payload)

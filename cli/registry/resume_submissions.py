@@ -1,0 +1,124 @@
+"""Implements `facechain submit --resume`, which sends the registrations that are still waiting on this machine."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import cache, partial
+from typing import TYPE_CHECKING, Any
+
+from ..common.key_files_and_passphrases import ledger_key_info
+from ..common.output import emit, say
+from ..common.progress import bars
+from ..common.submit_image_batch import SubmissionReporter, SubmissionTarget, open_author
+from ..errors import CommandError, UsageError
+from ..output_formatting.submission import receipt_lines
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from ...consensus.base.signing import LedgerKey
+    from ...node.client.base.low_level_client import NodeApi
+    from ...node.client.marking.manage_queued_images import Backlog
+    from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+
+
+def resume_all(target: SubmissionTarget, *, wait: int, key: str | None, as_json: bool) -> None:
+    """Send all registrations that are still waiting in the data directory to the node.
+
+    These are batches whose submission was interrupted, and images that a program marked as AI-generated and
+    queued for registration. If one fails, the rest are still tried, and then the first error is raised.
+    """
+    from ...node.client.base.api_tokens import ask_node
+    from ...node.client.marking.manage_queued_images import backlogs
+    from ...node.client.submitting.outbox import Outbox
+    from ...node.client.submitting.submitter import resume_batches
+
+    receipts: list[SubmissionReceipt] = []
+    marked: list[dict[str, Any]] = []
+    failures: list[CommandError] = []
+    opened = cache(partial(open_author, target))
+
+    async def run(client: NodeApi) -> None:
+        outbox, signer = Outbox.of(target.data_dir), _public_key(target, key)
+        async for batch in resume_batches(
+            client, outbox, lambda name: opened(key or name), reporter.options, wait=wait, signer=signer
+        ):
+            if batch.error is not None:
+                failures.append(batch.error)
+            elif batch.receipt is not None:
+                receipt = reporter.finish(batch.receipt)
+                say(f"{receipt.images} images of {batch.source}: {receipt.level}")
+        for backlog in backlogs(target.data_dir.root):
+            try:
+                marked.append(await _send_marked(client, target, backlog, key, opened, wait=wait))
+            except CommandError as error:
+                failures.append(error)
+
+    with bars() as progress:
+        reporter = SubmissionReporter(target, progress, receipts.append)
+        ask_node(target.api, target.data_dir, run)
+    content = {
+        "receipts": [receipt.to_json() for receipt in receipts],
+        "marked": marked,
+        "failures": len(failures),
+    }
+    lines = [line for receipt in receipts for line in receipt_lines(receipt)]
+    lines += [
+        f"The node has the {item['images']:,} marked images under key {item['key']}." for item in marked
+    ]
+    emit(content, as_json=as_json, lines=lines or ([] if failures else ["nothing to resume"]))
+    for other in failures[1:]:
+        say(f"error: {other.diagnostics()}")
+    if failures:
+        raise failures[0]
+
+
+async def _send_marked(
+    client: NodeApi,
+    target: SubmissionTarget,
+    backlog: Backlog,
+    key: str | None,
+    opened: Callable[[str], LedgerKey],
+    *,
+    wait: int,
+) -> dict[str, Any]:
+    """Register the images that a program marked as AI-generated and queued for the signing key `backlog.key`.
+
+    If that key has been replaced by a newer one, the newer key signs. The private key comes from `--key` or
+    else from the data directory, and is decrypted only if something must be signed. Returns the public key
+    and the number of images, as JSON.
+    """
+    from ...node.client.marking.manage_queued_images import deliver_backlog
+    from ...node.client.marking.queue_delivery import QueueKey
+    from ...node.client.submitting.key_rotation_lookup import successors
+    from ...node.client.submitting.statement_signing import known_network
+    from ...node.keys.keystore import Keystore
+
+    names = {
+        _public_key(target, name): name
+        for name in ((key,) if key else Keystore(target.data_dir.keys).names())
+    }
+    newest = (backlog.key, *await successors(client, backlog.key))[-1]
+    public, images = newest if newest in names else backlog.key, backlog.unsent + backlog.unconfirmed
+
+    def open_key() -> LedgerKey:
+        if newest not in names:
+            rotated = "" if newest == backlog.key else f", which was rotated to {newest.hex()}"
+            raise UsageError(
+                f"{images:,} marked images wait under key {backlog.key.hex()}{rotated}",
+                advice="name that key with --key",
+            )
+        return opened(names[newest])
+
+    signer = QueueKey(public=public, network_id=known_network(target.data_dir), open=open_key)
+    await deliver_backlog(client, target.data_dir.root, signer, wait=wait, timeout_seconds=target.timeout)
+    return {"key": public.hex(), "images": images}
+
+
+def _public_key(target: SubmissionTarget, name: str | None) -> bytes | None:
+    """Return the public key of the signing key with this name or path, or None if it cannot be read."""
+    from ...node.keys.keystore import KeystoreError
+
+    with suppress(KeystoreError):
+        return None if name is None else ledger_key_info(target.data_dir, name).public
+    return None

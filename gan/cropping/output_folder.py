@@ -1,0 +1,184 @@
+"""Maintains the output folder of `facechain crop`.
+
+DIR/single/PHOTOGRAPH-1.png   the face of a photograph that shows one face
+DIR/group/PHOTOGRAPH-N.png    the faces of a photograph that shows several
+DIR/labels.csv                who is in each crop
+DIR/contact-sheet.html        all crops, for a person to check
+DIR/crops.jsonl               the options, and one line for each finished photograph
+
+A photograph gets its line after its crops are written. A stopped run therefore continues with the first
+photograph that has no line, and a crop that has a line but no file was deleted on purpose.
+"""
+
+from __future__ import annotations
+
+import csv
+import io
+import json
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from ...media.anonymization.anonymization_json import SHEET_FILE
+from ...media.anonymization.contact_sheet import figure, sheet_page
+from ...media.anonymization.output_listings import check_empty
+from ...media.errors import TargetExistsError
+from ...media.files.atomic_write import write_file
+from ...media.files.result_folder import ResultFolder
+from ...media.files.spreadsheet_cells import without_formula
+from ..data.csv_tables import read_table
+from ..data.identities import LABELS_NAME
+from ..data.list_files import one_file
+from .duplicate_faces import Fingerprint
+from .face_crops import CropOptions
+
+FORMAT: Final = "facechain-crops-1"
+RECORD_FILE: Final = "crops.jsonl"
+SINGLE: Final = "single"
+GROUP: Final = "group"
+COLUMNS: Final = ("file", "identity", "carried_over")
+"""The columns of `labels.csv`, the table that says who is in each cropped face.
+
+`carried_over` is the name that was copied from the original photograph's label. `identity` is the name that
+training uses. If the two differ, the user has corrected `identity` by hand.
+"""
+
+_INSTRUCTIONS: Final = (
+    "<p><b>These are real faces: keep this folder private.</b> Delete the files that show no face, or a person who "
+    "must not be trained on. They are not made again. Correct wrong names in the column <code>identity</code> of "
+    "<code>labels.csv</code>.</p>\n"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StoredCrop:
+    """A face crop that was saved. `name` is its path in the output folder."""
+
+    name: str
+    fingerprint: Fingerprint
+    is_padded: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PhotographEntry:
+    """The result of cropping one photograph: the faces saved and those dropped. It is one line of `crops.jsonl`."""
+
+    photograph: str
+    sha256: str
+    is_group: bool
+    crops: tuple[StoredCrop, ...]
+    dropped: tuple[str, ...]
+    """For each detected face that was not saved, the reason why, such as "blurred" (see `DropReason`)."""
+    originals: tuple[str, ...]
+    """For each face that was dropped as a duplicate, the file name of the earlier crop that it duplicates."""
+
+    @classmethod
+    def from_json(cls, fields: dict[str, Any]) -> PhotographEntry:
+        """Build an entry from a parsed line. Raise KeyError or TypeError if the line is not an entry."""
+        crops = tuple(
+            StoredCrop(**crop | {"fingerprint": Fingerprint(**crop["fingerprint"])})
+            for crop in fields["crops"]
+        )
+        return cls(**fields | {"crops": crops})
+
+
+class CropFolder(ResultFolder):
+    """The output folder of `facechain crop`: the cropped faces, their labels, a contact sheet and a progress log."""
+
+    def __init__(self, path: Path, options: CropOptions) -> None:
+        super().__init__(path)
+        self._header = {"format": FORMAT, **asdict(options)}
+        self.entries: dict[str, PhotographEntry] = {}
+        """The photographs whose faces have been cropped, keyed by their path in the source folder or archive."""
+
+    @contextmanager
+    def opened(self) -> Iterator[None]:
+        """Lock the folder during a `with` block, and load what earlier runs have finished.
+
+        Raises:
+            TargetExistsError: the folder has other files or crops with other options, or is in use.
+        """
+        with self.locked(wait=False):
+            if not self.has(RECORD_FILE):
+                check_empty(self.path)
+                write_file(self.path / RECORD_FILE, json.dumps(self._header).encode() + b"\n")
+            self._load()
+            self._label_rows()  # a damaged table is reported before the work, not after it
+            if not self.has(LABELS_NAME):  # without a table, training would guess people from the folders
+                self._write_labels([])
+            yield
+
+    def add(self, entry: PhotographEntry) -> None:
+        """Log that a photograph is finished, so that a later run skips it. Its cropped faces must be saved already."""
+        with (self.path / RECORD_FILE).open("a", encoding="ascii") as record:
+            record.write(json.dumps(asdict(entry)) + "\n")
+        self.entries[entry.photograph] = entry
+
+    def crops(self) -> list[StoredCrop]:
+        """Return the saved face crops whose files the user has not deleted, sorted by name."""
+        crops = (crop for entry in self.entries.values() for crop in entry.crops if self.has(crop.name))
+        return sorted(crops, key=lambda crop: crop.name)
+
+    def save_listings(self, people: Mapping[str, str]) -> dict[str, str]:
+        """Write the table of who is in each cropped face (`labels.csv`), and an HTML page that shows all crops.
+
+        `people` maps a crop's file name to the person named in its photograph's label. The table's existing
+        row is kept for a crop that is not in `people`. Names that the user corrected by hand, and additional
+        columns, are kept too. Return the person in each crop, or "" if that is unknown.
+        """
+        earlier, rows = self._label_rows(), []
+        for crop in self.crops():
+            row = dict.fromkeys(COLUMNS, "") | earlier.get(crop.name, {}) | {"file": crop.name}
+            if crop.name in people:
+                carried = without_formula(people[crop.name])
+                is_by_hand = row["identity"] != row["carried_over"]
+                row |= {"identity": row["identity"] if is_by_hand else carried, "carried_over": carried}
+            rows.append(row)
+        self._write_labels(rows)
+        sections: dict[str, list[bytes]] = {"With a name": [], "Without a name": []}
+        for row in rows:
+            title = "With a name" if row["identity"] else "Without a name"
+            sections[title].append(figure(row["file"], None, remark=row["identity"]))
+        write_file(self.path / SHEET_FILE, sheet_page(_INSTRUCTIONS, sections))
+        return {row["file"]: row["identity"] for row in rows}
+
+    def _label_rows(self) -> dict[str, dict[str, str]]:
+        if not self.has(LABELS_NAME):
+            return {}
+        rows = read_table(one_file(self.path / LABELS_NAME), lambda columns: columns >= set(COLUMNS[:2]))
+        if rows is None:
+            raise TargetExistsError(
+                f"{self.path / LABELS_NAME} has lost its columns file and identity",
+                hint="restore them, or delete the table to have it written again",
+            )
+        return {row.value(["file"]): dict(row.cells) for row in rows}
+
+    def _write_labels(self, rows: list[dict[str, str]]) -> None:
+        text = io.StringIO()
+        table = csv.DictWriter(text, list(dict.fromkeys([*COLUMNS, *(name for row in rows for name in row)])))
+        table.writeheader()
+        table.writerows(rows)
+        # Without the byte-order mark, Excel would read names in the system's code page.
+        content = text.getvalue().encode("utf-8", "replace")
+        write_file(self.path / LABELS_NAME, content if content.isascii() else b"\xef\xbb\xbf" + content)
+
+    def _load(self) -> None:
+        path = self.path / RECORD_FILE
+        with path.open("r+b") as record:
+            *lines, unfinished = record.read().split(b"\n")
+            try:
+                header, *entries = map(json.loads, lines)
+                if header != self._header:
+                    earlier = ", ".join(
+                        f"{name.replace('_', '-')} {value}" for name, value in dict(header).items()
+                    )
+                    raise TargetExistsError(
+                        f"{self.path} contains crops that were made with other options ({earlier})",
+                        hint="use the same options, or choose another --out",
+                    )
+                self.entries = {entry.photograph: entry for entry in map(PhotographEntry.from_json, entries)}
+            except (ValueError, KeyError, TypeError) as error:
+                raise TargetExistsError(f"{path} is damaged", hint="choose another --out") from error
+            record.truncate(record.tell() - len(unfinished))

@@ -1,0 +1,72 @@
+"""Checks a data set before training, to warn the operator early about problems in this step or a later one.
+
+The later steps are the privacy report and the filter that rejects lookalikes of training faces. The warnings
+are computed from real faces without privacy noise, so they are never saved or published.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+import numpy as np
+
+from ..batch.build_release_filter import calibration_split
+from ..batch.release_filter import DEFAULT_FALSE_MATCH_RATE, check_calibration_faces
+from ..data.aligned_crops import is_aligned
+from ..data.datasets import FaceSet, people_of
+from ..errors import FilterError
+from ..model.config import PrivacyUnit
+from ..training.train_generator import DEFAULT_HOLDOUT_SHARE, TrainingRun
+from .attack_metrics import MIN_PEOPLE
+
+NOT_ALIGNED: Final = (
+    "these images are probably not aligned faces: most have no face where the built-in generator has it. Training "
+    "uses the central square of each image as it is. For ordinary photographs, run `facechain crop PHOTOS --out "
+    "FACES` first"
+)
+UNKNOWN_PEOPLE: Final = (
+    "ε holds per image. Some images name nobody, so the ε of a person is unknown: it is much larger for someone who "
+    "is in several images"
+)
+
+
+def data_warnings(faces: FaceSet, unit: PrivacyUnit) -> Iterator[str]:
+    """Yield warnings if the images are not aligned faces, or if the privacy loss of a whole person is unknown.
+
+    `faces` is a run's whole data set as it was read, and `unit` is what its differential privacy protects.
+    """
+    if is_aligned(faces) is False:
+        yield NOT_ALIGNED
+    if unit is PrivacyUnit.IMAGE and not all(faces.identities):
+        yield UNKNOWN_PEOPLE
+
+
+def later_steps(run: TrainingRun, faces: FaceSet) -> Iterator[str]:
+    """Yield notes for the user on whether the run's data set, `faces`, will suffice for two later commands.
+
+    They are `facechain privacy-report` and `facechain produce --reference`, which both read the data set
+    again.
+    """
+    share = (
+        ""
+        if run.holdout_share == DEFAULT_HOLDOUT_SHARE
+        else f", and produce needs --holdout-share {run.holdout_share:g}"
+    )
+    yield (
+        f"do not change the data set ({faces.source}): "
+        f"privacy-report and produce --reference read it again{share}"
+    )
+    training, held_out = (len(np.unique(people_of(side))) for side in (run.training, run.held_out))
+    if min(training, held_out) < MIN_PEOPLE:
+        yield (
+            f"privacy-report will refuse this data set: it needs {MIN_PEOPLE} people or unnamed images both in "
+            f"training and held out, and there are {training:,} and {held_out:,}"
+        )
+    elif not (any(run.training.identities) or any(run.held_out.identities)):
+        yield "privacy-report will test single images only, because nobody is named"
+    try:
+        sides = calibration_split(faces, holdout_share=run.holdout_share, people=run.config.people)
+        check_calibration_faces(*sides, DEFAULT_FALSE_MATCH_RATE)
+    except FilterError as error:
+        yield f"produce --reference will refuse this data set: {error}. Without --reference, a batch has no release filter"

@@ -1,0 +1,420 @@
+"""Train a generator, and keep everything that the run produces in one folder.
+
+RUN/config.json      the resolved configuration
+RUN/dataset.json     the training data's counts and digest, never a name or a face
+RUN/stats.jsonl      one row of losses and speed per progress report
+RUN/losses.png       charts of those rows
+RUN/samples/*.png    grids of images from the weight-averaged generator, for fixed latents
+RUN/checkpoints/N/   generator.safetensors, train_state.pt and variety.json after N images
+RUN/tensorboard/     the same rows and grids as TensorBoard events
+RUN/generator.safetensors, RUN/stage.json   the trained generator and its provenance records
+RUN/run.lock         held by the process that trains into the folder
+RUN/secret/          with differential privacy: the noise, until the run is over, and the data set's salt
+"""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import json
+import math
+import shutil
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import numpy as np
+import torch
+from PIL import Image
+
+from ...consensus.enums_and_permissions import StageType
+from ...media.files.atomic_write import write_atomically
+from ..data.dataset_comparison import FILES, describe_split_fault, differences
+from ..data.datasets import FaceSet, Pixels, split_by_identity
+from ..data.decode_image import RESIZER
+from ..data.identities import PeopleRule, PeopleSource
+from ..data.person_folders import check_folders_are_people
+from ..device import Device
+from ..errors import ConfigError, PrivacyError
+from ..faces.contact_sheets import sample_grid
+from ..faces.generation import quantize
+from ..json_files import canonical_json, read_document
+from ..model.checkpoints import (
+    CHECKPOINTS,
+    GENERATOR_FILE,
+    NAME_DIGITS,
+    STATE_FILE,
+    checkpoint_folder,
+    drop_old_states,
+    load_state,
+    save_generator,
+    save_state,
+    state_to_resume,
+)
+from ..model.config import PrivacyUnit, TrainingConfig, to_json
+from ..model.latents import latent_batch
+from ..model.networks import parameter_count
+from ..plots import loss_curves
+from ..provenance_records import StageRecord, make_record, write_stages
+from .collapse import GRACE_IMAGES, CollapseWatch, variety
+from .distributed import ALONE, ProcessGroup
+from .dp.person_guarantee import (
+    PersonGuarantee,
+    guess_warnings,
+    person_guarantee,
+    private_people_rule,
+    with_people_source,
+)
+from .dp.secret_noise import SecretFolder
+from .fine_tune_on_feature_sums import AdaptingTrainer
+from .loop import Tick, train
+from .moment_matching import MatchingTrainer
+from .starting_weights import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - part of this folder's layout
+from .starting_weights import StartingWeights
+from .step import Trainer
+from .tensorboard_log import FOLDER as EVENTS
+from .tensorboard_log import EventLog
+
+CONFIG_FILE = "config.json"
+STATS_FILE = "stats.jsonl"
+LOSSES_FILE = "losses.png"
+VARIETY_FILE = "variety.json"
+SAMPLES = "samples"
+SAMPLE_COLUMNS = 8
+VARIETY_IMAGES = 1_000
+"""Number of real faces whose pixel variation is the baseline for detecting mode collapse."""
+SAMPLE_SEED = hashlib.sha256(b"facechain/samples").digest()
+DEFAULT_CHECKPOINT_IMAGES = 50_000
+DEFAULT_HOLDOUT_SHARE = 0.125
+ATTEMPT_OUTPUTS = (
+    f"{EVENTS}/events.out.tfevents.*",
+    f"{SAMPLES}/[0-9]*.png",
+    f"{CHECKPOINTS}/[0-9]*",
+    LOSSES_FILE,
+)
+"""Glob patterns for the files that remain if a training run is killed before its first checkpoint.
+
+A new run in the same folder would not necessarily overwrite them.
+"""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RunResult:
+    """The result of a finished or stopped training run."""
+
+    folder: Path
+    generator: Path
+    images_seen: int
+    images_per_second: float
+    """Mean training speed since this process started or resumed the run, excluding checkpoints."""
+    finished: bool
+
+
+class TrainingRun:
+    """A new or resumed training run of a generator, with its folder.
+
+    Args:
+        folder: the run folder; holds no checkpoint unless `resume`.
+        config: the architecture and training settings.
+        faces: the whole data set, including the people who are left out of training.
+        device: where to compute.
+        holdout_share: the share of people who are left out of training.
+        resume: continue from the newest checkpoint in `folder`.
+        group: the processes that train together. All of them read `folder`, and the first one writes it.
+        compiled: speed up training with `torch.compile`.
+        grace_images: number of initial training images during which mode collapse is ignored.
+        start: trained weights that a new run begins with; a resumed one has its own.
+    """
+
+    def __init__(
+        self,
+        folder: Path,
+        *,
+        config: TrainingConfig,
+        faces: FaceSet,
+        device: Device,
+        holdout_share: float = DEFAULT_HOLDOUT_SHARE,
+        resume: bool = False,
+        group: ProcessGroup = ALONE,
+        compiled: bool = False,
+        grace_images: int = GRACE_IMAGES,
+        start: StartingWeights | None = None,
+    ) -> None:
+        newest = state_to_resume(folder, resume=resume)
+        if start is not None and config.privacy.active:
+            start.check_public(faces.digest)
+        self.folder = folder
+        self.group = group
+        config = replace(config, people=self._people_rule(config, faces, resume=newest is not None))
+        self._as_read, self._faces = faces, faces.named_by(config.people)
+        is_declared = self._faces.people_source is PeopleSource.FOLDERS
+        if not resume and (is_declared or config.privacy.unit is PrivacyUnit.IDENTITY):
+            check_folders_are_people(self._faces)
+        self.has_discarded_attempt = False
+        """Whether this differentially private run deleted the files of an earlier attempt in the same folder.
+
+        The privacy that the earlier attempt spent is not included in this run's ε.
+        """
+        self.holdout_share = holdout_share
+        self.training, self.held_out = split_by_identity(self._faces, holdout_share=holdout_share)
+        self.training_images = len(self.training)
+        self.heldout_images = len(self.held_out)
+        self.trainer = self._make_trainer(config, device, compiled=compiled)
+        self.config = self.trainer.config
+        self._collapse = CollapseWatch(self._real_variety(), grace_images=grace_images)
+        if newest is None:
+            self.trainer.start_from(start)
+        self._prepare(newest)
+        self._rates: list[tuple[int, float]] = []
+        self._events = EventLog(folder, images_seen=self.trainer.images_seen) if group.leads else None
+
+    def _people_rule(self, config: TrainingConfig, faces: FaceSet, *, resume: bool) -> PeopleRule:
+        """Return the rule by which this run decides who is in each image.
+
+        A resumed run keeps the rule that it started with, so that the same people stay held out of training.
+        """
+        if config.people not in {PeopleRule.TABLES_OR_GUESS, PeopleRule.TABLES_OR_FOLDERS}:
+            return config.people
+        if resume:
+            return PeopleRule((read_document(self.folder / CONFIG_FILE) or {}).get("people", config.people))
+        return (
+            private_people_rule(faces, config.privacy.unit, config.people)
+            if config.privacy.active
+            else config.people
+        )
+
+    def privacy_facts(self) -> dict[str, object]:
+        """Return the run's differential privacy guarantee so far, as its training record states it."""
+        return with_people_source(self.trainer.privacy_facts(), self._faces.people_source)
+
+    def people_warnings(self) -> tuple[str, ...]:
+        """Return a differentially private run's warnings about duplicate images and about people guessed from folders."""
+        guessed = guess_warnings(self.config.privacy.unit, self._as_read, self.training)
+        return (*guessed, *self.training.record_warnings)
+
+    def person_guarantee(self) -> PersonGuarantee:
+        """Return what the run's differential privacy guarantee so far means for a whole person."""
+        return person_guarantee(self.privacy_facts(), self._as_read, self.training)
+
+    def _make_trainer(self, config: TrainingConfig, device: Device, *, compiled: bool) -> Trainer:
+        if not config.privacy.active:
+            images = self.training.images
+            if 0 < len(images) < config.batch:
+                images = images.repeat(math.ceil(config.batch / len(images)), axis=0)
+            kind = AdaptingTrainer if config.adapt else MatchingTrainer if config.matching_side else Trainer
+            return kind(config, images, device, group=self.group, compiled=compiled)
+        from .dp.private_fine_tuning import PrivateAdaptingTrainer
+        from .dp.step import open_private_trainer, open_secret, with_noise_multiplier
+
+        if config.adapt:
+            secret = open_secret(self.folder, group=self.group, compiled=compiled)
+            return PrivateAdaptingTrainer(config, self.training, device, secret=secret)
+        return open_private_trainer(
+            self.folder,
+            config=with_noise_multiplier(config, self.training),
+            training=self.training,
+            device=device,
+            group=self.group,
+            compiled=compiled,
+        )
+
+    def _real_variety(self) -> float:
+        """Measure how much real faces differ from each other, as the baseline for detecting mode collapse.
+
+        A differentially private run measures held-out faces, so that nothing about the training faces leaks.
+        """
+        if not self.config.privacy.active:
+            return variety(self.training.images[:VARIETY_IMAGES])
+        if not self.heldout_images:
+            raise PrivacyError(
+                "private training is monitored on held-out people only, but nobody is held out",
+                hint="raise the hold-out share",
+            )
+        return variety(self.held_out.images[:VARIETY_IMAGES])
+
+    def _prepare(self, newest: Path | None) -> None:
+        self.group.wait()
+        if newest is None:
+            if not self.group.leads:
+                return
+            if self.config.privacy.active:
+                self._discard_attempt()
+            (self.folder / SAMPLES).mkdir(parents=True, exist_ok=True)
+            (self.folder / STATS_FILE).write_text("")
+            (self.folder / CONFIG_FILE).write_text(to_json(self.config) + "\n")
+            facts = {**self._dataset_facts(), FILES: self._faces.census.facts()}
+            (self.folder / DATASET_FILE).write_bytes(canonical_json(facts))
+            return
+        self._check_data()
+        self.trainer.restore(load_state(newest))
+        if not self.group.leads:
+            return
+        rows = [row for row in read_stats(self.folder) if row["images_seen"] <= self.trainer.images_seen]
+        (self.folder / STATS_FILE).write_text("".join(json.dumps(row) + "\n" for row in rows))
+
+    def _discard_attempt(self) -> None:
+        """Delete the statistics and samples that an aborted earlier run left in this folder.
+
+        They would reveal information about the training data that this run's privacy loss ε does not include.
+        """
+        if not (self.folder / STATS_FILE).exists():
+            return
+        self.has_discarded_attempt = True
+        for path in [path for pattern in ATTEMPT_OUTPUTS for path in self.folder.glob(pattern)]:
+            if path.is_dir():
+                shutil.rmtree(path)
+            else:
+                path.unlink()
+
+    def _check_data(self) -> None:
+        """Raise `ConfigError` if the data set differs from the one with which the run was started."""
+        known = read_document(self.folder / DATASET_FILE) or {}
+        expected, got = differences(known, self._dataset_facts())
+        if expected:
+            fault = describe_split_fault(known, self._faces)
+            raise ConfigError(
+                f"the run was started on other data: it had {expected}, and now has {got}",
+                hint=f"{fault}; start a new one" if fault else "",
+            )
+
+    def _dataset_facts(self) -> dict[str, object]:
+        return {
+            "digest": self._faces.digest,
+            "images": len(self._faces),
+            "identities": len(set(self._faces.identities) - {""}),
+            "training_images": self.training_images,
+            "heldout_images": self.heldout_images,
+            "heldout_share": self.holdout_share,
+            "resolution": self._faces.resolution,
+            "resizer": RESIZER,
+            "source": self._faces.source,
+        }
+
+    def run(
+        self,
+        *,
+        on_tick: Callable[[Tick], None] = lambda _: None,
+        stop: Callable[[], bool] = lambda: False,
+        checkpoint_images: int = DEFAULT_CHECKPOINT_IMAGES,
+    ) -> RunResult:
+        """Train for all configured steps, or until `stop()` returns true.
+
+        Raises:
+            TrainingDivergedError: a loss is not finite; the last good checkpoint is intact.
+        """
+
+        def record(tick: Tick) -> None:
+            self._write_tick(tick)
+            on_tick(tick)
+
+        train(
+            self.trainer,
+            on_tick=record,
+            on_checkpoint=self._save,
+            checkpoint_images=checkpoint_images,
+            stop=stop,
+        )
+        return self._finish()
+
+    def close(self) -> None:
+        """Close the TensorBoard event files."""
+        if self._events is not None:
+            self._events.close()
+
+    def _write_tick(self, tick: Tick) -> None:
+        seconds = tick.seconds
+        self._rates.append((round(tick.images_per_second * seconds), seconds))
+        row = {
+            "step": tick.step,
+            "images_seen": tick.images_seen,
+            "images_per_second": round(tick.images_per_second, 2),
+            **tick.values,
+        }
+        if self._events is not None:
+            with (self.folder / STATS_FILE).open("a") as file:
+                file.write(json.dumps(row) + "\n")
+            self._events.write_row(row)
+
+    def _save(self) -> None:
+        if self._events is not None:
+            self._write_checkpoint(self._events)
+        self.group.wait()
+
+    def _write_checkpoint(self, events: EventLog) -> None:
+        seen = self.trainer.images_seen
+        folder = checkpoint_folder(self.folder, seen)
+        average = self.trainer.average.module
+        save_generator(folder / GENERATOR_FILE, average, self.config, images_seen=seen)
+        save_state(folder / STATE_FILE, self.trainer.state())
+        drop_old_states(self.folder)
+        samples = self._samples()
+        grid = sample_grid(samples, columns=SAMPLE_COLUMNS)
+        (self.folder / SAMPLES / f"{seen:0{NAME_DIGITS}d}.png").write_bytes(grid)
+        events.write_grid(np.asarray(Image.open(io.BytesIO(grid))), images_seen=seen)
+        loss_curves(read_stats(self.folder), self.folder / LOSSES_FILE)
+        share = self._collapse.look(samples, images_seen=seen)
+        (folder / VARIETY_FILE).write_bytes(canonical_json({"share_of_real_faces": round(share, 4)}))
+
+    def _samples(self) -> Pixels:
+        dimension = self.config.generator.latent_dimension
+        latents = latent_batch(SAMPLE_SEED, range(SAMPLE_COLUMNS**2), dimension)
+        average = self.trainer.average.module
+        with torch.inference_mode():
+            return quantize(average(torch.from_numpy(latents).to(self.trainer.device.torch_device)))
+
+    def _finish(self) -> RunResult:
+        result = self.folder / GENERATOR_FILE
+        seen = self.trainer.images_seen
+        finished = self.trainer.step >= self.trainer.last_step
+        if self.group.leads:
+            written = (checkpoint_folder(self.folder, seen) / GENERATOR_FILE).read_bytes()
+            write_atomically(result, lambda path: path.write_bytes(written))
+            write_stages(self.folder, self._stages(hashlib.sha256(written).digest()))
+            if finished and self.config.privacy.active:
+                SecretFolder.of(self.folder).end()
+        return RunResult(
+            folder=self.folder,
+            generator=result,
+            images_seen=seen,
+            images_per_second=self.images_per_second,
+            finished=finished,
+        )
+
+    @property
+    def images_per_second(self) -> float:
+        """The mean training speed since this process started or resumed the run."""
+        seconds = sum(duration for _, duration in self._rates)
+        return sum(images for images, _ in self._rates) / seconds if seconds > 0 else 0.0
+
+    def _stages(self, model: bytes) -> tuple[StageRecord, ...]:
+        facts = self._dataset_facts()
+        name = facts.pop("source")
+        digest = str(facts.pop("digest"))
+        artifact = bytes.fromhex(digest)
+        if self.config.privacy.active:
+            artifact = SecretFolder.of(self.folder).commit(digest)
+            facts["artifact"] = "salted commitment"
+        dataset = make_record(StageType.DATASET, str(name), facts, source=None, artifact=artifact)
+        start = {"start_sha256": self.config.start_sha256, "start_parts": self.config.start_parts}
+        facts = {
+            "preset": self.config.preset,
+            "images_seen": self.trainer.images_seen,
+            "steps": self.trainer.step,
+            "batch": self.config.batch,
+            "seed": self.config.seed,
+            **{key: value for key, value in start.items() if value},
+            "config_sha256": hashlib.sha256(to_json(self.config).encode()).hexdigest(),
+            "generator_parameters": parameter_count(self.trainer.generator),
+            "discriminator_parameters": parameter_count(self.trainer.discriminator),
+            **self.privacy_facts(),
+        }
+        training = make_record(
+            StageType.TRAINING, self.config.preset, facts, source=dataset.label, artifact=model
+        )
+        return (dataset, training)
+
+
+def read_stats(folder: Path) -> list[dict[str, float]]:
+    """Return the rows of a run's `stats.jsonl`."""
+    path = folder / STATS_FILE
+    return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []

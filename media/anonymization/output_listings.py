@@ -1,0 +1,160 @@
+"""Keeps the two listings of a folder of anonymised images complete, even if the command is killed.
+
+The *record* is the file anonymization.json. The *contact sheet* is an HTML page that shows the images.
+
+Each image is appended to both listings before the image itself is written. So even after `kill -9`, no image
+is missing from them; at worst they list one that was never written. Both are rewritten in full only before a
+run's first image and at its end, which keeps the cost linear in the number of images.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from ..errors import TargetExistsError
+from ..files.atomic_write import Durability, write_file
+from ..files.file_names import is_system_file
+from ..files.file_sources import FolderSource, read_path
+from ..files.image_finder import FoundImage, is_image
+from ..files.result_folder import ResultFolder
+from .anonymization_json import (
+    RECORD_BYTES_MAX,
+    RECORD_END,
+    RECORD_FILE,
+    SHEET_FILE,
+    AnonymizationMethod,
+    AnonymizationRecord,
+    ResultEntry,
+)
+from .contact_sheet import UNFINISHED_RUN, contact_sheet, figure
+
+
+def check_empty(folder: Path) -> None:
+    """Raise TargetExistsError if the output folder for anonymised images already has files.
+
+    Those might be original photographs, which would then be published along with the anonymised ones.
+    """
+    if folder.exists() and not all(is_system_file(item.name) for item in folder.iterdir()):
+        raise not_empty_error(folder)
+
+
+def not_empty_error(folder: object) -> TargetExistsError:
+    """Return the error for an output folder that has files, but no list of anonymised images."""
+    return TargetExistsError(
+        f"{folder} contains other files, which must not be mixed with the results",
+        hint="choose a new or empty folder for --out",
+    )
+
+
+class RecordedFolder(ResultFolder):
+    """An output folder that lists each anonymised image in anonymization.json and on an HTML overview page."""
+
+    def __init__(self, path: Path | str, method: AnonymizationMethod) -> None:
+        super().__init__(path)
+        self.method = method
+        self.entries: dict[str, ResultEntry] = {}
+        self.stand_in_sets: dict[str, tuple[bytes, ...]] = {}
+        self._is_appending = False
+
+    @contextmanager
+    def opened(self) -> Iterator[None]:
+        """Lock the folder during a `with` block, and load its list of the images that were anonymised earlier.
+
+        When the block ends, anonymization.json is rewritten and the HTML overview page is sorted.
+        """
+        with self.locked(wait=False):
+            self._load()
+            try:
+                yield
+            finally:
+                self._forget_missing()
+                if self.entries or self.unrecorded():
+                    self._rewrite()
+                else:
+                    for name in (SHEET_FILE, RECORD_FILE):
+                        (self.path / name).unlink(missing_ok=True)
+
+    def has(self, name: str) -> bool:
+        """Return whether a file name is in use, or is reserved for anonymization.json or the HTML overview page."""
+        return name.partition("/")[0] in {RECORD_FILE, SHEET_FILE} or super().has(name)
+
+    def add(self, image: FoundImage, data: bytes, entry: ResultEntry) -> None:
+        """List an anonymised image in anonymization.json and on the HTML overview page, and then write its file.
+
+        The folder must not have a file of that name yet.
+        """
+        name = image.output_name
+        if not self._is_appending:
+            self._rewrite(UNFINISHED_RUN)
+            self._is_appending = True
+        with (self.path / RECORD_FILE).open("r+b") as record:
+            record.seek(-len(RECORD_END), os.SEEK_END)
+            record.write(entry.line(name, is_first=not self.entries) + RECORD_END)
+        self.entries[name] = entry
+        with (self.path / SHEET_FILE).open("ab") as sheet:
+            sheet.write(figure(name, entry))
+        if not self.create(image, data, Durability.NONE):
+            del self.entries[name]
+            self._is_appending = False  # rewrite the record without it
+            raise TargetExistsError(
+                f"another program has just created {self.path / name}", hint="choose another --out"
+            )
+
+    def update(self, image: FoundImage, data: bytes | None, entry: ResultEntry) -> None:
+        """Overwrite an anonymised image's file with `data` (unless None), and replace its entry in memory.
+
+        `save_listings` writes that entry to anonymization.json.
+        """
+        if data is not None:
+            write_file(self.path / image.output_name, data)
+        self.entries[image.output_name] = entry
+        self.assign(image)
+
+    def save_listings(self) -> None:
+        """Rewrite anonymization.json and the HTML overview page now, instead of when the folder is closed."""
+        self._rewrite()
+        self._is_appending = False
+
+    def flush(self) -> None:
+        """Upload any images that are still waiting, if the folder is in S3. For a local folder, do nothing."""
+
+    def _load(self) -> None:
+        file = self.path / RECORD_FILE
+        if not file.exists():
+            check_empty(self.path)
+            return
+        record = AnonymizationRecord.decode(
+            read_path(str(file), RECORD_BYTES_MAX), str(self.location / RECORD_FILE)
+        )
+        earlier = record.method
+        if (earlier.detector, earlier.is_steered) != (self.method.detector, self.method.is_steered):
+            raise TargetExistsError(
+                f"{self.location} contains results that were made with other options "
+                f"(detector: {earlier.detector}; steering: {'on' if earlier.is_steered else 'off'})",
+                hint="to anonymise the photographs again with the new options, choose another --out; to continue "
+                "this folder, or to cover a missed face in it with --review, use the earlier options",
+            )
+        self.entries = dict(record.images)
+        self.stand_in_sets |= record.stand_in_sets
+        self._forget_missing()
+
+    def _forget_missing(self) -> None:
+        self.entries = {name: entry for name, entry in self.entries.items() if self.has(name)}
+
+    def unrecorded(self) -> list[str]:
+        """Return the images in the folder that anonymization.json does not list.
+
+        Release 0.3.0 could leave such images behind when it was killed.
+        """
+        source = FolderSource(self.path, follow_links=True)
+        return [name for name in source.names if name not in self.entries and is_image(source, name)]
+
+    def _rewrite(self, sheet_end: bytes = b"") -> None:
+        record = AnonymizationRecord(
+            method=self.method, images=self.entries, stand_in_sets=self.stand_in_sets
+        )
+        write_file(self.path / RECORD_FILE, record.encode())
+        write_file(self.path / SHEET_FILE, contact_sheet(self.entries, self.unrecorded()) + sheet_end)

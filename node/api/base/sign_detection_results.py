@@ -1,0 +1,99 @@
+"""Signs the results of a node's checks for AI-generated images, with the node's key or the operator's certificate."""
+
+from __future__ import annotations
+
+import datetime as dt
+import logging
+import threading
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Final, Self
+
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
+
+from ....consensus.base.signing import NodeKey
+from ....media.errors import CertificateError
+from ....media.marks.certificates import CertificateExpiredError
+from ....media.verdict.signed_result import CertifiedKey, Detector, is_valid_at, sign_result
+from ...settings.signing_certificates import private_certificate_files
+
+if TYPE_CHECKING:
+    from ....media.marks.certificates import Certificates
+    from ....media.marks.signatures.certificate_files import CertificateFiles
+    from ....media.verdict.results import Detection
+    from ...settings.config import NodeConfig
+
+_NOT_VALID: Final = (
+    "detector_certificate is not valid now; results are signed with the node key until it is renewed"
+)
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(slots=True, kw_only=True)
+class ResultSigner:
+    """Signs the node's answers to "is this image AI-generated?", so that others can verify who gave them.
+
+    If no `key` is given, a temporary one is generated.
+    """
+
+    key: NodeKey = field(default_factory=lambda: NodeKey(Ed25519PrivateKey.generate()))
+    url: str | None = None
+    """The public URL of this node's detection service, which signed results name.
+
+    It comes from the settings and never from a request, because a visitor could put any host name there.
+    """
+    _files: CertificateFiles | None = field(default=None, init=False, repr=False)
+    _lock: threading.Lock = field(default_factory=threading.Lock, init=False, repr=False)
+    _certified: CertifiedKey | None = field(default=None, init=False, repr=False)
+
+    @classmethod
+    def open(cls, config: NodeConfig, key: NodeKey) -> Self:
+        """Create the signer of detection results from a node's settings. It uses their certificate if they name one.
+
+        If that certificate has expired, the node's own `key` signs instead, so that the node still starts.
+
+        Raises:
+            CertificateError, UnsafePermissions, OSError: the certificate is unusable for another reason.
+        """
+        chain, secret = config.detector_certificate, config.detector_certificate_key
+        if (chain is None) != (secret is None):
+            raise CertificateError("set both detector_certificate and detector_certificate_key, or neither")
+        signer = cls(key=key, url=config.detector_url or None)
+        if chain is not None:
+            signer._files = private_certificate_files(chain, secret)
+            try:
+                signer._certified = _certified_key(*signer._files.read())
+            except CertificateExpiredError:
+                _log.warning(_NOT_VALID)
+        return signer
+
+    def sign(
+        self, detection: Detection, file_hash: bytes, *, software: str, network_id: bytes, height: int
+    ) -> dict[str, Any]:
+        """Sign `detection`, the result of checking the file with the SHA-256 `file_hash`, and return it as JSON.
+
+        The call may read certificate files, so run it in a thread.
+        """
+        now = dt.datetime.now(dt.UTC)
+        detector = Detector(
+            node_key=self.key.public, url=self.url, software=software, network_id=network_id, height=height
+        )
+        return sign_result(detection, file_hash, detector=detector, time=now, signer=self._current(now))
+
+    def _current(self, now: dt.datetime) -> NodeKey | CertifiedKey:
+        """Return the key that signs detection results: that of the operator's certificate if valid, else the node's.
+
+        If the certificate's files have been replaced, they are loaded again first.
+        """
+        with self._lock:
+            if self._files is not None and (renewed := self._files.read_if_renewed()) is not None:
+                self._certified = _certified_key(*renewed)
+            if self._certified is not None and not is_valid_at(self._certified.chain, now):
+                _log.warning(_NOT_VALID)
+                self._certified = None
+            return self._certified or self.key
+
+
+def _certified_key(certificates: Certificates, key: bytes | None) -> CertifiedKey:
+    return CertifiedKey(key=load_pem_private_key(key or b"", None), chain=certificates.chain)

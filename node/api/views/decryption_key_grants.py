@@ -1,0 +1,42 @@
+"""Builds the JSON that lists who has been given the decryption key of a batch of encrypted images."""
+
+from __future__ import annotations
+
+from collections import deque
+
+from ....consensus.enums_and_permissions import Kind
+from ....consensus.payloads import ViewGrant
+from ..base.chain_snapshot import ChainSnapshot
+from ..base.error_responses import batch_not_found
+from ..base.limits import GRANTS_MAX
+from .blocks import JsonObject
+
+
+def grants_view(snapshot: ChainSnapshot, batch: bytes) -> JsonObject:
+    """Return the JSON that lists who has been given access to a batch of encrypted images.
+
+    Each entry names a viewer and contains the batch's decryption key, encrypted for that viewer. Only the
+    latest `GRANTS_MAX` entries are listed, oldest first.
+
+    Raises:
+        ApiProblem: 404 `statement-not-found`.
+    """
+    entry = snapshot.state.stage(batch)
+    if entry is None or entry.kind is not Kind.IMAGE_BATCH:
+        raise batch_not_found(batch)
+    grants = []
+    for place in deque(snapshot.chain.naming(batch, Kind.VIEW_GRANT), maxlen=GRANTS_MAX):
+        statement = snapshot.chain.statement_at(place)
+        payload = None if statement is None else statement.decode_payload()
+        if statement is not None and isinstance(payload, ViewGrant):
+            grants.append(
+                {
+                    "id": statement.id.hex(),
+                    "viewer": payload.viewer.hex(),
+                    "height": place.height,
+                    "until_height": payload.until_height,
+                    "ended": payload.has_ended(snapshot.height),
+                    "wrapped_key": payload.wrapped_key.hex(),
+                }
+            )
+    return {"batch": batch.hex(), "grants": grants, "height": snapshot.height}

@@ -1,0 +1,36 @@
+"""Opens the images that are to be registered as a batch: a folder, a zip archive or a single image file."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from ....media.files.file_sources import HEAD_BYTES, Source
+from ....media.files.image_finder import is_folder_or_archive
+from ....media.files.nested_archives import open_container
+from ....media.formats.identification import describe_bytes, format_of
+from .batch_rejection import BatchRejected
+from .image_list_as_folder import ListedImages
+
+EXPECTED: Final = "a folder, a zip archive or an image"
+
+
+@contextmanager
+def open_source(path: Path, *, keep_broken: bool = False) -> Iterator[Source]:
+    """Open a folder, a zip archive or an image for reading. Raise BatchRejected for anything else.
+
+    With `keep_broken`, a damaged nested archive is listed as an unreadable file instead of raising an error.
+    """
+    if is_folder_or_archive(path):
+        with open_container(path, keep_broken=keep_broken, error=BatchRejected) as source:
+            yield source
+        return
+    if not path.is_file():
+        raise BatchRejected(f"{path} does not exist or is not a regular file", advice=f"name {EXPECTED}")
+    with path.open("rb") as file:
+        head = file.read(HEAD_BYTES)
+    if format_of(head) is None:
+        raise BatchRejected(f"{path} is not {EXPECTED}: it is {describe_bytes(head)}")
+    yield ListedImages([path])

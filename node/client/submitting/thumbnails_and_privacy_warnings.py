@@ -1,0 +1,111 @@
+"""Extra steps in registering a batch whose author does not publish the image files.
+
+One step uploads thumbnails, with which the node recognises edited copies. Another warns if some of the images
+are already public.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+from typing import TYPE_CHECKING, Any, Final
+
+from ....consensus.withhold_or_erase_requests import FileState, Publication
+from ....media.files.image_finder import join_names
+from ..base.asyncio_bridge import in_thread
+from ..base.errors import ClientError, NotFoundError, RefusedError
+from .file_upload import read_again
+
+if TYPE_CHECKING:
+    from ....consensus.base.signing import LedgerKey
+    from ..base.low_level_client import NodeApi
+    from ..base.responses import NodeStatus
+    from ..batch.batch_reader import BatchFolder
+    from .outbox import Draft
+
+REFERENCES_AT_ONCE: Final = 64
+
+ALREADY_PUBLIC: Final = {
+    Publication.PUBLISHED: (
+        "already public, which this submission does not undo: {names}. `facechain erase` deletes the files on all nodes; "
+        "their perceptual hashes stay on the chain"
+    ),
+    Publication.UNPUBLISHED: "the perceptual hashes are already public, which this submission does not undo: {names}",
+}
+OLD_NODE_PUBLISHES: Final = (
+    "the node runs a release without unpublished batches. No file is sent to it, but until it is upgraded it accepts "
+    "and serves these files if someone with an API token uploads them"
+)
+
+
+def predates_erasure(status: NodeStatus) -> bool:
+    """Return whether a node runs a release (0.2.0 or earlier) that ignores unpublished batches and erasures."""
+    return "uploads" not in status.content
+
+
+async def already_public_warnings(client: NodeApi, folder: BatchFolder, chosen: Publication) -> list[str]:
+    """Return warnings about images of which more is already public than the author now wants to publish.
+
+    `chosen` says how much the author wants to publish. An earlier registration may have published an image's
+    file or its perceptual hash, and a new one cannot undo that.
+    """
+    try:
+        found = await client.find(list(folder.records.pixel_hashes()))
+    except (NotFoundError, RefusedError):  # release 0.1.0 has no bulk lookup
+        return []
+    shown = {
+        FileState.PUBLISHED: Publication.PUBLISHED,
+        FileState.UNPUBLISHED: Publication.UNPUBLISHED,
+    }
+    names: dict[Publication, list[str]] = {}
+    for name, item in zip(folder.names, found, strict=False):
+        earlier = None if item.file_state is None else shown.get(item.file_state)
+        if earlier is not None and earlier.openness > chosen.openness:
+            names.setdefault(earlier, []).append(_describe(folder, name))
+    return [ALREADY_PUBLIC[earlier].format(names=join_names(some)) for earlier, some in names.items()]
+
+
+def _describe(folder: BatchFolder, name: str) -> str:
+    if folder.source is not None:
+        return folder.source.describe(name)
+    return str(folder.path if len(folder.names) == 1 else folder.path / name)
+
+
+async def publication_of(client: NodeApi, batch: dict[str, Any]) -> Publication:
+    """Return how much of a batch its author made public. `batch` is the batch's header, in the node's JSON.
+
+    `PUBLISHED` means the image files and all their hashes. `UNPUBLISHED` means all hashes but no files.
+    `PRIVATE` means only the exact hashes, without the perceptual ones.
+    """
+    stage = None
+    if batch.get("public") and isinstance(model := batch.get("model"), str):
+        stage = (await client.statement(bytes.fromhex(model))).content.get("payload")
+    details = stage.get("details", {}) if isinstance(stage, dict) else {}
+    return Publication.of(public=bool(batch.get("public")), model_details=details.items())
+
+
+async def send_references(
+    client: NodeApi, draft: Draft, wanted: frozenset[bytes], folder: BatchFolder | None, key: LedgerKey
+) -> dict[str, Any]:
+    """Upload a thumbnail of each image in a batch whose file hash is in `wanted`, and return a summary of the upload.
+
+    The node later compares a similar-looking image with the thumbnail, to confirm that it is an edited copy.
+    """
+    held, why = 0, "the files are not published"
+    try:
+        if folder is None:
+            folder = await read_again(draft)
+        made = _references(folder, wanted)
+        while some := await in_thread(dict, islice(made, REFERENCES_AT_ONCE)):
+            held += await client.put_references(key, some)
+    except ClientError as error:
+        why += f"; not all references were sent: {error.diagnostics()}"
+    return {"sent": 0, "skipped": why, "references": held}
+
+
+def _references(folder: BatchFolder, wanted: frozenset[bytes]) -> Iterator[tuple[bytes, bytes]]:
+    from ....media.matching.private_image_thumbnail import make_reference
+    from ....media.pixels.pixel_hashing import decode_image
+    from ..batch.batch_reader import read_image_files
+
+    return ((digest, make_reference(decode_image(data))) for digest, data in read_image_files(folder, wanted))

@@ -1,0 +1,77 @@
+"""Serves the page at `/audit` and `/detect`, on which visitors check an image, a proof file, or both together."""
+
+from __future__ import annotations
+
+import base64
+import json
+from functools import partial
+from http import HTTPStatus
+from typing import Any
+
+from aiohttp import web
+
+from ...media.verdict.results import Detection
+from ..api.base.error_responses import ApiProblem
+from ..api.handlers.detection import Upload, check_upload, signed_result
+from ..api.handlers.server_config_and_context import ApiContext, context_of
+from .audit_result import audit_view, data_url
+from .image_grid import is_held
+from .page_helpers import show_page, uploaded_files
+from .proof_check import check_proof, is_proof
+
+
+async def audit_form(request: web.Request) -> web.Response:
+    """Show the form for uploading an image or a proof file."""
+    return await show_page(request, "detect.html", result=None, proof=None)
+
+
+async def audit_image(request: web.Request, *, unreadable_status: int = HTTPStatus.OK) -> web.Response:
+    """Check an uploaded image, a proof file or both, and show the result page."""
+    files = await uploaded_files(request)
+    image, proof = files.get("image", b""), files.get("proof", b"")
+    if is_proof(image) and not proof:  # a proof file was put in the image field
+        image, proof = b"", image
+    if not image and not proof:
+        raise ApiProblem(400, "bad-request", "no file was sent; choose one and try again", expected="a file")
+    context = context_of(request)
+    upload, found = await _check(context, image) if image else (None, None)
+    result = None
+    if upload is not None:
+        lookup = None if found is None else found.lookup
+        result = await context.reader.view(lambda snapshot: audit_view(snapshot, upload, lookup))
+    checked = await context.reader.view(lambda found: check_proof(found, proof, upload)) if proof else None
+    shown = _displayed_files(found, checked)
+    held = await context.reader.run(lambda: {item.hex() for item in shown if is_held(context.objects, item)})
+    signed = await _download_url(context, upload, found) if upload and found else None
+    page = await show_page(
+        request, "detect.html", result=result, proof=checked, held=held, detection=found, signed=signed
+    )
+    if image and found is None:
+        page.set_status(unreadable_status)
+    return page
+
+
+async def _check(context: ApiContext, data: bytes) -> tuple[Upload, Detection | None]:
+    """Check an uploaded image, and return it with its detection result, which is None for an unreadable file."""
+    try:
+        checked = await check_upload(context, data, preview=data_url)
+    except ApiProblem as problem:
+        if problem.status != HTTPStatus.BAD_REQUEST:
+            raise
+        return await context.reader.run(partial(Upload.undecoded, data, str(problem))), None
+    return checked.upload, checked.detection
+
+
+async def _download_url(context: ApiContext, upload: Upload, detection: Detection) -> str:
+    """Return the node's signed answer to whether an image is AI-generated, as a `data:` URL for a download link.
+
+    With such a URL, the node need not store the answer.
+    """
+    text = json.dumps(await signed_result(context, detection, upload.file_hash), indent=2) + "\n"
+    return f"data:application/json;base64,{base64.b64encode(text.encode()).decode()}"
+
+
+def _displayed_files(detection: Detection | None, proof: dict[str, Any] | None) -> list[bytes]:
+    """Return the file hashes of the registered images that the result page displays."""
+    shown = [] if detection is None or detection.registration is None else [detection.registration.file_hash]
+    return shown if proof is None or "file_hash" not in proof else [*shown, bytes.fromhex(proof["file_hash"])]

@@ -1,0 +1,82 @@
+"""Gives one interface to all the places where a node keeps image files.
+
+These are its uploads, its cache of files fetched from peers, and the small copies that it keeps for visual
+comparison.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final, Self
+
+from .comparison_thumbnails import References
+from .fetched_cache import FetchedImages
+from .operator_hidden import HiddenImages
+from .s3_files import BucketFiles
+from .uploaded import UploadedFiles
+
+FETCHED: Final = "fetched"
+"""Name of the subfolder for images downloaded from peers. It is inside the folder of uploaded images."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ImageFolders:
+    """Gives access to a node's image files: uploads, files fetched from peers, and small copies for comparison."""
+
+    uploaded: UploadedFiles
+    fetched: FetchedImages
+    hidden: HiddenImages = field(default_factory=HiddenImages)
+    """The images that the operator has hidden. This node neither serves them nor fetches them from peers."""
+    references: References | None = None
+    on_erased: list[Callable[[Collection[bytes]], object]] = field(default_factory=list)
+    """Callbacks that discard data derived from erased files. They run in a worker thread."""
+
+    @classmethod
+    def at(
+        cls, root: Path, *, fetched_bytes: int, hidden: Path | None = None, remote: BucketFiles | None = None
+    ) -> Self:
+        """Create the object for the image folders under `root`, without touching the disk.
+
+        `fetched_bytes` is the quota for images fetched from peers. `hidden` is the folder that lists the
+        images hidden by the operator. `remote` is the S3 bucket for uploads, if any.
+        """
+        fetched = FetchedImages(root / FETCHED, quota_bytes=fetched_bytes)
+        return cls(uploaded=UploadedFiles(root, remote), fetched=fetched, hidden=HiddenImages(hidden))
+
+    def get(self, digest: bytes, *, size: int = -1) -> bytes | None:
+        """Return an image, or its first `size` bytes. Return None if it is missing or hidden."""
+        if digest in self.hidden:
+            return None
+        data = self.uploaded.get(digest, size=size)
+        return self.fetched.get(digest, size=size) if data is None else data
+
+    def __contains__(self, digest: bytes) -> bool:
+        return digest in self.uploaded or digest in self.fetched
+
+    def among(self, digests: Collection[bytes]) -> set[bytes]:
+        """Return the hashes in `digests` whose files this node stores, including files that the operator has hidden."""
+        return self.uploaded.among(digests) | self.fetched.among(digests)
+
+    def held(self, digests: Sequence[bytes]) -> list[int]:
+        """Return the positions in `digests` of the files that this node stores and the operator has not hidden."""
+        here = self.among(digests)
+        shown = here - self.hidden.among(here)
+        return [number for number, digest in enumerate(digests) if digest in shown]
+
+    def digests(self) -> set[bytes]:
+        """Return the file hashes of all images that this node has, including those with only a thumbnail."""
+        references = () if self.references is None else self.references.digests()
+        return {*self.uploaded.digests(), *self.fetched.digests(), *references}
+
+    def erase(self, digests: Collection[bytes]) -> int:
+        """Delete the image files with these hashes, their thumbnails, and any other data derived from them.
+
+        Returns the number of files deleted, including the stored thumbnails that served to recognise edits.
+        """
+        deleted = self.uploaded.remove(digests) + self.fetched.remove(digests)
+        deleted += 0 if self.references is None else self.references.remove(digests)
+        for forget in tuple(self.on_erased):
+            forget(digests)
+        return deleted

@@ -1,0 +1,209 @@
+"""Determines which registered images this node lacks and may fetch.
+
+It also removes cached images that were withdrawn or whose blocks left the chain. Calls read the store and the
+image folders, so make them in an executor, one at a time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from typing import Final
+
+from ...consensus.block import Block
+from ...consensus.payloads import Retract
+from ...consensus.state import StateView
+from ...consensus.statement import Statement
+from ...consensus.withhold_or_erase_requests import FileState, Publication
+from ..chain.active_chain import ChainState
+from ..index.chain_index import ChainReader, Place
+from ..proofs.file_serving_status import FileStates
+from ..store.schema import Table, height_key
+from ..sync.image_fetch import WantedFiles
+from ..wire.limits import MAX_FILES_LISTED
+from .block_images import BlockImages, batch_files, block_files, images_at
+from .combined_store import ImageFolders
+
+BLOCKS_PER_SEARCH: Final = 256
+"""Maximum number of blocks that one search for missing images examines."""
+
+BATCH_BYTES_MIN: Final = 256
+"""A block body smaller than this cannot register any image, so the search for missing images skips it."""
+
+CLAIMS_MAX: Final = 16
+"""Maximum number of registrations that are read for one cached image, to see if it is in a withdrawn, pruned batch."""
+
+REFUSED_MAX: Final = 65_536
+"""Maximum number of file hashes remembered as not being images, so that the files are not fetched again."""
+
+
+class MissingImages:
+    """Finds the registered images that this node lacks and may fetch."""
+
+    def __init__(self, chain: ChainState, folders: ImageFolders) -> None:
+        self._chain = chain
+        self._folders = folders
+        self._states = FileStates()
+        self._refused: dict[bytes, None] = {}
+
+    def refuse(self, digest: bytes) -> None:
+        """Remember not to fetch this file again, because it is not an acceptable image."""
+        self._refused[digest] = None
+        while len(self._refused) > REFUSED_MAX:
+            del self._refused[next(iter(self._refused))]
+
+    def at(self, height: int) -> tuple[WantedFiles, ...]:
+        """Return download requests for the image files that this node lacks from its chain's block at `height`."""
+        images = self._images(height) if self._may_have_files(height) else None
+        return () if images is None else self._missing(images)
+
+    def _may_have_files(self, height: int) -> bool:
+        """Return whether the block at `height` has a batch whose image files are offered for download."""
+        with self._chain.snapshot() as chain:
+            body = chain.body(chain.block_hash(height) or bytes(32))
+            numbered = () if body is None else enumerate(body.statements)
+            places = (Place(height, index) for index, item in numbered if item.header.batch is not None)
+            return any(self._states.publication_at(chain, at) is not Publication.UNPUBLISHED for at in places)
+
+    def newest(self, lowest: int, highest: int) -> tuple[tuple[WantedFiles, ...], int]:
+        """Search from the height `highest` down to `lowest` for a block whose image files this node lacks.
+
+        Returns (download requests for the first such block, height at which to continue the search). The
+        requests are empty if no block was found. At most `BLOCKS_PER_SEARCH` blocks are examined per call.
+        """
+        first = max(lowest, highest - BLOCKS_PER_SEARCH + 1)
+        for height in self._with_bodies(first, highest):
+            found = self.at(height)
+            if found:
+                return found, height - 1
+        return (), first - 1
+
+    def _with_bodies(self, lowest: int, highest: int) -> list[int]:
+        """Return the heights from `highest` down to `lowest` of the blocks that could register images.
+
+        Only the size of each body is checked, which quickly rules out the many empty blocks.
+        """
+        with self._chain.store.read() as reader:
+            active = reader.scan(
+                Table.ACTIVE, start=height_key(lowest), stop=height_key(highest + 1), reverse=True
+            )
+            return [
+                int.from_bytes(key, "big")
+                for key, block_hash in active
+                if len(reader.get(Table.BODIES, block_hash) or b"") >= BATCH_BYTES_MIN
+            ]
+
+    def one(self, digest: bytes) -> WantedFiles | None:
+        """Return a download request for a single image, the one with the file hash `digest`.
+
+        Returns None if the image is not registered, was hidden by this node's operator, or may not be
+        distributed.
+        """
+        if digest in self._folders.hidden:
+            return None
+        with self._chain.snapshot() as chain:
+            places = chain.claims_of_file(digest, limit=1)
+        images = self._images(places[0].height) if places else None
+        allowed = self.allowed((digest,))
+        if images is None or digest not in images.files or not allowed:
+            return None
+        return WantedFiles(
+            block_hash=images.block_hash,
+            start=0,
+            height=images.height,
+            time_s=images.time_s,
+            missing={0: digest},
+            private=_private(allowed, (digest,)),
+            is_single=True,
+        )
+
+    def allowed(self, digests: Iterable[bytes]) -> dict[bytes, FileState]:
+        """Return those of these files that nodes may pass on, each with whether it is public or private.
+
+        Files that are unregistered, withdrawn, erased or registered as never to be served are left out.
+        """
+        with self._chain.snapshot() as chain:
+            states = ((digest, self._states.state(chain, digest)) for digest in digests)
+            return {digest: state for digest, state in states if state is not None and not state.is_withheld}
+
+    def _images(self, height: int) -> BlockImages | None:
+        with self._chain.store.read() as reader:
+            return images_at(ChainReader(reader), StateView(reader), height)
+
+    def _missing(self, images: BlockImages) -> tuple[WantedFiles, ...]:
+        self._drop_withdrawn(images.withdrawn)
+        known = {*self._folders.hidden.all(), *self._folders.among(images.files)}
+        allowed = self.allowed(name for name in images.files if name not in known)
+        lists: dict[int, dict[int, bytes]] = {}
+        for number, name in enumerate(images.files):
+            if name in known or name in self._refused or name not in allowed:
+                continue
+            known.add(name)
+            start, item = number - number % MAX_FILES_LISTED, number % MAX_FILES_LISTED
+            lists.setdefault(start, {})[item] = name
+        return tuple(
+            WantedFiles(
+                block_hash=images.block_hash,
+                start=start,
+                height=images.height,
+                time_s=images.time_s,
+                missing=missing,
+                private=_private(allowed, missing.values()),
+            )
+            for start, missing in lists.items()
+        )
+
+    def withdraw(self, retracts: Iterable[Retract]) -> list[int]:
+        """Remove withdrawn files from the cache, and return the heights of the blocks that registered them."""
+        heights = []
+        with self._chain.snapshot() as chain:
+            for retract in retracts:
+                place = chain.place_of(retract.target)
+                if place is None:
+                    continue
+                heights.append(place.height)
+                if place.height < self._chain.pruned_below:
+                    self._drop_withdrawn(self._pruned(chain, place, retract.record))
+        for height in heights:
+            self.at(height)
+        return heights
+
+    def _drop_withdrawn(self, digests: Collection[bytes]) -> None:
+        """Remove withdrawn files from the cache of images that were fetched from peers.
+
+        A file can be registered more than once. It stays if only a later registration was withdrawn, not the
+        first.
+        """
+        held = self._folders.fetched.among(digests)
+        if held:
+            self._folders.fetched.remove(held.difference(self.allowed(held)))
+
+    def _pruned(self, chain: ChainReader, place: Place, record: int | None) -> list[bytes]:
+        """Return the hashes of the cached files that belong to a batch whose image records were pruned.
+
+        `place` is the batch's block height and position in the block. If `record` is given, only the image at
+        that index in the batch counts.
+        """
+        sealed = chain.sealed_header(chain.block_hash(place.height) or b"")
+        names = [] if sealed is None else self._folders.fetched.dated(sealed.header.time_ms // 1_000)
+        return [
+            name
+            for name in names
+            for claim in chain.claims_of_file(name, limit=CLAIMS_MAX)
+            if claim.place == place and record in {None, claim.record}
+        ]
+
+    def forget(self, disconnected: Iterable[Block], waiting: Iterable[Statement]) -> None:
+        """Remove cached images of disconnected blocks, unless the active chain or the mempool also registers them."""
+        known = {name for statement in waiting for name in batch_files(statement)}
+        with self._chain.snapshot() as chain:
+            for block in disconnected:
+                held = self._folders.fetched.among(block_files(block.body))
+                gone = [
+                    name for name in held if name not in known and not chain.claims_of_file(name, limit=1)
+                ]
+                self._folders.fetched.remove(gone)
+
+
+def _private(allowed: Mapping[bytes, FileState], digests: Iterable[bytes]) -> frozenset[bytes]:
+    """Return those of `digests` whose files are registered as private, and so are accepted only if encrypted."""
+    return frozenset(digest for digest in digests if allowed[digest] is FileState.PRIVATE)

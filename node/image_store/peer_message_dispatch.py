@@ -1,0 +1,83 @@
+"""Passes peers' messages about image files to the code that serves or fetches them, and runs the background tasks.
+
+Those tasks fetch missing images and delete erased ones. A node that does not fetch images still answers
+requests.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Mapping, Sequence
+
+from ..chain.chain_writer import ChainRunner
+from ..sync.actions import Action, PeerId, Send
+from ..sync.request_timeouts import ReplyClock
+from ..wire.messages import BY_TYPE, Files, GetFiles, GetHeldFiles, HeldFiles
+from .combined_store import ImageFolders
+from .erasing import Eraser
+from .fetching import ImageFetcher
+from .serving import ImageServer
+
+FileMessage = GetHeldFiles | HeldFiles | GetFiles | Files
+"""The wire messages that concern image files."""
+
+_VERSION = BY_TYPE[GetFiles].since
+
+
+class ImageExchange:
+    """Serves image files to peers and fetches missing ones from them."""
+
+    def __init__(
+        self,
+        *,
+        runner: ChainRunner,
+        folders: ImageFolders | None,
+        clocks: Mapping[PeerId, ReplyClock],
+        is_behind: Callable[[], bool],
+        perform: Callable[[Iterable[Action]], None],
+    ) -> None:
+        """Set up serving and fetching. `folders` holds the node's image files, and is None if it stores none.
+
+        The other arguments are passed on to `ImageFetcher`.
+        """
+        self.server = ImageServer(folders, runner.chain.block)
+        self.fetcher: ImageFetcher | None = None
+        self._eraser: Eraser | None = None
+        if folders is not None:
+            self._eraser = Eraser(runner, folders)
+            self.fetcher = ImageFetcher(
+                runner=runner, folders=folders, clocks=clocks, is_behind=is_behind, perform=perform
+            )
+
+    async def run(self) -> None:
+        """Fetch missing images and delete erased ones until cancelled. Return at once if the node stores no images."""
+        if self.fetcher is not None and self._eraser is not None:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._eraser.run(), name="erase-images")
+                await self.fetcher.run()
+
+    def on_connected(self, peer: PeerId, *, version: int) -> None:
+        """Start using a new peer as a source of images, if its protocol `version` supports exchanging them."""
+        if self.fetcher is not None and version >= _VERSION:
+            self.fetcher.on_connected(peer)
+
+    def on_disconnected(self, peer: PeerId) -> Sequence[Action]:
+        """Forget a peer, and return the actions that request its outstanding files elsewhere."""
+        self.server.on_disconnected(peer)
+        return () if self.fetcher is None else self.fetcher.on_disconnected(peer)
+
+    async def fetch(self, digest: bytes) -> bytes | None:
+        """Return an image by file hash, from local storage or else from a peer. See `ImageFetcher.fetch`."""
+        return None if self.fetcher is None else await self.fetcher.fetch(digest)
+
+    async def take(self, peer: PeerId, message: FileMessage) -> Sequence[Action]:
+        """Handle a peer's message about image files, and return the actions to perform."""
+        match message:
+            case GetHeldFiles():
+                return [Send(peer, await self.server.held_files(message))]
+            case GetFiles():
+                return [Send(peer, await self.server.files(peer, message))]
+            case HeldFiles():
+                return () if self.fetcher is None else self.fetcher.on_held_files(peer, message)
+            case Files():
+                return () if self.fetcher is None else self.fetcher.on_files(peer, message)

@@ -1,0 +1,38 @@
+"""One stage states for each image of a batch whether it was checked, and how many real faces it keeps."""
+
+import pytest
+
+from facechain.consensus.audit.anonymization_review_claims import (
+    DeclaredReview,
+    declared_review,
+    describe_review,
+    review_details,
+)
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.payloads import MAX_VALUE_BYTES
+
+
+def reviews_of(count):
+    return {
+        sha256(b"%d" % at): DeclaredReview(is_checked=at % 3 > 0, faces_kept=at % 7 // 4 * (at % 12))
+        for at in range(count)
+    }
+
+
+@pytest.mark.parametrize("count", [1, 2, 900])
+def test_each_image_gets_its_own_answer(count):
+    reviews = reviews_of(count)
+    details = review_details(reviews)
+    assert {digest: declared_review(details.items(), digest) for digest in reviews} == reviews
+    assert max(map(len, details.values())) <= MAX_VALUE_BYTES
+    assert details["faces_kept"] == str(sum(review.faces_kept for review in reviews.values()))
+
+
+def test_a_batch_too_mixed_to_list_states_totals_and_nothing_about_one_image():
+    details = review_details(reviews_of(9_000))
+    assert (details.keys(), details["images_checked"]) == ({"faces_kept", "images_checked"}, "6000")
+    assert describe_review(details.items(), sha256(b"1")) == "not recorded for this image"
+
+
+def test_details_that_another_program_wrote_claim_nothing():
+    assert declared_review([("review", "excellent"), ("review_1", "checked, 0 kept")], bytes(32)) is None

@@ -1,0 +1,72 @@
+"""Hints on installing name the running Python and the packages of an extra, and `doctor` finds a clash of OpenCVs."""
+
+import re
+import shlex
+import sys
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from facechain.cli.main import run
+from facechain.media.system.install_hints import install_hint
+from facechain.node.maintenance.doctor_checks import CheckSeverity, examine_opencv
+
+ROOT = Path(__file__).parents[4]
+
+
+@pytest.fixture
+def install(tmp_path, monkeypatch):
+    """Make a distribution count as installed."""
+    monkeypatch.syspath_prepend(tmp_path)
+
+    def write_metadata(name, version, *requirements):
+        folder = tmp_path / f"{name.replace('-', '_')}-{version}.dist-info"
+        folder.mkdir()
+        lines = [f"Name: {name}", f"Version: {version}", *(f"Requires-Dist: {text}" for text in requirements)]
+        (folder / "METADATA").write_text("\n".join(lines))
+
+    return write_metadata
+
+
+def test_the_command_names_this_python_and_only_the_packages_of_the_extra(install, monkeypatch) -> None:
+    install("facechain-node", "1", "rich>=13", "ray[data]>=2; extra == 'ray'", "b; extra == 'ray2'")
+    monkeypatch.setattr(sys, "executable", "/my env/python")
+    command = install_hint("ray").partition("with: ")[2]
+    assert shlex.split(command) == ["/my env/python", "-m", "pip", "install", "ray[data]>=2"]
+    monkeypatch.setitem(sys.modules, "pip", None)
+    assert install_hint("ray").endswith("with: uv pip install --python '/my env/python' 'ray[data]>=2'")
+
+
+def test_a_hint_for_others_or_for_an_unknown_extra_points_to_the_manual() -> None:
+    title = (ROOT / "docs" / "install.md").read_text("utf-8").splitlines()[0].removeprefix("# ")
+    for hint in (install_hint("c2pa", for_others=True), install_hint("unknown")):
+        assert hint.endswith(f"(see '{title}' in the manual)")
+
+
+def test_the_page_on_installing_lists_every_extra() -> None:
+    extras = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]["optional-dependencies"]
+    rows = re.findall(r"^\| (`.*?) \|", (ROOT / "docs" / "install.md").read_text("utf-8"), re.MULTILINE)
+    assert set(re.findall(r"`(\w+)`", " ".join(rows))) == set(extras) - {"dev"}
+
+
+@pytest.mark.parametrize(
+    "case", [("opencv-python", "4.11.0.86", "4.11.0.86"), ("opencv-contrib-python", "4.9.0.80", "4.10.0.84")]
+)
+def test_doctor_says_how_to_keep_the_users_opencv(install, tmp_path, capsys, case) -> None:
+    name, version, kept = case
+    assert list(examine_opencv()) == []
+    install(name, version)
+    (tmp_path / "config.toml").write_text('listen = "127.0.0.1:0"\napi = "127.0.0.1:0"\n')
+    run(["doctor", "--data-dir", str(tmp_path)])
+    out = " ".join(capsys.readouterr().out.split())
+    assert f"OpenCV warning {name} {version} and opencv-python-headless" in out
+    assert f"pip uninstall {name} opencv-python-headless and then: " in out
+    assert f"pip install {name}=={kept}" in out
+
+
+def test_doctor_finds_that_uninstalling_one_opencv_removed_the_files_of_the_other(monkeypatch) -> None:
+    monkeypatch.setitem(sys.modules, "cv2", None)
+    (finding,) = examine_opencv()
+    assert finding.state is CheckSeverity.PROBLEM
+    assert "pip install opencv-python-headless==" in finding.cure

@@ -1,0 +1,160 @@
+"""Root's commands on another user's data directory leave files of that user, and follow none of its links."""
+
+import os
+import shutil
+import sqlite3
+import tempfile
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from facechain.cli.main import run
+from facechain.consensus.base.signing import LedgerKey
+from facechain.node.keys.external_signer_key import CommandPrivateKey
+from facechain.node.keys.keystore import KeyRefused, Keystore
+from facechain.node.maintenance.doctor_checks import examine_files
+from facechain.node.settings import run_as_data_dir_owner
+from facechain.node.settings.config import NodeConfig, load_config
+from facechain.node.settings.run_as_data_dir_owner import acting_for_owner
+from support.chain import SUBMITTER
+from support.commands import failure, output
+from support.stored_chain import fill_store
+
+SERVICE = 10_001
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can act for another user")
+
+
+def give(path: Path) -> Path:
+    for item in (path, *path.rglob("*")):
+        os.chown(item, SERVICE, SERVICE, follow_symlinks=False)
+    return path
+
+
+def of_root(folder: Path) -> list[str]:
+    return sorted(str(path.relative_to(folder)) for path in folder.rglob("*") if path.lstat().st_uid == 0)
+
+
+def maintain(capsys, data: Path, private: Path) -> None:
+    """Run the maintenance commands, with their other files in a folder that only root can enter."""
+    there, backup, snapshot = ("--data-dir", str(data)), str(private / "backup"), str(private / "snapshot")
+    assert run(["key", "new", "alice", "--no-passphrase", *there]) == 0
+    assert run(["node", "token", "new", "museum", "--key", "alice", *there]) == 0
+    capsys.readouterr()
+    output(capsys, "db", "backup", "--out", backup, *there)
+    shutil.rmtree(data / "tokens")
+    shutil.rmtree(data / "outbox")
+    output(capsys, "db", "restore", backup, "--replace", *there)
+    output(capsys, "db", "reindex", *there)
+    tip = output(capsys, "db", "snapshot", "export", "--out", snapshot, *there)["hash"]
+    shutil.rmtree(data / "store")
+    output(capsys, "db", "snapshot", "import", snapshot, "--expect", tip, *there)
+
+
+def fill(data: Path) -> Path:
+    (data / "outbox").mkdir(parents=True)
+    fill_store(data / "store")
+    with closing(sqlite3.connect(data / "outbox" / "queue.sqlite")) as queue:
+        queue.executescript("PRAGMA journal_mode = WAL; CREATE TABLE waiting (name)")
+    return data
+
+
+@pytest.fixture
+def data(tmp_path: Path, capsys, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    """A data directory that its owner can reach, unlike `tmp_path`."""
+    maintain(
+        capsys, fill(tmp_path / "rehearsal"), tmp_path / "rehearsal"
+    )  # imports what the owner may not read
+    monkeypatch.setattr(run_as_data_dir_owner, "INSTALLATION", ())
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder:
+        yield give(fill(Path(folder)))
+
+
+@pytest.mark.parametrize("can_switch", [True, False])
+def test_new_files_belong_to_the_owner(data: Path, tmp_path: Path, capsys, monkeypatch, can_switch) -> None:
+    if not can_switch:
+        monkeypatch.setattr(run_as_data_dir_owner, "INSTALLATION", (tmp_path,))
+    (data / "config.toml").write_text("# root keeps this file\n")
+    with acting_for_owner(data, switch=True):
+        assert os.geteuid() == (SERVICE if can_switch else 0)
+    maintain(capsys, data, tmp_path)
+    assert of_root(data) == ["config.toml"]
+    assert (data / "tokens" / "museum.json").exists()
+    assert (data / "outbox" / "queue.sqlite").exists()
+    assert {path.stat().st_uid for path in (tmp_path / "backup").rglob("*")} == {0}
+    assert (os.geteuid(), os.getegid()) == (0, 0)
+
+
+@pytest.mark.parametrize("can_switch", [True, False])
+def test_the_owners_links_are_not_followed(
+    data: Path, tmp_path: Path, capsys, monkeypatch, can_switch
+) -> None:
+    if not can_switch:
+        monkeypatch.setattr(run_as_data_dir_owner, "INSTALLATION", (tmp_path,))
+    secrets, there = tmp_path / "secrets", ("--data-dir", str(data))
+    secrets.mkdir(mode=0o700)
+    (secrets / "secret").write_text("only for root")
+    (data / "objects").mkdir()
+    (data / "objects" / "image").symlink_to(secrets / "secret")
+    (data / "keys").symlink_to(secrets)
+    (data / "tokens").symlink_to(secrets)
+    give(data)
+    for command in (
+        ("db", "backup", "--out", str(tmp_path / "copy")),
+        ("node", "token", "new", "museum"),
+        ("key", "new", "alice", "--no-passphrase"),
+    ):
+        assert failure(capsys, *command, *there)[0] == 5
+    assert not (tmp_path / "copy" / "objects" / "image").exists()
+    assert of_root(secrets) == [path.name for path in secrets.iterdir()] == ["secret"]
+
+
+def test_the_owners_signing_command_is_not_run_by_root_in_its_name(data: Path) -> None:
+    keys = Keystore(data / "keys")
+    keys.add("planted", LedgerKey(CommandPrivateKey(SUBMITTER.public, ["true"])), None)
+    with (
+        acting_for_owner(give(data), switch=True),
+        pytest.raises(KeyRefused, match="belongs to another user"),
+    ):
+        keys.open("planted", lambda _name: b"")
+
+
+def test_root_starts_no_node_with_a_signing_command_from_the_owners_settings(tmp_path: Path, capsys) -> None:
+    settings = tmp_path / "config.toml"
+    settings.write_text('mark_sign_command = "true"')
+    assert load_config(config_file=settings, runs_commands=True).mark_sign_command == "true"
+    give(settings)
+    for option in (("--data-dir", str(tmp_path)), ("--config", str(settings))):
+        assert run(["node", "start", *option]) != 0
+        assert "root does not run that command" in capsys.readouterr().err
+    assert load_config(config_file=settings).mark_sign_command == "true", "as doctor reads it"
+    own = {"FACECHAIN_NODE_MARK_SIGN_COMMAND": "sign"}
+    assert load_config(config_file=settings, environment=own, runs_commands=True).mark_sign_command == "sign"
+
+
+def test_only_what_root_made_meanwhile_is_handed_over(tmp_path: Path) -> None:
+    data = tmp_path / "data"
+    data.mkdir()
+    give(data)
+    for path in (data / "passphrase", tmp_path / "outside"):
+        path.touch()
+    with acting_for_owner(data):
+        (data / "passphrase").rename(data / "moved")
+        (data / "hard").hardlink_to(tmp_path / "outside")
+        (data / "soft").symlink_to(tmp_path / "outside")
+        (data / "new").touch()
+    assert of_root(data) == ["hard", "moved", "soft"]
+    assert (tmp_path / "outside").stat().st_uid == 0
+
+
+def test_doctor_names_the_files_that_the_owner_cannot_use(tmp_path: Path) -> None:
+    config = NodeConfig(data_dir=give(fill(tmp_path / "data")))
+    config.layout.config_file.touch()
+    config.layout.config_file.chmod(0o644)
+    assert "owner" not in {item.name for item in examine_files(config)}
+    os.chown(config.layout.store / "data.mdb", 0, 0)
+    (finding,) = (item for item in examine_files(config) if item.name == "owner")
+    assert (finding.state, finding.found.endswith("store/data.mdb")) == ("problem", True)
+    assert finding.cure == f"run as root: chown -R {SERVICE}:{SERVICE} {config.data_dir}"
