@@ -1113,6 +1113,16 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     },
     "media.files.image_finder": {"holds_many": "is_folder_or_archive", "listed": "join_names"},
     "media.marks.c2pa_reader": {"Store": "C2paStore", "NOWHERE": "UNRESOLVABLE_HOST"},
+    "media.marks.facts": {
+        "Certificate": "media.marks.facts.fact_types:Certificate",
+        "FileFacts": "media.marks.facts.fact_types:FileFacts",
+        "Label": "media.marks.facts.fact_types:Label",
+        "ManifestFacts": "media.marks.facts.fact_types:ManifestFacts",
+        "Origin": "media.marks.facts.fact_types:Origin",
+        "Presence": "media.marks.facts.fact_types:Presence",
+        "Step": "media.marks.facts.fact_types:Step",
+        "TimeStamp": "media.marks.facts.fact_types:TimeStamp",
+    },
     "media.marks.facts.origin_from_history": {"Stated": "StatedOrigin", "shorten": "shorten_name"},
     "media.marks.manifest_builder": {
         "FINGERPRINT_BITS": "media.marks.iscc:FINGERPRINT_BITS",

@@ -307,8 +307,10 @@ class FeatureCritic(nn.Module):
         super().__init__()
         # In a tuple, the frozen network stays out of the parameters and the checkpoints.
         self._frozen = (FrozenFeatures(128).eval().to(memory_format=torch.channels_last),)
+        # The network's own padding step copies every feature map. Padding within each convolution is faster,
+        # and only shifts the feature maps, for real and painted faces alike.
         for layer in self._frozen[0].modules():
-            if isinstance(layer, nn.Conv2d):  # its separate padding step would copy every feature map
+            if isinstance(layer, nn.Conv2d):
                 layer.static_padding, layer.padding = nn.Identity(), (layer.kernel_size[0] // 2,) * 2
         self.heads = nn.ModuleList(
             nn.Sequential(

@@ -186,8 +186,10 @@ class Liar(NodeApi):
 
     lie: bytes | None = None
 
-    async def _evidence(self, digest: bytes, query: dict[str, str]) -> bytes:
-        return await super()._evidence(digest, query) if self.lie is None else self.lie
+    async def _download(self, path: str, query: dict[str, str] | None = None) -> bytes:
+        if self.lie is not None and path.startswith("/v1/evidence/"):
+            return self.lie
+        return await super()._download(path, query)
 
 
 async def _evidence(node: ApiThread, digest: bytes) -> bytes:
