@@ -1463,7 +1463,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "Tip": "TipState",
         "add_to": "apply_statement",
     },
-    "node.mempool.pool": {"FIXABLE": "MISSING_DEPENDENCY_CODES"},
+    "node.mempool.pool": {"FIXABLE": "DEPENDENCY_CODES"},
     "node.mempool.selection": {"BlockRoom": "BlockCapacity"},
     "node.mempool.throttle": {"CROWD": "POOL_BACKLOG_FACTOR", "Limits": "SubmissionLimits"},
     "node.mining.backends": {

@@ -14,7 +14,7 @@ from ...consensus.statement import Statement
 from ...consensus.validation import check_payload_hash
 from ..index.chain_index import references
 from ..mempool import DurableMempool, MempoolRefusal, SequenceGap, TipState
-from ..mempool.pool import MISSING_DEPENDENCY_CODES
+from ..mempool.pool import DEPENDENCY_CODES
 from .active_chain import ChainState
 from .orphan_statements import Orphans
 
@@ -70,7 +70,7 @@ class StatementIntake:
             near = error.got - error.expected <= self._mempool.pool.limits.author_statements
             if near and self._is_authentic(statement, tip):
                 self.orphans.keep(statement)
-        elif error.code in MISSING_DEPENDENCY_CODES:
+        elif error.code in DEPENDENCY_CODES:
             self.orphans.keep(statement, references(CheckedStatement(statement, statement.decode_payload())))
 
     def _is_authentic(self, statement: Statement, tip: TipState) -> bool:

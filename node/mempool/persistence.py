@@ -46,10 +46,10 @@ from .limits import (
     MempoolRefusal,
 )
 from .pending_state import TipState
-from .pool import MISSING_DEPENDENCY_CODES, Mempool
+from .pool import DEPENDENCY_CODES, Mempool
 from .throttle import SubmissionLimits
 
-PARKED: Final = MISSING_DEPENDENCY_CODES | {"mempool-full", "sequence-gap", "follows-dropped"}
+PARKED: Final = DEPENDENCY_CODES | {"mempool-full", "sequence-gap", "follows-dropped"}
 """The error codes for which a statement is dropped from the mempool only temporarily.
 
 Such a statement stays on disk, and is tried again after each new block.

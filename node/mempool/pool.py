@@ -40,7 +40,7 @@ from .pending_state import PendingChanges, TipState, apply_statement, check_vers
 from .selection import BlockCapacity, select_statements
 from .throttle import Allowance, SubmissionLimits
 
-MISSING_DEPENDENCY_CODES = frozenset({"unknown-reference", "unknown-proposal"})
+DEPENDENCY_CODES = frozenset({"unknown-reference", "unknown-proposal"})
 """Error codes that mean only that a statement refers to another one that has not arrived yet."""
 
 
@@ -388,7 +388,7 @@ class Mempool:
                 try:
                     self._admit(item, tip, self._reserved_room)
                 except (RuleViolation, MempoolRefusal) as error:
-                    if error.code in MISSING_DEPENDENCY_CODES or isinstance(error, SequenceGap):
+                    if error.code in DEPENDENCY_CODES or isinstance(error, SequenceGap):
                         again.append((item, error))
                     else:
                         drops.append(self._drop(statement, tip, error.code, error.message))
@@ -425,11 +425,9 @@ class Mempool:
         mempool, or else for a limited number of blocks.
         """
         entry = queue.entries[0]
-        if error.code in MISSING_DEPENDENCY_CODES and any(
-            item in self._by_id for item in references(entry.checked)
-        ):
+        if error.code in DEPENDENCY_CODES and any(item in self._by_id for item in references(entry.checked)):
             return ()
-        if error.code in MISSING_DEPENDENCY_CODES:
+        if error.code in DEPENDENCY_CODES:
             since = self._stalled.setdefault(entry.statement.leaf, tip.height)
             if tip.height - since < self.limits.stalled_blocks:
                 return ()
