@@ -76,7 +76,6 @@ def command(folder: Path, ports: list[int]) -> list[str]:
         *("-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3.ip.bind=127.0.0.1", "-master.telemetry=false"),
         *("-s3.port.iceberg=0", "-s3.localSocket=s3.sock", "-filer.localSocket=filer.sock"),
         *("-master.volumeSizeLimitMB=64", "-volume.max=200", "-volume.minFreeSpace=0"),
-        *("-master.electionTimeout=500ms", "-master.heartbeatInterval=50ms"),  # else it starts 10 s later
         *(f"-{name}={port}" for name, port in zip(names, ports, strict=True)),
     ]
 
