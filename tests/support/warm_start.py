@@ -27,14 +27,20 @@ from typing import NoReturn
 PROGRAM_VARIABLE = "WARM_FACECHAIN"
 """Names the program, so that the workers of xdist use the servers of their controller."""
 TORCH_COMMANDS = ("attest", "cluster", "evaluate", "expression", "generate", "produce", "report", "train")
-TORCH_MODULES = ("torch._dynamo", "matplotlib.figure", "sklearn.cluster")
+NODE_MODULES = (
+    "facechain.node.run",
+    "facechain.node.client.base.transport",
+    "facechain.node.maintenance.verify",
+)
+TORCH_MODULES = ("facechain.gan.training.runs", "torch._dynamo", "matplotlib.figure", "sklearn.cluster")
 """Slow imports of the producer's commands. torch imports `_dynamo` for the first optimiser."""
 REQUEST_BYTES_MAX = 2**18
 
 CLIENT = """#!{python} -IS
 import marshal, os, signal, socket, sys
 server = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-server.connect({folder!r} + ("/torch" if sys.argv[1:] and sys.argv[1] in {torch_commands!r} else "/plain"))
+needs_torch = "".join(sys.argv[1:2]) in {torch_commands!r} or "--regenerate" in sys.argv
+server.connect({folder!r} + ("/torch" if needs_torch else "/plain"))
 socket.send_fds(server, [marshal.dumps((sys.argv[1:], dict(os.environ), os.getcwd(), os.umask(0)))], [0, 1, 2])
 passed_on = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 for number in passed_on:
@@ -87,7 +93,7 @@ def _import_in_advance(modules: list[str]) -> None:
     for package in (client, marks):
         for name in package.__all__:
             getattr(package, name)
-    for name in ("facechain.node.run", *modules):
+    for name in (*NODE_MODULES, *modules):
         import_module(name)
     gc.freeze()
 
