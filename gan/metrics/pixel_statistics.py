@@ -100,10 +100,9 @@ def _uaci(left: Pixels, right: Pixels, draw: np.random.Generator) -> Floats:
         second = (first + draw.integers(1, len(right), size=PAIRS)) % len(right)
     else:
         second = draw.integers(len(right), size=PAIRS)
-    values = np.empty(PAIRS)
-    for number, (i, j) in enumerate(zip(first, second, strict=True)):
-        values[number] = np.abs(left[i].astype(np.int16) - right[j]).mean() / LEVEL_MAX * 100
-    return values
+    pairs = list(zip(first.tolist(), second.tolist(), strict=True))
+    means = {(i, j): np.abs(left[i].astype(np.int16) - right[j]).mean() for i, j in set(pairs)}
+    return np.array([means[pair] / LEVEL_MAX * 100 for pair in pairs])
 
 
 def _effect(name: str, ours: Floats, theirs: Floats, left: str, right: str) -> MetricResult:
