@@ -28,6 +28,7 @@ from facechain.consensus.payloads import (
 )
 from facechain.consensus.state import OPEN_END, RoleEntry, role_key
 from facechain.consensus.statement import Statement
+from support import reference_encoding as page_encoding
 from support import reference_rules as page
 from support.agreement import (
     A0,
@@ -58,7 +59,7 @@ from support.chain import (
     seed,
 )
 from support.reference import Reference, Rejected
-from support.reference import Role as PageRole
+from support.reference_state import Role as PageRole
 from support.statements import grant, revoke, rotation
 
 
@@ -274,7 +275,7 @@ def test_roles_act_from_the_next_block_on() -> None:
         assert pair.judge_statements("the block after", say(key, Cancel(note=""))) == code
     again = say(A0, revoke(Role.SUBMITTER, S1))
     mine(again, say(A1, RoleApproval(proposal=again.id)))
-    assert pair.reference.state.roles[page.SUBMITTER, S1.public].suspect is None
+    assert pair.reference.state.roles[page_encoding.SUBMITTER, S1.public].suspect is None
 
 
 def test_the_median_of_few_blocks() -> None:
@@ -329,7 +330,7 @@ def test_the_intervals_of_a_role(spans: int, is_open: bool, code: str | None) ->
     entry = RoleEntry(intervals=tuple(intervals), encryption_key=seed("old key"))
     pair.chain.state().entries[Bucket.ROLES, role_key(Role.VIEWER, VIEWER.public)] = entry.encode()
     held = PageRole(tuple(intervals), seed("old key"))
-    pair.reference.state.roles[page.VIEWER, VIEWER.public] = held
+    pair.reference.state.roles[page_encoding.VIEWER, VIEWER.public] = held
     assert pair.judge_statements("once more", pair.say(A0, grant(Role.VIEWER, VIEWER))) == code
 
 
@@ -457,14 +458,16 @@ def test_mutations_of_a_genesis() -> None:
 
 
 def resigned(fields: list[Any], administrators: tuple[LedgerKey, ...] = (A0, A1, A2)) -> bytes:
-    unsigned = page.encode(fields)
+    unsigned = page_encoding.encode(fields)
     ordered = sorted(administrators, key=lambda key: key.public)
-    return page.encode([unsigned, [key.sign(Purpose.GENESIS, page.sha(unsigned)) for key in ordered]])
+    return page_encoding.encode(
+        [unsigned, [key.sign(Purpose.GENESIS, page.sha(unsigned)) for key in ordered]]
+    )
 
 
 def test_changed_fields_of_a_genesis() -> None:
-    unsigned, signatures = page.decode(page.GENESIS, quorum_genesis().encode())
-    fields = page.decode(page.UNSIGNED, unsigned)
+    unsigned, signatures = page_encoding.decode(page_encoding.GENESIS, quorum_genesis().encode())
+    fields = page_encoding.decode(page_encoding.UNSIGNED, unsigned)
     assert both_read(resigned(fields))
     good = sum(
         both_read(resigned([*fields[:at], odd, *fields[at + 1 :]]))
@@ -488,8 +491,8 @@ def test_changed_fields_of_a_genesis() -> None:
         (1, 1),
     ):
         assert not both_read(resigned([*fields[:at], other, *fields[at + 1 :]])), (at, other)
-    assert not both_read(page.encode([unsigned, signatures[::-1]]))
-    assert not both_read(page.encode([unsigned, signatures[:-1]]))
+    assert not both_read(page_encoding.encode([unsigned, signatures[::-1]]))
+    assert not both_read(page_encoding.encode([unsigned, signatures[:-1]]))
     assert both_read(resigned([*fields[:3], easy_params(quorum=3).values(), *fields[4:]]))
     assert not both_read(resigned([*fields[:3], easy_params(quorum=4).values(), *fields[4:]]))
     assert Grant(role=Role.PRODUCER, subject=P0.public).subject in {key for _, key in fields[6]}

@@ -24,6 +24,7 @@ from facechain.consensus.payloads import (
 )
 from facechain.consensus.proof_of_work import meets_target
 from facechain.consensus.statement import Statement
+from support import reference_encoding as page_encoding
 from support import reference_rules as page
 from support.agreement import (
     A0,
@@ -147,13 +148,13 @@ def test_flipped_bits_of_a_body() -> None:
         ("cut", body[:-1]),
         ("longer", body + b"\0"),
         ("none", b""),
-        ("empty", page.encode([[]])),
+        ("empty", page_encoding.encode([[]])),
     ):
         assert pair.judge(sealed, other, what) is not None
-    wires = page.decode(page.BODY, body)[0]
+    wires = page_encoding.decode(page_encoding.BODY, body)[0]
     orders = {"fewer": wires[:-1], "turned": wires[::-1], "twice": [*wires, wires[-1]]}
     for what, some in orders.items():
-        assert pair.judge(sealed, page.encode([some]), what) == "bad-merkle-root"
+        assert pair.judge(sealed, page_encoding.encode([some]), what) == "bad-merkle-root"
     codes = Counter(found[0] for found in pair.verdicts.elements())
     assert set(codes) == {"decode-error", "bad-merkle-root", "payload-mismatch"}
     pair.count(170)
@@ -161,22 +162,24 @@ def test_flipped_bits_of_a_body() -> None:
 
 def remade(pair: Pair, wires: list[bytes]) -> tuple[bytes, bytes]:
     """Return the block of these wire forms, mined and sealed, under the root that the page gives them."""
-    split = [page.decode(lambda _: True, wire)[:2] for wire in wires]
+    split = [page_encoding.decode(lambda _: True, wire)[:2] for wire in wires]
     leaves = page.merkle([page.sha(header + signature) for header, signature in split])
     sizes = page.u64(len(wires)) + page.u64(sum(map(len, wires)))
     root = page.tagged("facechain/body/v1", sizes, leaves)
-    return resealed(replace(busy_block().header, body_root=root)), page.encode([wires])
+    return resealed(replace(busy_block().header, body_root=root)), page_encoding.encode([wires])
 
 
 def test_flipped_bits_of_statements_in_blocks_that_commit_to_them() -> None:
     pair = replace(asert_pair(), verdicts=Counter())
-    wires: list[bytes] = page.decode(page.BODY, busy_block().body.encode())[0]
+    wires: list[bytes] = page_encoding.decode(page_encoding.BODY, busy_block().body.encode())[0]
     for number, wire in enumerate(wires):
-        for part, data in enumerate(page.decode(page.WIRE, wire)):
+        for part, data in enumerate(page_encoding.decode(page_encoding.WIRE, wire)):
             for at in range(0, len(data), 3):
-                parts = page.decode(page.WIRE, wire)
+                parts = page_encoding.decode(page_encoding.WIRE, wire)
                 parts[part] = flipped(data, at, at % 8)
-                sealed, body = remade(pair, [*wires[:number], page.encode(parts), *wires[number + 1 :]])
+                sealed, body = remade(
+                    pair, [*wires[:number], page_encoding.encode(parts), *wires[number + 1 :]]
+                )
                 assert pair.judge(sealed, body, f"statement {number}, part {part}, byte {at}") is not None
     pair.count(350)
     assert {found[0] for found in pair.verdicts} == {"decode-error", "bad-signature", "payload-mismatch"}
@@ -187,8 +190,10 @@ def test_flipped_bits_of_statements_in_blocks_that_commit_to_them() -> None:
 
 def signed_again(key: LedgerKey, network: bytes, header: list[Any], payload: bytes) -> bytes:
     """Return the wire form of a statement with these header fields."""
-    raw = page.encode([*header[:5], page.sha(payload) if header[5] is None else header[5], *header[6:]])
-    return page.encode([raw, key.sign(Purpose.STATEMENT, network, page.sha(raw)), payload])
+    raw = page_encoding.encode(
+        [*header[:5], page.sha(payload) if header[5] is None else header[5], *header[6:]]
+    )
+    return page_encoding.encode([raw, key.sign(Purpose.STATEMENT, network, page.sha(raw)), payload])
 
 
 @dataclass
@@ -233,9 +238,11 @@ def samples() -> dict[Kind, Sample]:
     for kind, (key, content) in made.items():
         chain._waiting.clear()
         statement = chain.statement(key, content, batch=batch if kind is Kind.IMAGE_BATCH else None)
-        fields = page.decode(page.STATEMENT, statement.header_bytes)
+        fields = page_encoding.decode(page_encoding.STATEMENT, statement.header_bytes)
         fields[5] = None
-        found[kind] = Sample(key, fields, page.decode(page.PAYLOADS[kind], statement.payload))
+        found[kind] = Sample(
+            key, fields, page_encoding.decode(page_encoding.PAYLOADS[kind], statement.payload)
+        )
     return found
 
 
@@ -257,17 +264,20 @@ def test_changed_payloads(kind: Kind) -> None:
     def judge(payload: bytes, what: str) -> str | None:
         return judge_wire(pair, signed_again(sample.key, network, sample.header, payload), what)
 
-    raw = page.encode(sample.payload)
+    raw = page_encoding.encode(sample.payload)
     assert judge(raw, "untouched") is None
     for at in range(len(sample.payload)):
         for odd in ODD[at % 2 :: 2]:
-            judge(page.encode([*sample.payload[:at], odd, *sample.payload[at + 1 :]]), f"field {at}: {odd!r}")
+            judge(
+                page_encoding.encode([*sample.payload[:at], odd, *sample.payload[at + 1 :]]),
+                f"field {at}: {odd!r}",
+            )
     for at in range(0, len(raw), 1 + len(raw) // 30):
         judge(flipped(raw, at, at % 8), f"byte {at}")
     for what, other in (
         *(
-            ("one more", page.encode([*sample.payload, None])),
-            ("one fewer", page.encode(sample.payload[:-1])),
+            ("one more", page_encoding.encode([*sample.payload, None])),
+            ("one fewer", page_encoding.encode(sample.payload[:-1])),
         ),
         *(("longer", raw + b"\0"), ("empty", b""), ("long form", b"\xdc\0" + bytes([raw[0] & 15]) + raw[1:])),
     ):
@@ -279,7 +289,7 @@ def test_changed_payloads(kind: Kind) -> None:
 def test_changed_statement_headers(kind: Kind) -> None:
     sample = samples()[kind]
     pair, network = replace(asert_pair(), verdicts=Counter()), asert_pair().chain.network_id
-    payload = page.encode(sample.payload)
+    payload = page_encoding.encode(sample.payload)
 
     def judge(header: list[Any], what: str) -> str | None:
         return judge_wire(pair, signed_again(sample.key, network, header, payload), what)
@@ -320,12 +330,12 @@ def test_the_last_value_that_fits_and_the_first_that_does_not() -> None:
     ]
     for kind, at, value, code in cases:
         one = samples()[kind]
-        payload = page.encode([*one.payload[:at], value, *one.payload[at + 1 :]])
+        payload = page_encoding.encode([*one.payload[:at], value, *one.payload[at + 1 :]])
         assert judge_wire(pair, signed_again(one.key, network, one.header, payload), kind.label) == code
     one = samples()[Kind.IMAGE_BATCH]
     for part, parts, code in ((0, 0, "decode-error"), (7, 7, "decode-error"), (6, 7, None)):
         header = [*one.header[:6], [*one.header[6][:13], part, parts]]
-        wire = signed_again(one.key, network, header, page.encode(one.payload))
+        wire = signed_again(one.key, network, header, page_encoding.encode(one.payload))
         assert judge_wire(pair, wire, "part") == code
     pair.count(20)
 
@@ -341,13 +351,13 @@ def test_every_kind_by_every_author() -> None:
                 if kind is Kind.KEY_ROTATE:
                     agreed = rotation(key, FRESH[11], network)
                     payload = [agreed.new_key, agreed.consent]
-                wire = signed_again(key, network, header, page.encode(payload))
+                wire = signed_again(key, network, header, page_encoding.encode(payload))
                 judge_wire(pair, wire, f"{kind.label} by another")
     for until in (0, pair.chain.height, pair.chain.height + 1):
         sample = samples()[Kind.CANCEL]
         header = [*sample.header[:4], until, *sample.header[5:]]
         found = judge_wire(
-            pair, signed_again(sample.key, network, header, page.encode(sample.payload)), "until"
+            pair, signed_again(sample.key, network, header, page_encoding.encode(sample.payload)), "until"
         )
         assert found == (None if until > pair.chain.height else "expired-statement")
     pair.count(11 * 9)

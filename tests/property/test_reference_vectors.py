@@ -8,6 +8,7 @@ import pytest
 
 from facechain.consensus.base.errors import RULES
 from facechain.consensus.enums_and_permissions import Kind
+from support import reference_encoding as page_encoding
 from support import reference_rules as page
 from support.agreement import (
     asert_pair,
@@ -101,31 +102,31 @@ def test_vectors_of_encoding_and_structures() -> None:
     vectors = load("encoding")
     for case in vectors["cases"]:
         raw = bytes.fromhex(case["encoding"])
-        assert page.encode(plain(case["value"])) == raw
-        assert page.decode(anything, raw) == plain(case["value"])
+        assert page_encoding.encode(plain(case["value"])) == raw
+        assert page_encoding.decode(anything, raw) == plain(case["value"])
     for case in vectors["refused"]:
         with pytest.raises(Rejected):
-            page.decode(anything, bytes.fromhex(case["encoding"]))
+            page_encoding.decode(anything, bytes.fromhex(case["encoding"]))
     vectors = load("statements")
     network = bytes.fromhex(vectors["network_id"])
     assert {case["kind"] for case in vectors["cases"]} == {kind.label for kind in Kind}
     for case in vectors["cases"]:
-        one = page.parse_statement(bytes.fromhex(case["wire"]))
+        one = page_encoding.parse_statement(bytes.fromhex(case["wire"]))
         assert (one.id.hex(), one.leaf.hex(), one.payload.hex()) == (
             case["id"],
             case["leaf"],
             case["payload"],
         )
         assert page.verify(one.author, one.signature, page.to_sign("statement", network, one.id))
-        assert page.encode(page.parse_payload(one, network)) == one.payload
+        assert page_encoding.encode(page_encoding.parse_payload(one, network)) == one.payload
     commitment = vectors["seed_commitment"]
     assert page.seed_commitment(bytes.fromhex(commitment["seed"])).hex() == commitment["commitment"]
     vectors = load("blocks")
     assert page.sha(bytes.fromhex(vectors["header"])).hex() == vectors["hash"]
     for case in vectors["bodies"]:
-        statements = page.parse_body(bytes.fromhex(case["body"]))
+        statements = page_encoding.parse_body(bytes.fromhex(case["body"]))
         assert [one.leaf.hex() for one in statements] == case["leaves"]
-        assert page.body_root(statements).hex() == case["root"]
+        assert page_encoding.body_root(statements).hex() == case["root"]
 
 
 def test_the_chain_of_the_vectors() -> None:

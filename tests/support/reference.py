@@ -1,4 +1,4 @@
-"""The page docs/protocol.md a second time: genesis, state, transition, validity of a linear chain.
+"""The page docs/protocol.md a second time: genesis, transition, validity of a linear chain.
 
 Written from the page alone, and sharing no code with the project. A refused block changes nothing.
 """
@@ -9,24 +9,24 @@ import copy
 import math
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass, field
 from itertools import pairwise
-from typing import Any, NamedTuple
+from typing import Any
 
+from support import reference_encoding as page_encoding
 from support import reference_rules as page
+from support.reference_encoding import Statement
 from support.reference_rules import (
     FOREVER,
     ZERO,
-    History,
     Malformed,
     Rejected,
-    Statement,
     require,
     sha,
     u32,
     u64,
     verify,
 )
+from support.reference_state import Proposal, Role, Run, Stage, State, Versions, merge
 
 __all__ = ["Reference", "Rejected"]
 
@@ -54,158 +54,8 @@ NOTICE_DAYS = 1
 REVOCATION_DAYS = 7
 
 
-class Role(NamedTuple):
-    """A role entry."""
-
-    intervals: tuple[tuple[int, int], ...] = ()
-    encryption: bytes | None = None
-    suspect: int | None = None
-
-    def open_since(self) -> int | None:
-        return self.intervals[-1][0] if self.intervals and self.intervals[-1][1] == FOREVER else None
-
-    def holds(self, height: int) -> bool:
-        return any(start <= height < end for start, end in self.intervals)
-
-    def opened(self, at: int, encryption: bytes | None) -> Role:
-        span = ((at, FOREVER),) if self.open_since() is None else ()
-        return self._replace(intervals=self.intervals + span, encryption=encryption)
-
-    def ended(self, at: int) -> Role:
-        start = self.open_since()
-        if start is None:
-            return self
-        rest = ((start, at),) if start < at else ()
-        return self._replace(intervals=self.intervals[:-1] + rest)
-
-
-class Proposal(NamedTuple):
-    """A role proposal's entry."""
-
-    payload: bytes
-    height: int
-    approvals: tuple[bytes, ...]
-    effective: int
-
-
-class Stage(NamedTuple):
-    """A stages entry."""
-
-    kind: int
-    type: int
-    height: int
-    author: bytes
-    retracted: int
-
-
-class Run(NamedTuple):
-    """The pixel hashes of some blocks, in order."""
-
-    level: int
-    first: int
-    last: int
-    hashes: tuple[bytes, ...]
-
-    def entry(self) -> bytes:
-        leaves = [b"".join(self.hashes[at : at + 17]) for at in range(0, len(self.hashes), 16)]
-        numbers = bytes([self.level]) + u64(self.first) + u64(self.last) + u64(len(self.hashes))
-        return numbers + page.merkle(leaves)
-
-
-def merge(runs: tuple[Run, ...]) -> tuple[Run, ...]:
-    """Merge the last eight runs as long as they have one level and are small enough."""
-    last = runs[-8:]
-    hashes = sorted(item for run in last for item in run.hashes)
-    if len(last) < 8 or len({run.level for run in last}) > 1 or len(hashes) > 786_432:
-        return runs
-    return merge((*runs[:-8], Run(last[0].level + 1, last[0].first, last[-1].last, tuple(hashes))))
-
-
-class Versions(NamedTuple):
-    """The schedule of versions."""
-
-    decisions: int = 0
-    version: int = 1
-    following: int = 1
-    activation: int = 0
-
-    def at(self, height: int) -> int:
-        return self.following if height >= self.activation else self.version
-
-
-@dataclass
-class State:
-    """The state's entries; values are immutable, so that a copy of the tables is a copy of the state."""
-
-    network: bytes
-    vouched: dict[tuple[int, bytes], bytes] = field(default_factory=dict)
-    upgrades: dict[tuple[int, int, int], bytes] = field(default_factory=dict)
-    versions: Versions | None = None
-    checkpoint: tuple[int, bytes] | None = None
-    roles: dict[tuple[int, bytes], Role] = field(default_factory=dict)
-    proposals: dict[bytes, Proposal] = field(default_factory=dict)
-    quorum: int | None = None
-    revocations: dict[bytes, int] = field(default_factory=dict)
-    sequences: dict[bytes, int] = field(default_factory=dict)
-    days: dict[bytes, tuple[int, int]] = field(default_factory=dict)
-    stages: dict[bytes, Stage] = field(default_factory=dict)
-    said: dict[bytes, bytes] = field(default_factory=dict)
-    history: History = field(default_factory=History)
-    runs: tuple[Run, ...] = ()
-    index: bytes = page.sha(b"")
-
-    def copy(self) -> State:
-        tables = {name: value.copy() for name, value in vars(self).items() if isinstance(value, dict)}
-        return State(**{**vars(self), **tables})
-
-    def holds(self, role: int, key: bytes, height: int) -> bool:
-        return self.roles.get((role, key), Role()).holds(height)
-
-    def version(self, height: int) -> int:
-        return (self.versions or Versions()).at(height)
-
-    def administrators(self) -> list[bytes]:
-        return sorted(
-            key
-            for (role, key), entry in self.roles.items()
-            if role == page.ADMIN and entry.open_since() is not None
-        )
-
-    def root(self) -> bytes:
-        parameters = {b"n": self.network}
-        parameters |= {b"e" + u64(height) + block: keys for (height, block), keys in self.vouched.items()}
-        for (decisions, version, at), keys in self.upgrades.items():
-            parameters[b"u" + u32(decisions) + u32(version) + u64(at)] = keys
-        if self.versions is not None:
-            parameters[b"v"] = b"".join(map(u32, self.versions[:3])) + u64(self.versions.activation)
-        if self.checkpoint is not None:
-            parameters[b"c"] = u64(self.checkpoint[0]) + self.checkpoint[1]
-        roles = {b"r" + bytes([role]) + key: page.encode(entry) for (role, key), entry in self.roles.items()}
-        roles |= {b"p" + key: page.encode(entry) for key, entry in self.proposals.items()}
-        roles |= {b"s" + key: u64(height) for key, height in self.revocations.items()}
-        roles[b"a"] = b"".join(self.administrators()) + bytes([self.quorum] if self.quorum else [])
-        parts = {
-            "parameters": _sparse(parameters),
-            "roles": _sparse(roles),
-            "sequences": _sparse(
-                {
-                    key: b"".join(map(u64, (value, *self.days.get(key, ()))))
-                    for key, value in self.sequences.items()
-                }
-            ),
-            "stages": _sparse(self.said | {key: page.encode(value) for key, value in self.stages.items()}),
-            "history": self.history.root(),
-            "index": self.index,
-        }
-        return page.merkle([page.encode(part) for part in parts.items()])
-
-
 def split(keys: bytes) -> tuple[bytes, ...]:
     return tuple(keys[at : at + 32] for at in range(0, len(keys), 32))
-
-
-def _sparse(entries: dict[bytes, bytes]) -> bytes:
-    return page.sparse_root({sha(key): value for key, value in entries.items()})
 
 
 def _ascending(items: list[Any]) -> bool:
@@ -223,22 +73,24 @@ class Transition:
         self.pixels: list[bytes] = []
         self.state.history = parent.history.append(hashes[-1])
         self.kinds: dict[int, Callable[[Statement, Any], None]] = {
-            page.BATCH: self.batch,
-            page.STAGE: self.stage,
-            page.PROPOSE: self.propose,
-            page.APPROVE: self.approve,
-            page.ROTATE: self.rotate,
-            page.GRANT: self.view_grant,
-            page.RETRACT: self.retract,
-            page.ATTEST: self.attest,
-            page.CHECKPOINT: self.vouch,
-            page.UPGRADE: self.upgrade,
+            page_encoding.BATCH: self.batch,
+            page_encoding.STAGE: self.stage,
+            page_encoding.PROPOSE: self.propose,
+            page_encoding.APPROVE: self.approve,
+            page_encoding.ROTATE: self.rotate,
+            page_encoding.GRANT: self.view_grant,
+            page_encoding.RETRACT: self.retract,
+            page_encoding.ATTEST: self.attest,
+            page_encoding.CHECKPOINT: self.vouch,
+            page_encoding.UPGRADE: self.upgrade,
         }
 
     def apply(self, one: Statement, payload: Any) -> None:
         require(one.until >= self.height, "expired-statement")
         require(not self.second or page.prime_order(one.author), "unauthorized-author")
-        allowed = any(self.parent.holds(role, one.author, self.height) for role in page.ALLOWED[one.kind])
+        allowed = any(
+            self.parent.holds(role, one.author, self.height) for role in page_encoding.ALLOWED[one.kind]
+        )
         require(allowed, "unauthorized-author")
         require(one.sequence == self.state.sequences.get(one.author, 0), "bad-sequence")
         if self.second and self.parameters["author_day"]:
@@ -251,12 +103,12 @@ class Transition:
         first, size = self.state.days.get(one.author, (-FOREVER, 0))
         if first + self.days(1) <= self.height:
             first, size = self.height, 0
-        spare = 0 if one.kind in {page.BATCH, page.STAGE} else 1_048_576
+        spare = 0 if one.kind in {page_encoding.BATCH, page_encoding.STAGE} else 1_048_576
         require(size + one.size <= self.parameters["author_day"] + spare, "author-quota")
         self.state.days[one.author] = first, size + one.size
 
     def is_admin(self, key: bytes) -> bool:
-        return self.parent.holds(page.ADMIN, key, self.height)
+        return self.parent.holds(page_encoding.ADMIN, key, self.height)
 
     def enough(self, keys: tuple[bytes, ...]) -> bool:
         return sum(self.is_admin(key) for key in keys) >= self.quorum(self.parent)
@@ -271,17 +123,21 @@ class Transition:
         return entry
 
     def batch(self, one: Statement, payload: Any) -> None:
-        named = {"model": page.TRAINING, "clustering": page.CLUSTERING, "filter": page.FILTER}
+        named = {
+            "model": page_encoding.TRAINING,
+            "clustering": page_encoding.CLUSTERING,
+            "filter": page_encoding.FILTER,
+        }
         for name, kind in named.items():
             if one.batch and one.batch[name] != ZERO:
                 require(self.stage_entry(one.batch[name]).type == kind, "unknown-reference")
-        self.state.stages[one.id] = Stage(page.BATCH, 0, self.height, one.author, 0)
-        self.pixels += [payload[0][at : at + 32] for at in range(0, len(payload[0]), page.RECORD)]
+        self.state.stages[one.id] = Stage(page_encoding.BATCH, 0, self.height, one.author, 0)
+        self.pixels += [payload[0][at : at + 32] for at in range(0, len(payload[0]), page_encoding.RECORD)]
 
     def stage(self, one: Statement, payload: Any) -> None:
         for key in payload[2]:
             self.stage_entry(key)
-        self.state.stages[one.id] = Stage(page.STAGE, payload[0], self.height, one.author, 0)
+        self.state.stages[one.id] = Stage(page_encoding.STAGE, payload[0], self.height, one.author, 0)
 
     def propose(self, one: Statement, payload: Any) -> None:
         self.state.proposals[one.id] = Proposal(one.payload, self.height, (one.author,), 0)
@@ -301,7 +157,9 @@ class Transition:
 
     def decide(self, proposal: bytes) -> None:
         entry = self.state.proposals[proposal]
-        fields = page.decode(page.payload_shape(page.PROPOSE, second=True), entry.payload)
+        fields = page_encoding.decode(
+            page_encoding.payload_shape(page_encoding.PROPOSE, second=True), entry.payload
+        )
         action, role, subject, encryption, suspect = fields[:5]
         if action == 2 and self.second:
             self.state.revocations[subject] = self.height
@@ -317,7 +175,7 @@ class Transition:
         held = self.state.roles.get((role, subject), Role())
         if self.second:
             require(action == 2 or page.prime_order(subject), "state-conflict")
-            require((action, role, subject) != (2, page.PRODUCER, self.sealer), "own-sealer")
+            require((action, role, subject) != (2, page_encoding.PRODUCER, self.sealer), "own-sealer")
         if action == 1:
             held = held.opened(self.height + 1, encryption)
             require(len(held.intervals) <= 1024, "state-conflict")
@@ -334,7 +192,7 @@ class Transition:
             week = self.days(REVOCATION_DAYS)
             asked = self.state.revocations.get(one.author, -week)
             require(self.height >= asked + week and page.prime_order(new), "state-conflict")
-        since = roles.get((page.PRODUCER, one.author), Role()).open_since()
+        since = roles.get((page_encoding.PRODUCER, one.author), Role()).open_since()
         if self.parameters["share"] and since is not None:
             require(after - since >= self.parameters["window"], "state-conflict")
         for role in range(1, 5):
@@ -350,9 +208,9 @@ class Transition:
 
     def view_grant(self, one: Statement, payload: Any) -> None:
         entry = self.stage_entry(payload[0])
-        require(entry.kind == page.BATCH, "unknown-reference")
+        require(entry.kind == page_encoding.BATCH, "unknown-reference")
         require(entry.author == one.author, "unauthorized-author")
-        require(self.parent.holds(page.VIEWER, payload[1], self.height), "unknown-reference")
+        require(self.parent.holds(page_encoding.VIEWER, payload[1], self.height), "unknown-reference")
         require(len(payload) == 3 or payload[3] >= self.height, "state-conflict")
 
     def retract(self, one: Statement, payload: Any) -> None:
@@ -360,13 +218,13 @@ class Transition:
         entry = self.stage_entry(target)
         require(entry.author == one.author or self.is_admin(one.author), "unauthorized-author")
         if record is not None:
-            require(entry.kind == page.BATCH, "unknown-reference")
+            require(entry.kind == page_encoding.BATCH, "unknown-reference")
             self.count(b"w" + target + u32(record), one.author)
         elif not entry.retracted:
             self.state.stages[target] = entry._replace(retracted=self.height)
 
     def attest(self, one: Statement, payload: Any) -> None:
-        require(self.stage_entry(payload[0]).kind == page.BATCH, "unknown-reference")
+        require(self.stage_entry(payload[0]).kind == page_encoding.BATCH, "unknown-reference")
         self.count(b"t" + payload[0] + u32(payload[1]) + payload[2], one.author)
 
     def count(self, key: bytes, author: bytes) -> None:
@@ -425,8 +283,10 @@ class Reference:
 
     def __init__(self, genesis_bytes: bytes, known: frozenset[int] = frozenset({1, 2})) -> None:
         self.known = known
-        unsigned, signatures = page.decode(page.GENESIS, genesis_bytes)
-        magic, draft, _, numbers, time, administrators, grants = page.decode(page.UNSIGNED, unsigned)
+        unsigned, signatures = page_encoding.decode(page_encoding.GENESIS, genesis_bytes)
+        magic, draft, _, numbers, time, administrators, grants = page_encoding.decode(
+            page_encoding.UNSIGNED, unsigned
+        )
         if (len(numbers) != 14 and (len(numbers), draft) != (15, 3)) or numbers[14:] == [0]:
             raise Malformed
         self.network, self.parameters = sha(unsigned), dict(zip(LIMITS, [*numbers, 0], strict=False))
@@ -446,16 +306,18 @@ class Reference:
         version = draft - 1
         if version == 2:
             keys = [*administrators, *(key for _, key in grants)]
-            if not all(map(page.prime_order, keys)) or page.PRODUCER not in {role for role, _ in grants}:
+            if not all(map(page.prime_order, keys)) or page_encoding.PRODUCER not in {
+                role for role, _ in grants
+            }:
                 raise Malformed
-        roles = [(page.ADMIN, key) for key in administrators] + [(role, key) for role, key in grants]
+        roles = [(page_encoding.ADMIN, key) for key in administrators] + [(role, key) for role, key in grants]
         self.state = State(self.network, roles=dict.fromkeys(roles, Role(((1, FOREVER),))))
         if version == 2:
             self.state.versions = Versions(0, 2, 2, 0)
         self.state_root = self.state.root()
         block = (self.state_root, time, self.first_bits(), ZERO, 0)
-        self.headers = [page.Header(version, 0, self.network, page.body_root([]), *block)]
-        self.hashes = [sha(page.HEADER_LAYOUT.pack(*self.headers[0]))]
+        self.headers = [page_encoding.Header(version, 0, self.network, page_encoding.body_root([]), *block)]
+        self.hashes = [sha(page_encoding.HEADER_LAYOUT.pack(*self.headers[0]))]
         self.chainwork = 0
 
     @property
@@ -488,13 +350,13 @@ class Reference:
         """Append a block, or raise `Rejected`; without `now` the clock's rule is left out."""
         if len(sealed_header) != 224:
             raise Malformed
-        header = page.Header(*page.HEADER_LAYOUT.unpack(sealed_header[:160]))
+        header = page_encoding.Header(*page_encoding.HEADER_LAYOUT.unpack(sealed_header[:160]))
         block = sha(sealed_header[:160])
         self.check_header(header, block)
         require(now is None or header.time <= now + self.parameters["future_limit"], "time-too-new")
         signed = page.to_sign("seal", self.network, block)
         require(verify(header.producer, sealed_header[160:], signed), "bad-seal")
-        statements = page.parse_body(body_bytes)
+        statements = page_encoding.parse_body(body_bytes)
         self.check_body(header, statements)
         state = self.check_state(header, statements)
         self.state, self.state_root = state, header.state_root
@@ -502,7 +364,7 @@ class Reference:
         self.hashes.append(block)
         self.chainwork += page.work(header.bits)
 
-    def check_header(self, header: page.Header, block: bytes) -> None:
+    def check_header(self, header: page_encoding.Header, block: bytes) -> None:
         share, window, parent = self.parameters["share"], self.parameters["window"], self.headers[-1]
         require(header.previous in self.hashes, "missing-parent")
         require(header.version in self.known, "unknown-version")
@@ -520,9 +382,9 @@ class Reference:
             share = share and (sealed if header.time >= times[-1] + wait else share)
         require(not share or sealed <= share, "producer-share")
 
-    def check_body(self, header: page.Header, statements: list[Statement]) -> None:
+    def check_body(self, header: page_encoding.Header, statements: list[Statement]) -> None:
         one = self.parameters
-        require(page.body_root(statements) == header.body_root, "bad-merkle-root")
+        require(page_encoding.body_root(statements) == header.body_root, "bad-merkle-root")
         require(all(sha(s.payload) == s.payload_hash for s in statements), "payload-mismatch")
         require(len(statements) <= one["max_statements"], "too-many-statements")
         require(sum(s.size for s in statements) <= one["max_body"], "oversized")
@@ -532,15 +394,15 @@ class Reference:
         require(all(size <= one["max_author"] for size in shares.values()), "author-quota")
         require(statements or header.time >= self.headers[-1].time + one["heartbeat"], "early-heartbeat")
 
-    def check_state(self, header: page.Header, statements: list[Statement]) -> State:
+    def check_state(self, header: page_encoding.Header, statements: list[Statement]) -> State:
         require(header.version == self.state.version(header.height), "bad-version")
-        held = self.state.holds(page.PRODUCER, header.producer, header.height)
+        held = self.state.holds(page_encoding.PRODUCER, header.producer, header.height)
         require(held, "unauthorized-producer")
         transition = Transition(self.state, self.parameters, self.hashes, header.producer)
         for one in statements:
             require(one.size <= self.parameters["max_statement"], "oversized")
             signed = page.to_sign("statement", self.network, one.id)
             require(verify(one.author, one.signature, signed), "bad-signature")
-            transition.apply(one, page.parse_payload(one, self.network, transition.second))
+            transition.apply(one, page_encoding.parse_payload(one, self.network, transition.second))
         require(transition.end().root() == header.state_root, "bad-state-root")
         return transition.state
