@@ -2,6 +2,7 @@
 
 The store holds the headers of so many blocks, without work, bodies or state, and is opened twice: without the marks
 that a node leaves in it, as one of an older release, and with them. Memory is the process's own (`RssAnon`).
+The figures are medians of three rounds, each with a new store.
 
 Run: PYTHONPATH=tests python tests/bench/bench_headers.py [BLOCKS …]
 """
@@ -18,6 +19,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from rounds import medians
+
 from facechain.consensus.block import SEAL_BYTES
 from facechain.consensus.chain import BlockTree
 from facechain.consensus.state_transition import genesis_block
@@ -31,6 +34,7 @@ from support.memory import resident_kib
 
 BLOCKS: Final = (100_000, 1_000_000)
 GROUP: Final = 100_000
+ROUNDS: Final = 3
 
 
 def fill(folder: Path, blocks: int) -> None:
@@ -69,17 +73,22 @@ def load(folder: Path) -> dict[str, float]:
         }
 
 
+def open_twice(blocks: int) -> dict[str, dict[str, float]]:
+    """Fill a new store and open it twice, each time in a process of its own."""
+    with tempfile.TemporaryDirectory() as scratch:
+        fill(Path(scratch), blocks)
+        command = [sys.executable, __file__, "--load", scratch]
+        return {name: json.loads(subprocess.check_output(command)) for name in ("first", "again")}
+
+
 def main(words: list[str]) -> None:
-    """Measure, each opening in a process of its own."""
+    """Measure and print."""
     if words[:1] == ["--load"]:
         print(json.dumps(load(Path(words[1]))))
         return
     for blocks in map(int, words or BLOCKS):
-        with tempfile.TemporaryDirectory() as scratch:
-            fill(Path(scratch), blocks)
-            command = [sys.executable, __file__, "--load", scratch]
-            first, again = (json.loads(subprocess.check_output(command)) for _ in range(2))
-        print(json.dumps({"bench": "headers", "blocks": blocks, "first": first, "again": again}), flush=True)
+        found = medians([open_twice(blocks) for _ in range(ROUNDS)])
+        print(json.dumps({"bench": "headers", "blocks": blocks, "rounds": ROUNDS, **found}), flush=True)
 
 
 if __name__ == "__main__":

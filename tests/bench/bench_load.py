@@ -12,6 +12,9 @@ the beginning of the load until nothing waits any more (it does not depend on wh
 do); acknowledged statements that are in no block at the end (0 is expected); and how long after the load ended every
 node took a whole request again, and all had one tip with everything in it.
 
+The figures are medians of three rounds, each with a new network. `answers` and `lost` are sums over all rounds, and
+`one_tip` is true only if it was in each.
+
 Run: PYTHONPATH=tests python tests/bench/bench_load.py [NODES] [SECONDS] [MAX_OUTBOUND]     (20 nodes need 3 GiB)
 """
 
@@ -32,6 +35,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import aiohttp
+from rounds import medians
 
 from facechain.consensus.base.encoding import pack
 from facechain.consensus.base.signing import LedgerKey
@@ -53,6 +57,7 @@ from facechain.node.settings.network_presets import PRESETS
 from support.chain import ADMIN, PRODUCER, ChainBuilder, keys, make_batch, seed
 from support.node_processes import NodeProcess
 
+ROUNDS: Final = 3
 AUTHORS_PER_NODE: Final = 4
 AUTHORS_MIN: Final = 32
 """In small networks there are more for a node: each waits for the answer to its last request."""
@@ -336,10 +341,8 @@ async def load(
     }
 
 
-def main() -> None:
-    """Measure and print."""
-    numbers = [int(item) for item in sys.argv[1:4]]
-    nodes, seconds, outbound = [*numbers, *(4, 60, DEFAULTS.max_outbound)[len(numbers) :]]
+def measure(nodes: int, seconds: int, outbound: int) -> dict[str, Any]:
+    """Measure the floor, then put a new network under load."""
     authors = keys(max(AUTHORS_MIN, nodes * AUTHORS_PER_NODE), start=100)
     genesis = make_network(authors)
     signer = Signer(genesis)
@@ -360,7 +363,20 @@ def main() -> None:
         "verified_per_second": round(verified),
         "floor": round(floor, 1),
     }
-    print(json.dumps(facts | report | {"load_average_before": began}))
+    return facts | report | {"load_average_before": began}
+
+
+def main() -> None:
+    """Measure and print."""
+    numbers = [int(item) for item in sys.argv[1:4]]
+    nodes, seconds, outbound = [*numbers, *(4, 60, DEFAULTS.max_outbound)[len(numbers) :]]
+    turns = [measure(nodes, seconds, outbound) for _ in range(ROUNDS)]
+    totals = {
+        "answers": sum((Counter(turn["answers"]) for turn in turns), Counter()),
+        "lost": sum(turn["lost"] for turn in turns),
+        "one_tip": all(turn["one_tip"] for turn in turns),
+    }
+    print(json.dumps({"bench": "load", "rounds": ROUNDS} | medians(turns) | totals))
 
 
 def start_network(

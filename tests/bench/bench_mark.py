@@ -5,7 +5,8 @@ Run: PYTHONPATH=tests python tests/bench/bench_mark.py [--only speed|growth] [--
 Speed: processor time of this process, on one thread, from a PIL image of 1024x1024 to a marked file with its registration
 on disk. The peer is the DWT-DCT mark of invisible-watermark, Pillow's default encoder and a signature by c2pa-python, without
 a thumbnail. The two take turns on the same images, and a ratio is that of their sums. The images are enlarged photographs
-with grain, which compress like generated ones; `--samples` takes those of a folder instead.
+with grain, which compress like generated ones; `--samples` takes those of a folder instead. The figures are medians of three
+rounds over all images.
 
 Growth: a real node gets twice `--images` images of 32x32, 100 in a block. They are too small for a watermark, which changes no
 record. `chain_bytes_per_image` is what its store grows by on disk in the second half. `new_store_bytes_per_image` is that of
@@ -33,6 +34,7 @@ import c2pa
 import cv2
 import numpy as np
 from PIL import Image, ImageOps
+from rounds import medians
 
 from facechain.media.marks.source_type_writer import TRAINED
 from facechain.node.client import MarkingClient, NodeClient
@@ -48,6 +50,7 @@ GRAIN: Final = (1.0, 2.0, 3.0, 4.0)
 BLOCK_IMAGES: Final = 100
 SPACING_MS: Final = 60_000
 MODEL: Final = "bench"
+ROUNDS: Final = 3
 
 
 def photographs() -> Iterator[Image.Image]:
@@ -177,11 +180,8 @@ def main() -> None:
                 result |= growth(client, options, node.data_dir / "store", given.images)
             if given.only != "growth":
                 images = list(photographs() if given.samples is None else samples_in(given.samples))
-                result |= {
-                    "samples": len(images),
-                    **speed(client, images, "jpeg"),
-                    **speed(client, images, "png"),
-                }
+                turns = [speed(client, images, "jpeg") | speed(client, images, "png") for _ in range(ROUNDS)]
+                result |= {"samples": len(images), "rounds": ROUNDS, **medians(turns)}
         result["synced_write_ms"] = synced_write_ms(Path(name))
     print(json.dumps(result))
 

@@ -1,6 +1,7 @@
 """The search by perceptual hash at the size of a large chain, against faiss, and what the comparison makes of strangers.
 
 Prints one JSON line. Run: make bench BENCH=search [ARGS="--records N --faces N"]. Times are processor time of one thread.
+Queries a second are the median of five rounds, each with a fifth of the queries.
 
 The hashes lie in a node's store, in batches of 10,000, and are searched as `GET /v1/looks` searches them. A query is what
 an audit asks: the hashes of all query transforms of one image. Each is of a changed copy of a generated face whose own hash
@@ -21,6 +22,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
+from statistics import median
 from typing import Any, Final
 
 os.environ["OMP_NUM_THREADS"] = os.environ["OPENBLAS_NUM_THREADS"] = "1"
@@ -48,6 +50,7 @@ Hashes = NDArray[np.uint8]
 BATCH: Final = 10_000
 CHANGES: Final = ("only saved", "mirrored", "turned by 90 degrees", "cropped by 2 % on each side")
 FACE_SEED: Final = 7
+ROUNDS: Final = 5
 
 
 def hashes_of(faces: Images) -> Hashes:
@@ -92,6 +95,11 @@ def row_of(place: RecordPlace) -> int:
     return place.height * BATCH + place.record
 
 
+def median_rate(seconds: Sequence[float]) -> float:
+    """Return the median of the rounds' queries a second, given the time of each query."""
+    return median(len(share) / float(share.sum()) for share in np.array_split(seconds, ROUNDS) if len(share))
+
+
 def search_ours(hashes: Hashes, queries: Sequence[list[HashQuery]]) -> tuple[list[list[int]], dict[str, Any]]:
     """Return the rows that each query finds, and what that cost."""
     with tempfile.TemporaryDirectory() as folder, LmdbStore.open(Path(folder) / "store") as store:
@@ -104,12 +112,14 @@ def search_ours(hashes: Hashes, queries: Sequence[list[HashQuery]]) -> tuple[lis
             first = time.thread_time() - start
             held, peak = tracemalloc.get_traced_memory()
             tracemalloc.stop()
-            start = time.thread_time()
-            answers = [index.search(chain, wanted, limit=NOMINATED_MAX) for wanted in queries]
-            seconds = time.thread_time() - start
+            answers, seconds = [], []
+            for wanted in queries:
+                start = time.thread_time()
+                answers.append(index.search(chain, wanted, limit=NOMINATED_MAX))
+                seconds.append(time.thread_time() - start)
     return [[row_of(near.place) for near in found] for found, _ in answers], {
         "complete": all(scanned == len(hashes) for _, scanned in answers),
-        "queries_per_second": len(queries) / seconds,
+        "queries_per_second": median_rate(seconds),
         "first_search_seconds": first,
         "index_mb": held // 10**6,
         "index_peak_mb": peak // 10**6,
@@ -121,16 +131,16 @@ def search_peer(hashes: Hashes, queries: Sequence[list[HashQuery]]) -> tuple[lis
     faiss.omp_set_num_threads(1)
     index = faiss.IndexBinaryFlat(8 * HASH_BYTES)
     index.add(hashes)
-    answers, seconds = [], 0.0
+    answers, seconds = [], []
     for wanted in queries:
         asked = np.frombuffer(b"".join(item.look for item in wanted), np.uint8).reshape(-1, HASH_BYTES)
         start = time.thread_time()
         distances, rows = index.search(asked, NOMINATED_MAX)
-        seconds += time.thread_time() - start
+        seconds.append(time.thread_time() - start)
         near = distances <= np.array([[item.max_distance] for item in wanted])
         ranked = sorted(zip(distances[near].tolist(), rows[near].tolist(), strict=True))
         answers.append(list(dict.fromkeys(row for _, row in ranked))[:NOMINATED_MAX])
-    return answers, len(queries) / seconds
+    return answers, median_rate(seconds)
 
 
 def measure_search(faces: Images, *, records: int, queries: int, is_uniform: bool) -> dict[str, Any]:
@@ -154,6 +164,7 @@ def measure_search(faces: Images, *, records: int, queries: int, is_uniform: boo
         "records": records,
         "hashes": "uniform" if is_uniform else "like faces",
         "queries": queries,
+        "rounds": min(ROUNDS, queries),
         "hashes_per_query": float(np.mean([len(wanted) for wanted in asked])),
         **costs,
         "recall": float(np.mean([row in found for row, found in zip(planted, ours, strict=True)])),
