@@ -4,7 +4,7 @@ Run: PYTHONPATH=tests python tests/bench/bench_record_index.py [RECORDS] [RECORD
 
 Random records go straight into the sorted runs of a store on disk, and into the state's record index as a block's
 transition does it. `start` are the blocks up to 200,000 records, `end` is the last whole cycle of merges; `cpu` is the
-time of the thread alone. Signatures, bodies and the commit are the matter of `bench_store_scale`.
+time of the thread alone. Signatures, bodies and the commit are the matter of `bench_growth.py`.
 """
 
 from __future__ import annotations
