@@ -13,6 +13,7 @@ import argparse
 import asyncio
 import io
 import json
+import subprocess
 import sys
 import tempfile
 import time
@@ -24,6 +25,7 @@ from typing import Any
 import c2pa
 from PIL import Image
 
+from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.media.marks.manifest_parser import REGISTRATION
 from facechain.media.marks.mark_summary import read_marks
 from facechain.media.pixels.pixel_hashing import file_hash
@@ -107,7 +109,9 @@ def main() -> int:
             wait_until(lambda: asyncio.run(holds(second, faces)), seconds=60, what="the images on both nodes")
             score = asyncio.run(check(second, faces))
         finally:
-            run_command("testnet", "down", "--dir", str(root))
+            # In a new interpreter, because Ctrl-C also ends the warm process that `run_command` needs.
+            down = facechain_command("testnet", "down", "--dir", str(root))
+            subprocess.run(down, env=clean_environment(), capture_output=True, check=False)
     sys.stdout.write(json.dumps({**score, "seconds": round(time.monotonic() - started, 1)}) + "\n")
     return 0 if is_sound(score) else 1
 
