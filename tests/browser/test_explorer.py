@@ -53,6 +53,8 @@ async def test_a_dropped_image_is_verified_without_asking_anybody_else(
         assert await _drop(page, {"face.png": told.pictures[2].data}) == "verified"
         assert "This image is AI-generated" in await page.locator("section.verdict h2").inner_text()
         assert await _drop(page, {"face.png": altered(told.pictures[2]).data}) == "altered"
+        await page.set_viewport_size({"width": 320, "height": 640})
+        assert await page.evaluate("document.documentElement.scrollWidth") <= 320
         assert await _drop(page, {"face.png": make_picture(500).data}) == "not-found"
         await page.goto(f"{served.server.url}/network")  # any page takes files
         proof = await served.get_bytes(f"/v1/evidence/{told.pictures[0].pixel_hash.hex()}?version=2")
