@@ -116,6 +116,7 @@ def register(
     with_stages: bool = True,
     blocks_after: int = 2,
     genesis: Genesis | None = None,
+    model_details: dict[str, str] | None = None,
     **header: Any,
 ) -> Registered:
     """Anchor stages, then the batch, then more blocks with a checkpoint of the batch's block."""
@@ -124,7 +125,8 @@ def register(
     stages: dict[StageType, Statement] = {}
     previous: tuple[bytes, ...] = ()
     for stage_type in STAGES if with_stages else ():
-        stage = make_stage(stage_type, *previous, name=f"the {stage_type.label}", source="test")
+        details = (model_details or {}) if stage_type is StageType.TRAINING else {}
+        stage = make_stage(stage_type, *previous, name=f"the {stage_type.label}", source="test", **details)
         stages[stage_type] = builder.statement(key, stage)
         previous = (stages[stage_type].id,)
     if stages:

@@ -7,6 +7,8 @@ import pytest
 from facechain.consensus.base.errors import RuleViolation, Temporary
 from facechain.consensus.block import HEADER_BYTES
 from facechain.consensus.chain import BlockTree, HeaderNode, context_headers, header_context
+from facechain.consensus.header_tree_node import child_node
+from facechain.consensus.proof_of_work import block_work
 from facechain.consensus.validation import next_bits
 from support.chain import PRODUCER, ChainBuilder, easy_params, make_genesis, seed
 from support.trees import TreeBuilder, header
@@ -21,6 +23,17 @@ def test_root_of_the_tree_is_the_genesis_block() -> None:
     assert root.has_body is True
     assert (root.linked, root.invalid) == (True, False)
     assert (root.children(), root.anchor_time_ms) == ([], None)
+
+
+def test_a_child_node_adds_its_work_and_stays_outside_the_tree() -> None:
+    tree = ChainBuilder().tree
+    first = header(tree.tip.hash, 1, 1)
+    parent = child_node(tree.tip, first)
+    second = header(first.hash, 2, 2)
+    child = child_node(parent, second)
+    assert (child.hash, child.height, child.parent) == (second.hash, 2, parent)
+    assert child.chainwork == 2 * block_work(second.header.bits)
+    assert first.hash not in tree.nodes
 
 
 # -- what a header is checked against

@@ -36,3 +36,19 @@ def test_a_batch_too_mixed_to_list_states_totals_and_nothing_about_one_image():
 
 def test_details_that_another_program_wrote_claim_nothing():
     assert declared_review([("review", "excellent"), ("review_1", "checked, 0 kept")], bytes(32)) is None
+
+
+def test_a_batch_without_reviews_has_only_totals():
+    assert review_details({}) == {"faces_kept": "0", "images_checked": "0"}
+
+
+@pytest.mark.parametrize(
+    "review, phrase",
+    [
+        ("checked, 0 kept", "checked by a person; no real face kept on purpose"),
+        ("not checked, 1 kept", "not checked by a person; 1 real face kept on purpose"),
+        ("checked, 1200 kept", "checked by a person; 1,200 real faces kept on purpose"),
+    ],
+)
+def test_a_review_is_described_in_a_phrase(review, phrase):
+    assert describe_review([("review", review)], bytes(32)) == phrase

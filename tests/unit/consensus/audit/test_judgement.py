@@ -11,8 +11,17 @@ import pytest
 from PIL import Image
 
 from facechain.consensus.audit.checkpoint_chain import SeenLink
+from facechain.consensus.audit.combine_registrations import common_result
 from facechain.consensus.audit.evidence_verification import Subject
-from facechain.consensus.audit.judgement import Judgement, Result, TrustAnchorKind, TrustAnchors, judge
+from facechain.consensus.audit.extract_provenance import erased_by
+from facechain.consensus.audit.judgement import (
+    Judgement,
+    Result,
+    TrustAnchorKind,
+    TrustAnchors,
+    judge,
+    judge_copy,
+)
 from facechain.consensus.audit.light_client import LightClient
 from facechain.consensus.audit.not_found_reliability import Search
 from facechain.consensus.audit.proof_file_format import Evidence
@@ -20,6 +29,7 @@ from facechain.consensus.audit.revocation import Cause, Severity
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.enums_and_permissions import Role, StageType
 from facechain.consensus.payloads import AnyPayload, Attestation, Checkpoint, Retract
+from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash
 from facechain.node.proofs.checkpoint_chain import LinkProver
 from facechain.node.proofs.evidence_collector import build_evidence
@@ -247,6 +257,32 @@ def test_recoded_and_reproduced_images_say_so() -> None:
 
 
 # -- altered copies, and nothing
+
+
+def test_a_copy_of_an_image_on_an_unknown_chain_stays_unvouched() -> None:
+    original = judge(claims(plain()), SUBJECT, TrustAnchors())
+    assert (original.result, original.result.exit_code) == (Result.UNVOUCHED, 8)
+    assert judge_copy(original, "distance 4", search=None, gaps=()) == original
+
+
+@pytest.mark.parametrize("may_be_source, end", [(False, ""), (True, ", and this may be its source")])
+def test_a_copy_of_a_partly_generated_image_is_told_so(may_be_source: bool, end: str) -> None:
+    registered = register(FILES, genesis=GENESIS, model_details={"source_type": "composite"})
+    original = judge(claims(registered), SUBJECT, NETWORK)
+    found = judge_copy(original, "distance 4", search=None, gaps=(), may_be_source=may_be_source)
+    assert found.headline.endswith(f"distance 4; that image is partly AI-generated{end}")
+
+
+def test_only_the_first_author_of_a_file_can_have_it_erased() -> None:
+    primary = judge(claims(plain()), SUBJECT, NETWORK).primary
+    assert primary is not None
+    story = primary.story
+    assert story is not None
+    assert (story.publication, common_result([primary])) == (Publication.PUBLISHED, Result.VERIFIED)
+    own = replace(story, erasure_requests=(SUBMITTER.public,))
+    copied = replace(story, author=COPYIST.public, erasure_requests=(COPYIST.public,))
+    assert erased_by(story, [story, None, own]) == SUBMITTER.public
+    assert erased_by(copied, [story, copied]) is None
 
 
 def test_an_altered_copy_is_told_from_the_image_that_it_looks_like() -> None:

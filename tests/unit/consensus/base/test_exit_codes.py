@@ -1,0 +1,20 @@
+"""The line that an error shows to the user."""
+
+from facechain.consensus.base.exit_codes import CodedError, format_error, truncate
+
+
+def test_a_coded_error_starts_with_its_code():
+    class FullError(CodedError):
+        code = "disk-full"
+
+    assert FullError("no room").diagnostics() == "disk-full: no room"
+
+
+def test_a_message_leaves_out_only_the_parts_that_are_none():
+    assert format_error("size", 1, 0, "try again") == "size: expected 1, got 0; try again"
+    assert format_error("size", None, 0, None) == "size: got 0"
+    assert format_error("size", None, None, None) == "size"
+
+
+def test_only_text_beyond_the_limit_is_cut():
+    assert (truncate("abc", 3), truncate("abcd", 3)) == ("abc", "abc…")
