@@ -21,6 +21,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from ...consensus.base.exit_codes import CodedError, ExitCode, truncate
+from ...media.files.bounded_read import read_bounded
 from ...media.system.users import real_uid
 from ..wire.handshake import PROTOCOL_VERSIONS
 from ..wire.limits import MAX_HTTP_BODY_BYTES
@@ -357,7 +358,7 @@ def _from_file(path: Path, *, is_root_command: bool) -> dict[str, Any]:
     """
     try:
         with path.open("rb") as file:
-            data, owner = file.read(MAX_FILE_BYTES + 1), os.fstat(file.fileno()).st_uid
+            data, owner = read_bounded(file, MAX_FILE_BYTES), os.fstat(file.fileno()).st_uid
         if len(data) > MAX_FILE_BYTES:
             raise SettingsError(
                 f"{path} is too large for a settings file: the limit is {MAX_FILE_BYTES} bytes"
