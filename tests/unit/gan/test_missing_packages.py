@@ -6,6 +6,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from fsspec.registry import _registry as loaded_file_systems
 
 from facechain.cli.errors import ExitCode
 from facechain.gan.batch.imagestore import ImageStore
@@ -64,6 +65,7 @@ def test_its_extra_is_named_and_the_command_is_refused(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setitem(sys.modules, package, None)
+    monkeypatch.delitem(loaded_file_systems, "s3", raising=False)  # an earlier test may have loaded s3fs
     with pytest.raises(MissingPackageError) as found:
         use(tmp_path)
     assert found.value.exit_code == ExitCode.REFUSED
