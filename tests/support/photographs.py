@@ -33,7 +33,7 @@ def scene(width=400, height=300, *faces):
 
 def drawn_faces(image, *, confidence=0.95, nose=0.0):
     """A `Network` for the faces of `scene`, from 12 to 150 pixels high. `nose` moves that landmark sideways."""
-    is_face = (np.ptp(image, axis=2) > 100).astype(np.uint8)
+    is_face = (np.ptp(cv2.split(image), axis=0) > 100).astype(np.uint8)
     rows = []
     for left, top, width, height, _ in cv2.connectedComponentsWithStats(is_face)[2][1:]:
         green = image[top : top + height, left : left + width, 1]
