@@ -36,6 +36,7 @@ _WEIGHTS: Final = (np.square(_OFFSETS).sum(axis=2) ** -2.0).astype(np.float32)
 
 There is a row for each pixel inside that area, and a column for each pixel that borders on it.
 """
+_TOTALS: Final = _WEIGHTS.sum(axis=1, keepdims=True)
 _DEPTH: Final = cv2.distanceTransform(PADDED_MASK.astype(np.uint8), cv2.DIST_L2, cv2.DIST_MASK_PRECISE)
 FADE: Final[Floats] = np.clip((_DEPTH[FACE] - 0.5) / FADE_PIXELS, 0, 1).astype(np.float32)
 """The highest opacity that a newly painted face may have, for each pixel of its bounding box.
@@ -56,8 +57,9 @@ def continued(crops: Crops, known: NDArray[np.bool_] | None = None) -> Floats:
     surrounding pixels that may be used; by default all.
     """
     weights = _WEIGHTS if known is None else _WEIGHTS * known[_EDGE]
+    totals = _TOTALS if known is None else weights.sum(axis=1, keepdims=True)
     result = crops[:, *FACE].astype(np.float32)
-    result[:, _INSIDE] = weights @ crops[:, _EDGE].astype(np.float32) / weights.sum(axis=1, keepdims=True)
+    result[:, _INSIDE] = weights @ crops[:, _EDGE].astype(np.float32) / totals
     return result
 
 

@@ -11,7 +11,7 @@ If a new face fails the checks in the module `new_face_checks`, the area gets a 
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from functools import cache
@@ -166,10 +166,11 @@ class _FaceMaker:
 
         `values` are the real face's attributes. If they are None, they are guessed from the surroundings.
         """
-        plain = _surroundings(self.image, self.kept, patch.placement, FILL)
+        filled_with = _surroundings(self.image, self.kept, patch.placement)
+        plain = filled_with(FILL)
         if values is None:
             values = self.painter.describe(plain[None, *CROP], blind=True)[0]
-        crop = _in_colours_of(plain, _surroundings(self.image, self.kept, patch.placement, values[SKIN]))
+        crop = _in_colours_of(plain, filled_with(values[SKIN]))
         if (stand_in := self.from_stand_in(patch, crop, values, rng)) is not None:
             return stand_in, True
         new = self.paint(patch, crop, values, rng)
@@ -335,19 +336,23 @@ def _cover_area(image: Array, target: Face | Box, cover: Cover) -> CoverArea:
     return CoverArea.of(image, target, cover, is_oval=False)
 
 
-def _surroundings(image: Array, kept: Array, placement: Placement, fill: Array | int) -> Array:
-    """Crop the area around an erased face, and fill the erased pixels from the colours near them.
+def _surroundings(image: Array, kept: Array, placement: Placement) -> Callable[[Array | int], Array]:
+    """Crop the area around an erased face. Return a function that fills its erased pixels from the colours near them.
 
     `kept` is 0 where the image was erased, and 255 elsewhere. Erased pixels are black, so resampling darkens
     their neighbours. Dividing by the resampled `kept` undoes that. Pixels with nothing near them, such as a
-    forehead at the image's edge, get the colour `fill`.
+    forehead at the image's edge, get the colour that is passed to the function.
     """
     colour = placement.cut(image, PADDED_SIDE).astype(np.float32)
     share = placement.cut(kept, PADDED_SIDE).astype(np.float32) / 255
     wide_colour, wide_share = cv2.blur(colour, (13, 13)), cv2.blur(share, (13, 13))
-    guess = (wide_colour + 0.01 * fill) / (wide_share[..., None] + 0.01)
-    filled = np.where(share[..., None] > 0.1, colour / np.maximum(share, 0.1)[..., None], guess)
-    return np.asarray(np.clip(np.rint(filled), 0, 255), np.uint8)
+    is_known, known = share[..., None] > 0.1, colour / np.maximum(share, 0.1)[..., None]
+
+    def filled_with(fill: Array | int) -> Array:
+        guess = (wide_colour + 0.01 * fill) / (wide_share[..., None] + 0.01)
+        return np.asarray(np.clip(np.rint(np.where(is_known, known, guess)), 0, 255), np.uint8)
+
+    return filled_with
 
 
 def _in_colours_of(surroundings: Array, painted: Array) -> Array:
