@@ -32,7 +32,12 @@ NODE_MODULES = (
     "facechain.node.client.base.transport",
     "facechain.node.maintenance.verify",
 )
-TORCH_MODULES = ("facechain.gan.training.train_generator", "torch._dynamo", "matplotlib.figure", "sklearn.cluster")
+TORCH_MODULES = (
+    "facechain.gan.training.train_generator",
+    "torch._dynamo",
+    "matplotlib.figure",
+    "sklearn.cluster",
+)
 """Slow imports of the producer's commands. torch imports `_dynamo` for the first optimiser."""
 REQUEST_BYTES_MAX = 2**18
 
