@@ -36,8 +36,8 @@ def test_the_embedded_classifier_tells_made_patterns_apart_alike_each_time(cpu: 
     module = load_classifier(None).module
     draw = np.random.default_rng(0)
     images = np.stack([made_expression(number % 7, draw, side=48) for number in range(140)])
-    first = predict(module, images, cpu)
-    assert len({predict(module, images[:7], cpu).tobytes() for _ in range(2)}) == 1
+    first, second = (predict(module, images, cpu) for _ in range(2))
+    assert first.tobytes() == second.tobytes()
     assert first.shape == (140, len(CLASSES))
     assert np.allclose(first.sum(1), 1.0, atol=1e-5)
     patterns = first.reshape(20, 7, 7)
