@@ -71,9 +71,15 @@ def extract_features(
 def frechet_distance(left: Floats, right: Floats) -> float:
     """Return the squared Fréchet distance of two Gaussians fitted to features (N, D) and (M, D)."""
     difference = left.mean(axis=0) - right.mean(axis=0)
-    left_cov, right_cov = np.cov(left, rowvar=False), np.cov(right, rowvar=False)
-    values, vectors = np.linalg.eigh(left_cov)
-    root = (vectors * np.sqrt(values.clip(min=0))) @ vectors.T
-    crossed = np.linalg.eigvalsh(root @ right_cov @ root).clip(min=0)
-    traces = np.trace(left_cov) + np.trace(right_cov) - 2 * np.sqrt(crossed).sum()
+    root, right_cov = _covariance_root(left), np.cov(right, rowvar=False)
+    crossed = np.linalg.eigvalsh(root @ right_cov @ root.T).clip(min=0)
+    traces = np.square(root).sum() + np.trace(right_cov) - 2 * np.sqrt(crossed).sum()
     return float(difference @ difference + traces)
+
+
+def _covariance_root(features: Floats) -> Floats:
+    """Return a matrix R such that `R.T @ R` is the features' covariance. It has no more rows than there are images."""
+    if len(features) <= features.shape[1]:
+        return np.asarray((features - features.mean(axis=0)) / np.sqrt(len(features) - 1))
+    values, vectors = np.linalg.eigh(np.cov(features, rowvar=False))
+    return np.asarray((vectors * np.sqrt(values.clip(min=0))).T)
