@@ -21,6 +21,9 @@ from .errors import ExitCode, report
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
+_GC_THRESHOLDS: Final = (5_000, 20, 20)
+"""With the defaults, the garbage collector scans all imported modules several times, which takes a tenth of the start."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CommandEntry:
@@ -219,6 +222,7 @@ def run(arguments: Sequence[str] | None = None) -> int:
 def main() -> None:
     """Run the command line and exit with its code. This is the `facechain` console script."""
     use_utf8_output()
+    gc.set_threshold(*_GC_THRESHOLDS)
     code = run()
     gc.freeze()  # skips the garbage collection at exit, which takes a second once torch is loaded
     sys.exit(code)
