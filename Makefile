@@ -37,7 +37,7 @@ FAULTS ?= 6
 SEED ?= 1
 MODULES ?= $(addprefix consensus/,validation.py proof_of_work.py base/merkle.py chain.py)
 BENCHES = $(if $(BENCH),printf '%s\n' $(BENCH:%='% $(ARGS)'),grep '^[a-z]' tests/bench/manual.txt)
-# A file's tests share their fixtures in one worker. Files run in their order, so the short unit tests fill the end.
+# A file's tests share their fixtures in one worker. Files run in the order that tests/conftest.py gives them.
 BY_FILE := --maxprocesses 8 --dist loadfile --no-loadscope-reorder
 # Without its dependencies: its opencv-python would overwrite our opencv-python-headless.
 install_watermark_peer = $(BIN)/python -c 'import importlib.util as u, sys; sys.exit(not u.find_spec("imwatermark"))' \
@@ -71,7 +71,7 @@ test: $(VENV)/.dev ## all tests, on all cores (about 12 minutes on two)
 	  echo 'make test: no right to make network namespaces, or no iproute2 or iptables, so the tests on hosts of their own are left out (as root: apt-get install iproute2 iptables)' >&2; \
 	  marks="$$marks and not netns"; \
 	fi; \
-	$(BIN)/pytest -n $(WORKERS) $(BY_FILE) -m "$$marks" --durations=15 --durations-min=2 $(ARGS)
+	$(BIN)/pytest -n $(WORKERS) --warm-workers $(BY_FILE) -m "$$marks" --durations=15 --durations-min=2 $(ARGS)
 
 test-fast: $(VENV)/.dev ## the unit tests that are not marked slow, without torch, browsers or processes (under 2 minutes)
 	@$(BIN)/pytest -q -r fE -n logical $(BY_FILE) -p support.fast_suite -m 'not slow and not gpu' --durations=10 --durations-min=1 \

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from facechain.node.keys import pkcs8
-from support.warm_start import warm_facechain
+from support.warm_start import warm_facechain, warm_worker
 
 # Before anything loads OpenMP, and for child processes, too: threads that wait for each other on cores that other work
 # holds make tiny matrices take minutes. Numba, which UMAP uses, would raise OpenMP's number of threads for torch as well.
@@ -51,6 +51,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--seeds", type=int, default=SEEDS_DEFAULT, help="runs of each simulation (tests/simulation)"
     )
     parser.addoption(
+        "--warm-workers",
+        action="store_true",
+        help="import torch once for all workers (support/warm_start.py)",
+    )
+    parser.addoption(
         "--facechain", help="virtual environment whose facechain tests/released checks (default: this one)"
     )
 
@@ -66,6 +71,8 @@ def pytest_configure(config: pytest.Config) -> None:
     signal.signal(signal.SIGINT, signal.default_int_handler)
     if config.getoption("numprocesses", None):
         warm_facechain()  # before xdist starts its workers, so that they share it
+        if config.getoption("warm_workers"):
+            config.option.tx = [warm_worker()] * len(config.option.tx)
 
 
 @pytest.hookimpl(wrapper=True)
@@ -78,6 +85,26 @@ def pytest_collection() -> Generator[None, object, object]:
         gc.freeze()
         gc.set_threshold(10_000)
         gc.enable()
+
+
+MOSTLY_WAITING = ("browser", "functional", "hostile", "netns", "released")
+MOSTLY_COMPUTING = ("property", "simulation", "unit/gan", "unit/media")
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """With several workers, spread the files that wait for processes among those that compute, so that no core idles.
+
+    The remaining files are short, and fill the end.
+    """
+    if not hasattr(config, "workerinput"):
+        return
+    paths, places = list(dict.fromkeys(item.path for item in items)), {}
+    for names in (MOSTLY_WAITING, MOSTLY_COMPUTING):
+        folders = [Path(__file__).parent / name for name in names]
+        group = [path for path in paths if any(map(path.is_relative_to, folders))]
+        places |= {path: number / len(group) for number, path in enumerate(group)}
+    items.sort(key=lambda item: places.get(item.path, 1))
 
 
 @pytest.fixture(autouse=True, scope="session")

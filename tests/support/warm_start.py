@@ -7,18 +7,23 @@ and takes the command along if it is killed.
 
 All commands share the server's hash seed, limits and namespaces, and skip most of the interpreter's shutdown. Tests of
 those, of imports, or of the program's own process id must start `facechain` in the usual way.
+
+The second server also starts the workers of xdist, before it imports anything of facechain. Each of them would otherwise
+spend ten seconds on importing torch and the other libraries.
 """
 
 import atexit
 import gc
 import marshal
 import os
+import shlex
 import signal
 import socket
 import subprocess
 import sys
 import tempfile
 import threading
+from functools import cache
 from importlib import import_module
 from pathlib import Path
 from select import select
@@ -32,13 +37,11 @@ NODE_MODULES = (
     "facechain.node.client.base.transport",
     "facechain.node.maintenance.verify",
 )
-TORCH_MODULES = (
-    "facechain.gan.training.train_generator",
-    "torch._dynamo",
-    "matplotlib.figure",
-    "sklearn.cluster",
-)
-"""Slow imports of the producer's commands. torch imports `_dynamo` for the first optimiser."""
+TORCH_MODULES = ("facechain.gan.training.train_generator",)
+LIBRARIES = ("torch._dynamo", "torchvision", "opacus", "matplotlib.figure", "sklearn.cluster")
+"""Slow imports of the producer's commands and tests. torch imports `_dynamo` for the first optimiser."""
+WORKER_ARGUMENT = "--xdist-worker"
+"""With this first argument, the program runs the Python code in its last argument."""
 REQUEST_BYTES_MAX = 2**18
 
 CLIENT = """#!{python} -IS
@@ -66,54 +69,70 @@ def warm_facechain() -> Path:
         atexit.register(folder.cleanup)
         scripts = {
             "facechain": CLIENT.format(
-                python=sys.executable, folder=folder.name, torch_commands=TORCH_COMMANDS
+                python=sys.executable, folder=folder.name, torch_commands=(*TORCH_COMMANDS, WORKER_ARGUMENT)
             ),
             "python": f'#!/bin/sh\nexec "{sys.executable}" "$@"\n',
         }
         for name, text in scripts.items():
             Path(folder.name, name).write_text(text)
             Path(folder.name, name).chmod(0o700)
-        _start_server(f"{folder.name}/plain")
-        _start_server(f"{folder.name}/torch", *TORCH_MODULES)
+        for name in ("plain", "torch"):
+            _start_server(folder.name, name)
         os.environ[PROGRAM_VARIABLE] = f"{folder.name}/facechain"
     return Path(os.environ[PROGRAM_VARIABLE])
 
 
-def _start_server(address: str, *modules: str) -> None:
+def warm_worker() -> str:
+    """Return the value of xdist's option `--tx` for a worker that has the slow libraries imported already."""
+    return f"popen//python={shlex.quote(str(warm_facechain()))} {WORKER_ARGUMENT}"
+
+
+def _start_server(folder: str, name: str) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
-        listener.bind(address)
+        listener.bind(f"{folder}/{name}")
         listener.listen()
-        command = [sys.executable, "-P", __file__, str(listener.fileno()), *modules]
+        command = [sys.executable, "-P", __file__, str(listener.fileno()), name]
         server = subprocess.Popen(command, stdin=subprocess.PIPE, pass_fds=[listener.fileno()])
     atexit.register(server.communicate)
 
 
-def _import_in_advance(modules: list[str]) -> None:
+def _import_facechain() -> None:
     from facechain.cli.main import COMMANDS, load
     from facechain.media import marks
     from facechain.node import client
+    from facechain.version import find_version
 
+    find_version()  # asks git
     for entry in COMMANDS.values():
         load(entry)
     for package in (client, marks):
         for name in package.__all__:
             getattr(package, name)
-    for name in (*NODE_MODULES, *modules):
+    for name in NODE_MODULES:
         import_module(name)
+
+
+@cache
+def _import_in_advance(*, has_torch: bool, is_worker: bool) -> None:
+    gc.disable()
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # some imports wait for a process
+    if not is_worker:
+        _import_facechain()
+    if has_torch:
+        for name in LIBRARIES if is_worker else (*LIBRARIES, *TORCH_MODULES):
+            import_module(name)
     gc.freeze()
+    gc.enable()
 
 
-def _serve(listener: socket.socket, modules: list[str]) -> None:
+def _serve(listener: socket.socket, *, has_torch: bool) -> None:
     """Fork for each request, until standard input is closed. The imports wait for the first request."""
-
-    def has_request() -> bool:
-        return sys.stdin not in select([sys.stdin, listener], [], [])[0]
-
-    if has_request():
-        _import_in_advance(modules)
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # leaves no zombies
-    while has_request():
+    while sys.stdin not in select([sys.stdin, listener], [], [])[0]:
         with listener.accept()[0] as caller:
+            if not (peeked := caller.recv(REQUEST_BYTES_MAX, socket.MSG_PEEK)):
+                continue
+            _import_in_advance(has_torch=has_torch, is_worker=WORKER_ARGUMENT in marshal.loads(peeked)[0])
+            signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # leaves no zombies
             if os.fork() == 0:
                 listener.close()
                 signal.signal(signal.SIGCHLD, signal.SIG_DFL)
@@ -136,8 +155,6 @@ def _supervise(caller: socket.socket) -> NoReturn:
 
 
 def _run(request: bytes, streams: list[int]) -> NoReturn:
-    from facechain.cli.main import run
-
     code = 1
     try:
         arguments, variables, folder, mask = marshal.loads(request)
@@ -150,7 +167,7 @@ def _run(request: bytes, streams: list[int]) -> NoReturn:
         tempfile.tempdir = None
         os.chdir(folder)
         os.umask(mask)
-        code = run(arguments)
+        code = _run_worker(arguments[-1]) if WORKER_ARGUMENT in arguments else _run_command(arguments)
         threading._shutdown()
         atexit._run_exitfuncs()
         sys.stdout.flush()
@@ -160,5 +177,16 @@ def _run(request: bytes, streams: list[int]) -> NoReturn:
     os._exit(code)
 
 
+def _run_worker(source: str) -> int:
+    exec(source, {"__name__": "__main__"})
+    return 0
+
+
+def _run_command(arguments: list[str]) -> int:
+    from facechain.cli.main import run
+
+    return run(arguments)
+
+
 if __name__ == "__main__":
-    _serve(socket.socket(fileno=int(sys.argv[1])), sys.argv[2:])
+    _serve(socket.socket(fileno=int(sys.argv[1])), has_torch=sys.argv[2] == "torch")
