@@ -74,10 +74,29 @@ def base(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Environment:
 
 
 @pytest.fixture(scope="module")
-def from_git(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Environment:
+def repository(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A repository with the files of the last commit, committed again now. It has no history to be cloned."""
+    folder = tmp_path_factory.mktemp("repository")
+    git = ("git", "-C", folder, "-c", "user.name=a", "-c", "user.email=a@example.org")
+    for step in (
+        ("init", "--quiet"),
+        ("config", "core.compression", "0"),
+        ("fetch", "--quiet", "--depth=1", "--no-tags", ROOT, "HEAD"),
+        ("read-tree", "--reset", "-u", "FETCH_HEAD"),
+        ("commit", "--quiet", "-m", "a step"),
+    ):
+        subprocess.run([*git, *step], check=True)
+    (
+        folder / ".git" / "shallow"
+    ).unlink()  # pip cannot clone a shallow repository, and the new commit has no parent
+    return folder
+
+
+@pytest.fixture(scope="module")
+def from_git(wheel: Path, repository: Path, tmp_path_factory: pytest.TempPathFactory) -> Environment:
     """The same, with the last commit, which pip clones and builds."""
     environment = make_base(wheel, tmp_path_factory.mktemp("git"), "hatchling")
-    environment.install(f"git+{ROOT.as_uri()}")
+    environment.install(f"git+{repository.as_uri()}")
     return environment
 
 
@@ -182,14 +201,8 @@ def status(port: int) -> dict[str, Any]:
 
 
 @needs_git
-def test_a_newer_build_takes_the_place_of_an_older_one(wheel: Path, tmp_path: Path) -> None:
-    source = tmp_path / "source"
-    who = ("-c", "user.name=a", "-c", "user.email=a@example.org")
-    subprocess.run(["git", "clone", "--quiet", "--depth=1", ROOT.as_uri(), source], check=True)
-    subprocess.run(
-        ["git", "-C", source, *who, "commit", "--quiet", "--allow-empty", "-m", "a step"], check=True
-    )
-    newer = build("--wheel", source=source, into=tmp_path / "newer")
+def test_a_newer_build_takes_the_place_of_an_older_one(wheel: Path, repository: Path, tmp_path: Path) -> None:
+    newer = build("--wheel", source=repository, into=tmp_path / "newer")
     environment = make_environment(tmp_path / "venv", ["click"])
     versions = []
     for package in (wheel, newer):

@@ -249,35 +249,6 @@ def test_a_node_that_dies_at_its_start_says_why(root: Path) -> None:
     assert processes_of(root) == []
 
 
-def test_a_killed_node_comes_back_at_the_same_address(root: Path) -> None:
-    network = TrialNetwork.found(root, count=2, mines=True)
-    try:
-        network.start_all()
-        before = network.wait_connected()[1]
-        network.kill("node-2")
-        assert not network.runs("node-2")
-        assert network.node("node-2").process is None
-        network.start(["node-2"])
-        after = network.wait(
-            lambda views: have_one_tip(views) and bool(views[1].peers), seconds=30, what="one tip"
-        )[1]
-        assert after.node.process != before.node.process
-        assert (after.node.api, after.node.peer) == (before.node.api, before.node.peer)
-    finally:
-        network.stop()
-
-
-def test_what_does_not_listen_to_sigterm_is_killed(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("facechain.cli.testnet.control_nodes.STOP_SECONDS", 1.0)
-    network = TrialNetwork.found(root, count=2, mines=True)
-    network.start_all()
-    stuck = network.node("node-1").process
-    assert stuck is not None
-    os.kill(stuck.pid, signal.SIGSTOP)
-    assert network.stop() == ("node-1",)
-    assert processes_of(root) == []
-
-
 def test_down_does_not_touch_a_process_that_is_not_its_own(root: Path) -> None:
     network = TrialNetwork.found(root, count=1, mines=False)
     with subprocess.Popen(["sleep", "600"]) as stranger:
@@ -347,30 +318,6 @@ def test_partition_kill_restart_heal(root: Path, tmp_path: Path) -> None:
     assert run_testnet("down", root=root).returncode == 0
 
 
-def test_a_partition_and_its_end_reach_a_node_that_was_frozen(root: Path) -> None:
-    network = TrialNetwork.found(root, count=2, mines=True)
-
-    def bans_of_the_sleeper() -> int:
-        with urllib.request.urlopen(f"{network.node('node-2').url}/v1/bans", timeout=10) as answer:
-            return len(json.load(answer)["bans"])
-
-    try:
-        network.start_all()
-        network.wait_connected()
-        network.freeze("node-2")
-        network.partition([["node-1"], ["node-2"]])
-        network.thaw("node-2")
-        assert bans_of_the_sleeper() == 1
-        network.wait(lambda views: views[1].peers == 0, seconds=30, what="no peer")
-        network.freeze("node-2")
-        network.heal()
-        network.thaw("node-2")
-        assert bans_of_the_sleeper() == 0
-        network.wait(lambda views: views[1].peers == 1, seconds=30, what="a peer")
-    finally:
-        network.take_down()
-
-
 def test_a_scenario_that_is_wrong_starts_nothing(root: Path, tmp_path: Path) -> None:
     scenario = tmp_path / "scenario.toml"
     scenario.write_text("[[step]]\ndo = 'kill'\nnodes = ['node-3']\n")
@@ -405,3 +352,60 @@ def test_its_witness_vouches_so_that_the_genesis_alone_verifies_a_proof(root: Pa
     assert verified.returncode == 0, verified.stdout + verified.stderr
     assert run_testnet("down", root=root).returncode == 0
     assert processes_of(root) == []
+
+
+@pytest.fixture(scope="module")
+def shared_pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TrialNetwork]:
+    network = TrialNetwork.found(tmp_path_factory.mktemp("pair") / "net", count=2, mines=True)
+    yield network
+    network.take_down()
+
+
+@pytest.fixture
+def network(shared_pair: TrialNetwork) -> TrialNetwork:
+    """Two connected nodes, of which the first mines. They are started only if the test before has not left them running."""
+    if not shared_pair.runs("node-1"):
+        shared_pair.start_all()
+    shared_pair.wait_connected()
+    return shared_pair
+
+
+def test_a_killed_node_comes_back_at_the_same_address(network: TrialNetwork) -> None:
+    before = network.wait_connected()[1]
+    network.kill("node-2")
+    assert not network.runs("node-2")
+    assert network.node("node-2").process is None
+    network.start(["node-2"])
+    after = network.wait(
+        lambda views: have_one_tip(views) and bool(views[1].peers), seconds=30, what="one tip"
+    )[1]
+    assert after.node.process != before.node.process
+    assert (after.node.api, after.node.peer) == (before.node.api, before.node.peer)
+
+
+def test_a_partition_and_its_end_reach_a_node_that_was_frozen(network: TrialNetwork) -> None:
+    def bans_of_the_sleeper() -> int:
+        with urllib.request.urlopen(f"{network.node('node-2').url}/v1/bans", timeout=10) as answer:
+            return len(json.load(answer)["bans"])
+
+    network.freeze("node-2")
+    network.partition([["node-1"], ["node-2"]])
+    network.thaw("node-2")
+    assert bans_of_the_sleeper() == 1
+    network.wait(lambda views: views[1].peers == 0, seconds=30, what="no peer")
+    network.freeze("node-2")
+    network.heal()
+    network.thaw("node-2")
+    assert bans_of_the_sleeper() == 0
+    network.wait(lambda views: views[1].peers == 1, seconds=30, what="a peer")
+
+
+def test_what_does_not_listen_to_sigterm_is_killed(
+    network: TrialNetwork, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("facechain.cli.testnet.control_nodes.STOP_SECONDS", 1.0)
+    stuck = network.node("node-1").process
+    assert stuck is not None
+    os.kill(stuck.pid, signal.SIGSTOP)
+    assert network.stop() == ("node-1",)
+    assert processes_of(network.record.root) == []

@@ -27,7 +27,9 @@ async def launch() -> AsyncIterator[Browser]:
     path = chromium_path()
     async with (
         async_playwright() as playwright,
-        await playwright.chromium.launch(executable_path=path, args=["--no-sandbox"]) as browser,
+        await playwright.chromium.launch(
+            executable_path=path, args=["--no-sandbox", "--disable-gpu"]
+        ) as browser,
     ):
         yield browser
 

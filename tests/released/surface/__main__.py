@@ -13,6 +13,7 @@ extra are passed over and named.
 
 from __future__ import annotations
 
+import gc
 import importlib
 import json
 import os
@@ -99,4 +100,7 @@ def main(arguments: Sequence[str]) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    gc.disable()  # nearly all objects here are those of imported modules
+    code = main(sys.argv[1:])
+    gc.freeze()
+    sys.exit(code)

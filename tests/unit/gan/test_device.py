@@ -12,13 +12,14 @@ from facechain.gan.device import open_device
 CHURN = """
 import sys
 from pathlib import Path
-from facechain.gan.device import open_device
 
 def anonymous_mib():
     lines = Path("/proc/self/status").read_text().splitlines()
     return next(int(line.split()[1]) // 1024 for line in lines if line.startswith("RssAnon"))
 
 if sys.argv[1] == "cpu":
+    from facechain.gan.device import open_device
+
     open_device("cpu", bf16=False)
 before = anonymous_mib()
 layers = [b"x" * (24 << 20) for _ in range(4)]

@@ -5,6 +5,7 @@ import os
 import shutil
 import subprocess
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,8 @@ from facechain.gan.model.checkpoints import load_state, newest_state, state_tens
 from facechain.gan.training.distributed import ALONE, ProcessGroup, open_group
 from facechain.gan.training.train_generator import read_stats
 from support.faces import made_faces, write_zip
+from support.ports import free_ports
+from support.warm_start import warm_facechain
 
 LAYOUT = Path(__file__).parents[4] / ".layout"
 DEADLINE_SECONDS = 280
@@ -34,6 +37,25 @@ def launch(*words: str) -> subprocess.CompletedProcess[bytes]:
     )
     assert finished.returncode == 0, finished.stderr.decode()
     return finished
+
+
+def launch_without_torchrun(*words: str) -> list[bytes]:
+    """Start two processes with the variables that torchrun sets, as a scheduler does, and return their output."""
+    (port,) = free_ports(1)
+    group = {"WORLD_SIZE": "2", "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(port)}
+    with ExitStack() as stack:
+        processes = []
+        for rank in "01":
+            variables = os.environ | group | {"RANK": rank, "LOCAL_RANK": rank}
+            processes.append(
+                stack.enter_context(
+                    subprocess.Popen([warm_facechain(), *words], env=variables, stdout=subprocess.PIPE)
+                )
+            )
+            stack.callback(processes[-1].kill)
+        printed = [process.communicate(timeout=DEADLINE_SECONDS)[0] for process in processes]
+    assert [process.returncode for process in processes] == [0, 0]
+    return printed
 
 
 def weights(run: Path) -> dict[str, torch.Tensor]:
@@ -76,7 +98,8 @@ def test_two_processes_match_the_moments_that_one_matches(tmp_path: Path) -> Non
     data = write_zip(made_faces(people=8, per_person=4), tmp_path / "faces.zip")
     options = ["train", "--data", str(data), "--device", "cpu", "--preset", "tiny", "--images", "8"]
     options += ["--set", "matching_side=32", "--out"]
-    launch(*options, str(tmp_path / "two"))
+    printed, _ = launch_without_torchrun(*options, str(tmp_path / "two"), "--json")
+    assert json.loads(printed[printed.index(b"{") :])["processes"] == 2
     assert run([*options, str(tmp_path / "one")]) == 0
     one, two = (load_state(newest_state(tmp_path / name)) for name in ("one", "two"))
     torch.testing.assert_close(one["generated_persons"], two["generated_persons"], rtol=1e-3, atol=1e-3)

@@ -4,27 +4,29 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from facechain.node.mining.worker_pool import IMPORT_ROOT
 
 OPEN = "from facechain.node.mining.cuda import CudaSearch; print(CudaSearch('cpu').name)"
-COMPILE = """
-import triton
-from triton.backends.compiler import GPUTarget
-from facechain.node.mining.cuda import _find
-
-source = triton.compiler.ASTSource(_find, {"words": "*u32", "count": "i32", "found": "*i32"})
-built = triton.compile(source, target=GPUTarget("cuda", 80, 32)).asm
-print(built["cubin"][1:4].decode(), [wrong for wrong in ("xi64", "shrsi") if wrong in built["ttir"]])
-"""
 
 
-def test_it_compiles_for_a_card_to_unsigned_words_of_32_bits(tmp_path: Path) -> None:
+@pytest.mark.slow
+def test_it_compiles_for_a_card_to_unsigned_words_of_32_bits(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The interpreter accepts code that the compiler refuses, and computes with other types."""
-    environment = {"TRITON_CACHE_DIR": str(tmp_path), "HOME": str(tmp_path), "PYTHONPATH": IMPORT_ROOT}
-    done = subprocess.run(
-        [sys.executable, "-c", COMPILE], env=environment, capture_output=True, text=True, check=False
-    )
-    assert (done.stdout, done.returncode) == ("ELF []\n", 0), done.stderr
+    import triton
+    from triton.backends.compiler import GPUTarget
+
+    from facechain.node.mining.cuda import _find
+
+    monkeypatch.setenv("TRITON_CACHE_DIR", str(tmp_path))
+    monkeypatch.setenv("TRITON_HOME", str(tmp_path))
+    source = triton.compiler.ASTSource(_find, {"words": "*u32", "count": "i32", "found": "*i32"})
+    built = triton.compile(source, target=GPUTarget("cuda", 80, 32)).asm
+    assert built["cubin"][1:4] == b"ELF"
+    assert [wrong for wrong in ("xi64", "shrsi") if wrong in built["ttir"]] == []
 
 
 def test_it_finds_what_the_plain_search_finds() -> None:

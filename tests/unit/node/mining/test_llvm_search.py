@@ -15,13 +15,20 @@ from facechain.node.mining.llvm_search import CompiledSearch, best_form
 from facechain.node.mining.sha256_llvm import Form, arm_form, build_module, vector_form
 from facechain.node.mining.sha256_midstate import BLOCK_BYTES, state_after
 
-BEST = CompiledSearch()
-PLAIN = CompiledSearch(vector_form(4))
 PREFIXES = st.binary(min_size=PREFIX_BYTES, max_size=PREFIX_BYTES)
 
 
+@pytest.fixture(scope="module")
+def best() -> CompiledSearch:
+    return CompiledSearch()
+
+
+@pytest.fixture(scope="module", params=["best", "plain"])
+def find(request: pytest.FixtureRequest, best: CompiledSearch) -> CompiledSearch:
+    return best if request.param == "best" else CompiledSearch(vector_form(4))
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("find", [BEST, PLAIN], ids=lambda find: find.form.name)
 @settings(max_examples=60, deadline=None)
 @given(
     prefix=PREFIXES,
@@ -37,11 +44,10 @@ def test_it_finds_what_the_plain_search_finds(find, prefix, start, count, target
 
 @pytest.mark.slow
 @given(prefix=PREFIXES)
-def test_it_starts_from_the_state_that_python_computes(prefix) -> None:
-    assert tuple(BEST.words(prefix)) == words_of(prefix)
+def test_it_starts_from_the_state_that_python_computes(best, prefix) -> None:
+    assert tuple(best.words(prefix)) == words_of(prefix)
 
 
-@pytest.mark.parametrize("find", [BEST, PLAIN], ids=lambda find: find.form.name)
 def test_the_last_nonces_are_searched(find) -> None:
     prefix, target = bytes(PREFIX_BYTES), 2**250
     expected = [n for n in range(NONCE_SPACE - 500, NONCE_SPACE) if search(prefix, target, n, 1) == n]
@@ -50,18 +56,18 @@ def test_the_last_nonces_are_searched(find) -> None:
 
 
 @pytest.mark.slow
-def test_a_rare_hash_is_found_far_away() -> None:
-    found = BEST(bytes(PREFIX_BYTES), 2**234, 0, 2**25)
+def test_a_rare_hash_is_found_far_away(best) -> None:
+    found = best(bytes(PREFIX_BYTES), 2**234, 0, 2**25)
     assert found is not None
     digest = hashlib.sha256(bytes(PREFIX_BYTES) + found.to_bytes(8, "big")).digest()
     assert int.from_bytes(digest, "big") < 2**234
 
 
-def test_bad_ranges_are_refused_as_by_the_plain_search() -> None:
+def test_bad_ranges_are_refused_as_by_the_plain_search(best) -> None:
     with pytest.raises(ValueError, match="nonces"):
-        BEST(bytes(PREFIX_BYTES), 1, NONCE_SPACE - 1, 2)
+        best(bytes(PREFIX_BYTES), 1, NONCE_SPACE - 1, 2)
     with pytest.raises(ValueError, match="header prefix"):
-        BEST(bytes(3), 1, 0, 1)
+        best(bytes(3), 1, 0, 1)
 
 
 @pytest.mark.slow
