@@ -6,8 +6,9 @@
   *steering values*, because they steer what the replacement face looks like.
 - The *painter* draws a small face from the steering values and a latent vector. It is the decoder of a
   variational autoencoder.
-- The *enlarger* fits that face into its surroundings and triples its resolution. It is trained against a
-  discriminator, as in a GAN.
+- The *enlarger* fits that face into its surroundings and triples its resolution. It is trained with a
+  perceptual loss and a discriminator.
 
-`assemble_generator` and `export` turn the result into a model folder.
+`latent_prior` then learns which latent vectors real faces have. `assemble_generator` and `export` turn the
+result into a model folder.
 """

@@ -13,6 +13,7 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
+from .latent_prior import FITTING_STEPS, CodePrior
 from .networks import CONDITIONS
 from .training import Training
 from .training_data import Examples
@@ -26,19 +27,24 @@ class FaceSampler(nn.Module):
 
     Its inputs are scaled face attributes such as age ("steering values"), random numbers and a background.
     The output is in the anonymiser's relative colours, not in 8-bit RGB.
+
+    Once the training is finished, the prior is fitted here, which takes up to a minute. Until then the latent
+    vectors are plain random numbers.
     """
 
     def __init__(self, training: Training, examples: Examples) -> None:
         super().__init__()
         plan = training.plan
-        has_started = training.done > plan.probe_steps + plan.painter_steps
-        self.prior, self.painter, self.enlarger = copy.deepcopy(
-            training.enlarging.networks(has_started=has_started)
+        last_stage_done = training.done - plan.probe_steps - plan.painter_steps
+        self.painter, self.enlarger = copy.deepcopy(
+            training.enlarging.networks(last_stage_done, plan.enlarger_steps)
         )
-        if not has_started:
-            self.prior.fit(
-                training.painting.encode, examples, np.random.default_rng([plan.seed, training.done])
-            )
+        with torch.random.fork_rng(devices=[]):
+            torch.manual_seed(plan.seed)
+            self.prior = CodePrior()
+        if last_stage_done >= plan.enlarger_steps:
+            rng = np.random.default_rng([plan.seed, training.done])
+            self.prior.fit(training.painting.encode, examples, rng, min(FITTING_STEPS, training.done))
         self.with_sharpness, identity = nn.Linear(CONDITIONS - 1, CONDITIONS), torch.eye(CONDITIONS)
         self.with_sharpness.load_state_dict({"weight": identity[:, :-1], "bias": SHARPNESS * identity[-1]})
         self.eval().requires_grad_(requires_grad=False)

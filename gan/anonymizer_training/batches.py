@@ -14,7 +14,7 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
-from ...media.anonymization.background_fill import BRIGHTEST, FADE, SKIN_OFFSET, continued
+from ...media.anonymization.background_fill import BRIGHTEST, FADE, SKIN_OFFSET, continued, filler
 from ...media.anonymization.crop_geometry_and_attributes import (
     AGE,
     ATTRIBUTES,
@@ -68,6 +68,8 @@ class FaceBatch:
     real: Tensor
     context: Tensor
     """The images with their surroundings (N, 3, 64, 56). Each face is erased, and filled in from the pixels around it."""
+    shown: Tensor
+    """Marks the pixels of `context` that a discriminator may see, as 1 or 0 in the shape (N, 1, 64, 56)."""
     counted: Tensor
     """Marks the pixels that training compares with the real face, as 1 or 0 in the shape (N, 1, 48, 40).
 
@@ -136,10 +138,16 @@ def draw_for_probe(
     return as_tensor(to_planes(faces)), values
 
 
-def draw_faces(examples: Examples, chances: Chances, count: int, rng: np.random.Generator) -> FaceBatch:
+def draw_faces(
+    examples: Examples, chances: Chances, count: int, rng: np.random.Generator, *, cut_off_share: float = 0
+) -> FaceBatch:
     """Sample a batch of `count` faces, with the probabilities `chances`.
 
     Faces that look to the left are mirrored, because the networks draw only faces that look ahead or right.
+
+    FairFace's photographs end close to the face. Repeating their edge pixels imitates the surroundings that
+    most photographs have. With the probability `cut_off_share`, a face gets only what the anonymiser would
+    find in its photograph as it is.
     """
     indices = rng.choice(len(chances), count, p=chances)
     values = examples.values[indices]
@@ -147,8 +155,13 @@ def draw_faces(examples: Examples, chances: Chances, count: int, rng: np.random.
     values[flips] = mirrored(values[flips])
     crops, visible = (_flipped(array[indices], flips) for array in (examples.crops, examples.visible))
     skin = torch.from_numpy(values[:, SKIN, None, None] + SKIN_OFFSET)
-    erased = crops.astype(np.float32)
-    erased[:, *FACE] = continued(crops)
+    surroundings, shown = crops.copy(), np.ones(crops.shape[:3], np.float32)
+    for at in np.flatnonzero(rng.random(count) < cut_off_share):
+        inside, kept = (mask[:, :: -1 if flips[at] else 1] for mask in examples.extent(int(indices[at])))
+        share = kept.astype(np.float32)
+        surroundings[at], shown[at] = filler(crops[at] * share[..., None], share)(values[at, SKIN]), inside
+    erased = surroundings.astype(np.float32)
+    erased[:, *FACE] = continued(surroundings)
     return FaceBatch(
         indices=indices,
         is_mirrored=flips,
@@ -157,6 +170,7 @@ def draw_faces(examples: Examples, chances: Chances, count: int, rng: np.random.
         skin=skin,
         real=_relative(crops[:, *FACE], skin),
         context=_relative(erased[:, *CONTEXT], skin),
+        shown=torch.from_numpy(shown[:, None, *CONTEXT]),
         counted=torch.from_numpy(visible & _INSIDE)[:, None].float(),
     )
 

@@ -1,8 +1,8 @@
 """Models the distribution of real faces' latent vectors, so that the anonymiser can draw plausible new ones.
 
 The latent vectors of a variational autoencoder are only roughly standard normal, and vectors outside their
-range give odd faces. So a Gaussian is fitted to them, with a mean that depends on the face's attributes, such
-as pose and age (Ghosh et al. 2020). No single face's vector is kept.
+range give odd faces, such as a mouth mixed with a microphone. So a small network learns to move random numbers
+to where the vectors of real faces with the wanted pose, age and so on lie (flow matching, Lipman et al. 2023).
 """
 
 from __future__ import annotations
@@ -20,42 +20,76 @@ from .batches import FaceBatch, draw_faces, painter_chances
 from .networks import CONDITIONS
 from .training_data import Examples
 
-FITTED_FACES: Final = 8192
+FITTED_FACES: Final = 32_768
+"""The largest number of faces that are drawn from the data set, with repetition, to fit the prior."""
+FITTING_STEPS: Final = 4000
+"""The largest number of steps of the fit. It is short and the network is small, so that it learns no face by heart."""
+FITTING_BATCH: Final = 256
 CODE_SPREAD: Final = 0.85
-"""The spread of the generator's random latent vectors, relative to the spread of those of real faces.
-
-It is below 1 because unlikely vectors give odd faces.
-"""
+"""The spread of the random numbers from which a latent vector is made. It is below 1 because unlikely vectors give odd faces."""
+SOLVER_STEPS: Final = 4
+_WIDTH: Final = 256
+_RATE: Final = 3e-3
 
 
 class CodePrior(nn.Module):
-    """Turns standard normal random numbers into latent vectors like those of real faces with the given attributes."""
+    """Turns standard normal random numbers into latent vectors like those of real faces with the given attributes.
+
+    Before it is fitted, it only scales the numbers by about `CODE_SPREAD`.
+    """
 
     def __init__(self) -> None:
         super().__init__()
-        self.centre, self.mixing = nn.Linear(CONDITIONS, CODE), nn.Linear(CODE, CODE)
-        self.requires_grad_(requires_grad=False)
+        self.start = nn.Linear(CONDITIONS + CODE + 1, _WIDTH)
+        self.blocks = nn.ModuleList(
+            nn.Sequential(nn.Linear(_WIDTH, _WIDTH), nn.SiLU(), nn.Linear(_WIDTH, _WIDTH)) for _ in range(2)
+        )
+        self.finish = nn.Linear(_WIDTH, CODE)
+        for parameter in self.finish.parameters():
+            nn.init.zeros_(parameter)
 
-    @torch.no_grad()
+    def velocity(self, conditions: Tensor, code: Tensor, time: Tensor) -> Tensor:
+        """Return how `code` moves at the `time` (N, 1), which runs from 0 for noise to 1 for a face's vector.
+
+        The network only corrects the velocity that would be right if real vectors were standard normal.
+        """
+        state = self.start(torch.cat([conditions, code, 4 * time - 2], 1))
+        for block in self.blocks:
+            state = state + block(state)
+        return cast("Tensor", self.finish(state) + code * (2 * time - 1) / (time**2 + (1 - time) ** 2))
+
+    def forward(self, conditions: Tensor, noise: Tensor) -> Tensor:
+        """Follow the velocity from noise to latent vectors, with the midpoint method."""
+        code, length = CODE_SPREAD * noise, 1 / SOLVER_STEPS
+        for step in range(SOLVER_STEPS):
+            time = 0 * conditions[:, :1] + step * length
+            middle = code + length / 2 * self.velocity(conditions, code, time)
+            code = code + length * self.velocity(conditions, middle, time + length / 2)
+        return code
+
     def fit(
         self,
         encode: Callable[[FaceBatch], tuple[Tensor, Tensor]],
         examples: Examples,
         rng: np.random.Generator,
+        steps: int,
     ) -> None:
-        """Fit the distribution to a sample of `examples`. `encode` returns the means and log variances of their vectors."""
-        chances, parts = painter_chances(examples, sharpness_min=-0.2), []
-        for _ in range(0, min(FITTED_FACES, len(examples.crops)), 64):
-            batch = draw_faces(examples, chances, 64, rng)
-            parts.append((batch.conditions, *encode(batch)))
+        """Fit the prior to a sample of `examples`. `encode` returns the means and log variances of their vectors."""
+        chances, parts = painter_chances(examples, sharpness_min=-0.3), []
+        with torch.no_grad():
+            for _ in range(0, min(FITTED_FACES, len(examples.crops)), 64):
+                batch = draw_faces(examples, chances, 64, rng)
+                parts.append((batch.conditions, *encode(batch)))
         conditions, means, log_variances = map(torch.cat, zip(*parts, strict=True))
-        known = functional.pad(conditions, (0, 1), value=1)
-        fit = torch.linalg.solve(known.T @ known + torch.eye(known.shape[1]), known.T @ means)
-        covariance = (means - known @ fit).T.cov() + log_variances.exp().mean(dim=0).diag()
-        self.centre.load_state_dict({"weight": fit[:-1].T, "bias": fit[-1]})
-        self.mixing.load_state_dict(
-            {"weight": CODE_SPREAD * torch.linalg.cholesky(covariance), "bias": torch.zeros(CODE)}
-        )
-
-    def forward(self, conditions: Tensor, noise: Tensor) -> Tensor:
-        return cast("Tensor", self.centre(conditions) + self.mixing(noise))
+        deviations = (log_variances / 2).exp() / 2  # half of the encoder's own noise gives cleaner faces
+        optimizer = torch.optim.AdamW(self.parameters(), weight_decay=0.1, fused=True)
+        for step in range(steps):
+            chosen = torch.from_numpy(rng.integers(len(means), size=FITTING_BATCH))
+            noise, blur = torch.from_numpy(rng.standard_normal((2, FITTING_BATCH, CODE), dtype=np.float32))
+            time = torch.from_numpy(rng.random((FITTING_BATCH, 1), dtype=np.float32))
+            real = means[chosen] + deviations[chosen] * blur
+            velocity = self.velocity(conditions[chosen], noise.lerp(real, time), time)
+            torch.autograd.backward(functional.mse_loss(velocity, real - noise))
+            optimizer.param_groups[0]["lr"] = _RATE * min((step + 1) / 100, 1 - step / steps)
+            optimizer.step()
+            optimizer.zero_grad()

@@ -5,11 +5,11 @@
 These three networks are saved in the finished model.
 
 `Encoder` and `Critic` exist only during training. `Encoder` and `Painter` form a conditional variational
-autoencoder. In the last stage of training, `Painter` and `Enlarger` are the generator of a GAN, and `Critic`
-is its discriminator.
+autoencoder. In the last stage of training, `Enlarger` joins its decoder, and the discriminator `Critic` makes
+the reconstructions sharp, as in VQGAN (Esser et al. 2021).
 
-Faces are 48 x 40 pixels (`face_crop.FACE`). Painted colours are differences from the skin's colour, so that
-rare skin tones are as easy to paint as common ones.
+Faces are 48 x 40 pixels. Painted colours are differences from the skin's colour, so that rare skin tones are
+as easy to paint as common ones.
 """
 
 from __future__ import annotations
@@ -50,10 +50,10 @@ def face_box(images: Tensor, scale: float = 1) -> Tensor:
     return images[:, :, top : top + height, left : left + width]
 
 
-def with_margin(faces: Tensor, scale: int = 1) -> Tensor:
+def with_margin(faces: Tensor, scale: float = 1) -> Tensor:
     """Pad faces with zeros to the size of their surroundings; the inverse of `face_box`."""
     for axis, before in ((2, _TOP), (3, _LEFT)):  # exporting `functional.pad` to ONNX gives warnings
-        zeros = (0 * faces.narrow(axis, 0, scale * length) for length in (before, 16 - before))
+        zeros = (0 * faces.narrow(axis, 0, round(scale * length)) for length in (before, 16 - before))
         faces = torch.cat([next(zeros), faces, next(zeros)], axis)
     return faces
 
@@ -61,6 +61,13 @@ def with_margin(faces: Tensor, scale: int = 1) -> Tensor:
 def _activated(layer: nn.Conv2d | nn.Linear) -> nn.Sequential:
     nn.init.kaiming_normal_(layer.weight, a=LEAK)
     return nn.Sequential(layer, nn.LeakyReLU(LEAK, inplace=True))
+
+
+def _zeroed(layer: nn.Conv2d) -> nn.Conv2d:
+    """Return the layer with all its parameters set to 0, so that it adds nothing until it is trained."""
+    for parameter in layer.parameters():
+        nn.init.zeros_(parameter)
+    return layer
 
 
 def _same(before: int, after: int) -> nn.Sequential:
@@ -141,6 +148,20 @@ class _Level(nn.Module):
         return cast("Tensor", state + self.second(self.first(state) * (0.5 + 0.3 * gain) + shift))
 
 
+class _Block(nn.Module):
+    """A residual block for feature maps of the given `size`, whose hidden channels are scaled by a style vector."""
+
+    def __init__(self, width: int, hidden: int, style: int, size: tuple[int, int]) -> None:
+        super().__init__()
+        self.position = nn.Parameter(torch.zeros(1, width, *size))
+        self.first, self.gain = _same(width, hidden), nn.Linear(style, hidden)
+        self.second = _zeroed(nn.Conv2d(hidden, width, 3, 1, 1))
+
+    def forward(self, state: Tensor, style: Tensor) -> Tensor:
+        state, gain = state + self.position, self.gain(style).reshape(-1, self.gain.out_features, 1, 1)
+        return cast("Tensor", state + self.second(self.first(state) * (1 + 0.3 * gain)))
+
+
 class Painter(nn.Module):
     """The network that paints new faces. It never sees the pixels of a real face.
 
@@ -156,14 +177,17 @@ class Painter(nn.Module):
         )
         self.start = nn.Linear(STYLE, 64 * _CELLS)
         self.levels = nn.ModuleList(map(_Level, (64, *PAINT_WIDTHS), PAINT_WIDTHS, (1, 2, 4)))
+        self.blocks = nn.ModuleList([_Block(96, 96, STYLE, (12, 10)), _Block(48, 64, STYLE, (24, 20))])
         self.finish = nn.Conv2d(PAINT_WIDTHS[-1], 16, 3, 1, 1)
 
     def forward(self, conditions: Tensor, code: Tensor) -> tuple[Tensor, Tensor, Tensor]:
         """Paint faces. Return their colours (N, 3, 48, 40), their opacity (N, 1, 48, 40) and the last hidden layer."""
         style = self.style(torch.cat([conditions, code], 1))
         state = self.start(style).reshape(-1, 64, 6, 5).contiguous(memory_format=torch.channels_last)
-        for level in self.levels:
-            state = level(state, style)
+        first, *others = self.levels
+        state = first(state, style)
+        for level, block in zip(others, self.blocks, strict=True):
+            state = block(level(state, style), style)
         planes = functional.pixel_shuffle(self.finish(state), 2)
         return 0.2 * planes[:, :3], torch.sigmoid(planes[:, 3:] + 3), state
 
@@ -185,26 +209,30 @@ class _RimNetwork(nn.Module):
         self.up = nn.ModuleList(
             nn.Sequential(_same(a, a), nn.Conv2d(a, b, 1)) for a, b in pairwise((96, 64, 40))
         )
-        self.finish = nn.Sequential(_same(40, 48), nn.Conv2d(48, 4 * 4 + PAINT_WIDTHS[-1], 1))
-        for parameter in self.finish[-1].parameters():
-            nn.init.zeros_(parameter)
+        self.painted = _zeroed(nn.Conv2d(PAINT_WIDTHS[-1], 40, 1))
+        self.summary = nn.Sequential(
+            nn.Conv2d(96, 16, 1), nn.Flatten(), _activated(nn.Linear(16 * 8 * 7, 128))
+        )
+        self.blocks = nn.ModuleList(
+            [_Block(96, 160, 128, (8, 7)), _Block(64, 80, 128, (16, 14)), _Block(40, 48, 128, (24, 20))]
+        )
+        self.finish = nn.Sequential(_same(40, 48), _zeroed(nn.Conv2d(48, 4 * 4 + PAINT_WIDTHS[-1], 1)))
 
-    def forward(self, context: Tensor, change: Tensor) -> tuple[Tensor, Tensor]:
+    def forward(self, context: Tensor, change: Tensor, features: Tensor) -> tuple[Tensor, Tensor]:
         """Adjust a painted face so that its edge fits the surrounding image `context`.
 
-        `change` (N, 3, 48, 40) is the painted face minus the pixels that it covers. Return the adjusted
-        `change`, and feature maps of the face's edge for the layers that enlarge it.
+        `change` (N, 3, 48, 40) is the painted face minus the pixels that it covers, and `features` are the
+        painter's last hidden layer. Return the adjusted `change`, and feature maps of the face's edge for the
+        layers that enlarge it.
         """
-        state, skipped = (
-            torch.cat([2 * context, 3 * with_margin(change), 0 * context[:, :1] + self.mask], 1),
-            [],
-        )
-        for layer in self.down:
-            skipped.append(state)
-            state = layer(state)
-        for layer in self.up:
-            state = _resized(layer(state), 2) + skipped.pop()
-        output = self.finish(face_box(state, 0.5))
+        planes = torch.cat([2 * context, 3 * with_margin(change), 0 * context[:, :1] + self.mask], 1)
+        half = self.down[0](planes) + with_margin(self.painted(features), 0.5)
+        quarter = self.down[1](half)
+        state = self.down[2](quarter)
+        style = self.summary(state)
+        for block, layer, skipped in zip(self.blocks, self.up, (quarter, half), strict=False):
+            state = _resized(layer(block(state, style)), 2) + skipped
+        output = self.finish(self.blocks[-1](face_box(state, 0.5), style))
         planes = functional.pixel_shuffle(output[:, :16], 2) * self.rim
         corrected = change * (1 + 0.5 * planes[:, 3:]) + 0.2 * planes[:, :3]
         return corrected, output[:, 16:] * functional.avg_pool2d(self.rim, 2)
@@ -228,18 +256,18 @@ class Enlarger(nn.Module):
         self.colours = nn.Conv2d(3, 32, 3, 1, 1)
         self.position = nn.Parameter(0.3 * torch.randn(1, 32, 48, 40))
         self.fine = nn.Sequential(_same(32, 32), _same(32, 32))
-        self.finish = nn.Conv2d(32, 3 * DETAIL**2, 3, 1, 1)
-        nn.init.zeros_(self.finish.weight)
-        nn.init.zeros_(cast("Tensor", self.finish.bias))
+        self.finish = _zeroed(nn.Conv2d(32, 3 * DETAIL**2, 3, 1, 1))
 
-    def joined(self, context: Tensor, colours: Tensor, opacity: Tensor) -> tuple[Tensor, Tensor]:
+    def joined(
+        self, context: Tensor, colours: Tensor, opacity: Tensor, features: Tensor
+    ) -> tuple[Tensor, Tensor]:
         """Blend a painted face into `context`, not yet enlarged. Return it (N, 3, 48, 40), and its edge's features."""
         background = face_box(context)
-        change, features = self.rim(context, opacity * self.fade * (colours - background))
-        return background + change, features
+        change, rim = self.rim(context, opacity * self.fade * (colours - background), features)
+        return background + change, rim
 
     def forward(self, context: Tensor, colours: Tensor, opacity: Tensor, features: Tensor) -> Tensor:
-        small, rim = self.joined(context, colours, opacity)
+        small, rim = self.joined(context, colours, opacity, features)
         coarse = self.coarse(0.5 * features + rim + self.halved(4 * small))
         state = _resized(coarse, 2) + self.colours(4 * small) + self.position
         detail = functional.pixel_shuffle(self.finish(state + self.fine(state)), DETAIL)

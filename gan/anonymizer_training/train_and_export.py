@@ -75,11 +75,13 @@ def train_anonymizer(
         examples = training.train_probe(faces.training, progress)
 
         def show_progress(done: int, losses: Mapping[str, float]) -> None:
-            _write_samples(export_model(training, examples, out), faces.validation, out)
+            if done < plan.probe_steps + plan.painter_steps + plan.enlarger_steps:
+                _preview(training, examples, faces.validation, out)
             progress(done, losses)
 
         training.train_painter(examples, show_progress)
         painter = export_model(training, examples, out)
+        _write_samples(painter, faces.validation, out)
         record = asdict(plan) | {
             "training_faces": len(examples.crops),
             "validation_faces": len(faces.validation.crops),
@@ -113,6 +115,10 @@ def probe_accuracy(painter: FacePainter, examples: Examples) -> dict[str, float]
         f"{name}_accuracy": round(float(share), 3)
         for name, share in zip(VALUES[BINARY.start :], shares, strict=True)
     }
+
+
+def _preview(training: Training, examples: Examples, validation: Examples, out: Path) -> None:
+    _write_samples(export_model(training, examples, out), validation, out)
 
 
 def _write_samples(painter: FacePainter, examples: Examples, out: Path) -> None:

@@ -47,10 +47,10 @@ from .training_data import Examples
 from .training_steps import EnlargerTrainer, PainterTrainer, ProbeTrainer
 
 CHECKPOINT_STEPS: Final = 500
-ENLARGER_SHARPNESS_MIN: Final = 0.0
+ENLARGER_SHARPNESS_MIN: Final = -0.2
 """The network that upscales new faces learns from real faces that are sharper than this.
 
-Sharpness is a face's rank in the data set, scaled from -1 to 1, so 0 selects the sharper half.
+Sharpness is a face's rank in the data set, scaled from -1 to 1, so this selects the sharpest 60%.
 """
 
 Progress = Callable[[int, Mapping[str, float]], None]
@@ -85,7 +85,7 @@ class Training:
             torch.manual_seed(plan.seed)
             self._probing = ProbeTrainer()
             self.painting = PainterTrainer(self._probing.probe)
-            self.enlarging = EnlargerTrainer(self.painting, self._probing.probe, perceptual=plan.perceptual)
+            self.enlarging = EnlargerTrainer(self.painting, perceptual=plan.perceptual)
         self.probe = self._probing.probe
         self._parts = self._probing.parts | self.painting.parts | self.enlarging.parts
         self.done = 0

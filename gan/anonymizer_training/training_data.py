@@ -27,6 +27,7 @@ from ...media.anonymization.crop_geometry_and_attributes import (
     GLASSES,
     MALE,
     MARGIN,
+    PADDED_MASK,
     PADDED_SIDE,
     POSE,
     SMILE,
@@ -58,7 +59,7 @@ For "young" that label is 0, because the anonymizer's attribute is the opposite 
 """
 _LABELS: Final = {"1": 1, "0": 0, "-1": 0, "true": 1, "false": 0}
 _Labels = tuple[bool | None, ...]
-_ROWS, _COLUMNS = np.mgrid[FACE]
+_POINTS: Final = np.arange(PADDED_SIDE) + 1j * np.arange(PADDED_SIDE)[:, None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -89,6 +90,8 @@ class Examples:
     """The face detector's confidence in each face. It is lower for faces that are covered, dark or turned away."""
     detailed: Callable[[int], Pixels]
     """A function that takes an example's index, and returns its face with the surroundings, at three times the crop's resolution."""
+    extent: Callable[[int], tuple[NDArray[np.bool_], NDArray[np.bool_]]]
+    """A function that takes an example's index, and returns `photograph_extent` for its crop."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -226,7 +229,30 @@ def subset(examples: Examples, chosen: NDArray[np.bool_]) -> Examples:
     indices = np.flatnonzero(chosen)
     arrays = ("crops", "visible", "values", "sharpness", "confidence")
     parts = {name: getattr(examples, name)[indices] for name in arrays}
-    return replace(examples, **parts, detailed=lambda index: examples.detailed(int(indices[index])))
+    return replace(
+        examples,
+        **parts,
+        detailed=lambda index: examples.detailed(int(indices[index])),
+        extent=lambda index: examples.extent(int(indices[index])),
+    )
+
+
+def photograph_extent(
+    placement: Placement, shape: tuple[int, ...]
+) -> tuple[NDArray[np.bool_], NDArray[np.bool_]]:
+    """Return two masks of a padded crop, for a face at `placement` in a photograph of the given `shape`.
+
+    The first marks the pixels inside the photograph; the others repeat its edge. The second marks those that
+    are left when the face is erased, so it also excludes pixels that repeat a part of the face.
+    """
+    frame = placement.padded(MARGIN)
+    points = frame.to_image(_POINTS)
+    nearest = points.real.clip(0, shape[1] - 1) + 1j * points.imag.clip(0, shape[0] - 1)
+    source = frame.to_crop(nearest)
+    rows, columns = (
+        np.rint(part).astype(int).clip(0, PADDED_SIDE - 1) for part in (source.imag, source.real)
+    )
+    return np.abs(nearest - points) <= 0.5, ~PADDED_MASK[rows, columns]
 
 
 def _examples(
@@ -239,15 +265,14 @@ def _examples(
     """
     count = len(placements)
     crops = np.empty((count, PADDED_SIDE, PADDED_SIDE, 3), np.uint8)
-    visible = np.empty((count, *_ROWS.shape), bool)
+    visible, shapes = np.empty((count, *PADDED_MASK[FACE].shape), bool), []
     values = np.full((count, len(VALUES)), np.nan, np.float32)
     detail, confidence = np.zeros((2, count), np.float32)
     for index, (placement, detection) in enumerate(zip(placements, detections, strict=True)):
         image, frame = source(index), placement.padded(MARGIN)
         crops[index] = frame.cut(image, PADDED_SIDE)
-        points = frame.to_image(_COLUMNS + 1j * _ROWS) + 0.5 + 0.5j
-        visible[index] = (points.real >= 0) & (points.real < image.shape[1])
-        visible[index] &= (points.imag >= 0) & (points.imag < image.shape[0])
+        visible[index] = photograph_extent(placement, image.shape)[0][FACE]
+        shapes.append(image.shape)
         detail[index] = _fine_detail(image)
         if detection:
             values[index, POSE], confidence[index] = _pose(placement.to_crop(detection[0])), detection[1]
@@ -270,6 +295,7 @@ def _examples(
         sharpness=sharpness,
         confidence=confidence,
         detailed=detailed,
+        extent=lambda index: photograph_extent(placements[index], shapes[index]),
     )
 
 

@@ -5,7 +5,9 @@ The networks are trained in three stages, in this order:
 - The probe estimates ten "steering values" of a face, such as its pose, skin colour and age.
 - The painter draws a small face from those values and a "code", the latent vector of a variational
   autoencoder.
-- The enlarger turns that face into a larger, sharp one. It is trained against a critic (a GAN discriminator).
+- The enlarger turns that face into a larger, sharp one. The whole autoencoder is trained further with it, on
+  a perceptual loss and against a critic (a GAN discriminator). Nearly all faces of this stage are
+  reconstructions: at the budget of a CPU, a GAN on random vectors alone gives distorted faces.
 
 All randomness of a step comes from the random number generator that it is given.
 """
@@ -20,22 +22,20 @@ from numpy.typing import NDArray
 from torch import Tensor, nn
 from torch.nn import functional
 
-from ...media.anonymization.background_fill import DETAILED_FADE, FADE, SKIN_OFFSET
+from ...media.anonymization.background_fill import DEPTH, DETAILED_FADE, FADE, SKIN_OFFSET
 from ...media.anonymization.crop_geometry_and_attributes import (
     AGE,
-    ATTRIBUTES,
     BINARY,
     DETAIL,
     MALE,
-    POSE,
     VALUES,
+    YAW,
     Floats,
     scaled,
 )
 from ...media.anonymization.model_v2 import CODE
 from ..model.ema import AveragedModel
 from .batches import Chances, FaceBatch, draw_faces, draw_for_probe
-from .latent_prior import CodePrior
 from .muon_optimizer import Muon, is_hidden_kernel
 from .networks import (
     OUTSIDE,
@@ -57,15 +57,17 @@ PROBE_BATCH: Final = 64
 PROBE_BLIND: Final = 6
 """Number of faces per batch that are erased, so that the probe learns to guess from their surroundings alone."""
 BATCH: Final = 24
-ENLARGER_BATCH: Final = 6
-REBUILT: Final = 2
+ENLARGER_BATCH: Final = 10
+REBUILT: Final = 8
 """Number of faces in each of the enlarger's batches that are reconstructions of real faces.
 
-The other faces are painted from random latent vectors, as they are when a photograph is anonymised.
+The others show a stranger's face in the surroundings, as an anonymised photograph does.
 """
+CUT_OFF_SHARE: Final = 0.4
+"""Share of the last stage's faces that are painted with no surroundings beyond the edge of their photograph."""
 RIM_STEPS: Final = 2000
 """The last stage of training begins with up to this many cheap steps, which train only the edge of the face."""
-GAN_MOMENTUM: Final = 0.6
+GAN_MOMENTUM: Final = 0.7
 """Momentum of the optimizers in the last training stage. With more, generator and discriminator oscillate."""
 CODE_NATS: Final = 55.0
 """Target for how much information a face's latent vector carries: its KL divergence from the prior, in nats.
@@ -74,13 +76,16 @@ With more, random vectors give odd faces. With less, faces are blurred and simil
 """
 PAINTER_WEIGHTS: Final = {"pixels": 4.0, "edges": 6.0, "features": 1.0, "code": 0.0004, "rim": 0.4}
 ENLARGER_WEIGHTS: Final = {
-    "pixels": 4.0,
-    "features": 0.7,
-    "critic": 0.15,
-    "values": 0.05,
-    "seam": 6.0,
+    "pixels": 16.0,
+    "features": 1.5,
+    "critic": 0.09,
+    "code": 0.002,
+    "seam": 2.0,
+    "edge": 5.0,
     "grid": 3.0,
 }
+LAYER_WEIGHTS: Final = (0.5, 0.5, 0.5, 0.5, 1.0, 1.5, 2.0, 1.5)
+"""The last stage's perceptual loss weighs four layers of the critic, and then any four of the ImageNet network."""
 
 _ESTIMATE_WEIGHTS: Final = torch.ones(len(VALUES)).index_fill_(0, torch.tensor([MALE, AGE]), 2)
 _FADE, _DETAILED_FADE = map(torch.from_numpy, (FADE, DETAILED_FADE))
@@ -97,6 +102,10 @@ Without it, the painter invents hair and background that do not match the photog
 """
 _SEAM: Final = (OUTSIDE / 4).clamp(max=1)
 """Per-pixel weights of the loss that makes a painted face's edge match the real hair, jaw and background."""
+_EDGE: Final = _SEAM * ((6 - torch.from_numpy(DEPTH)) / 5).clamp(0, 1)
+"""The same for the outermost pixels, which must match most closely."""
+_ENCODED: Final = _FADE * ((_Y - 5) / 4).clamp(0, 1) * ((17.5 - (_X - 19.5).abs()) / 3).clamp(0, 1)
+"""The part of a face that the encoder sees. It leaves out the hair, which must fit the photograph instead."""
 
 
 class _Optimizers:
@@ -167,9 +176,25 @@ def _estimate_errors(estimates: Tensor, values: Floats) -> Tensor:
     return errors * known
 
 
-def _feature_distance(fake: list[Tensor], real: list[Tensor]) -> Tensor:
+def _feature_distances(fake: list[Tensor], real: list[Tensor]) -> Tensor:
+    """Return the relative distance between the feature maps of each layer."""
     pairs = zip(fake, (layer.detach() for layer in real), strict=True)
-    return torch.stack([functional.l1_loss(one, two) / (two.abs().mean() + 1e-6) for one, two in pairs]).sum()
+    return torch.stack([functional.l1_loss(one, two) / (two.abs().mean() + 1e-6) for one, two in pairs])
+
+
+def _nats(mean: Tensor, log_variance: Tensor) -> Tensor:
+    """Return the mean KL divergence of the faces' latent vectors from the standard normal distribution."""
+    return (mean**2 + log_variance.exp() - 1 - log_variance).sum(dim=1).mean() / 2
+
+
+def _strangers(conditions: Tensor, codes: Tensor, split: int) -> Tensor:
+    """For each face from `split` on, return the latent vector of the face before `split` that is turned most alike."""
+    yaw = conditions[:, YAW]
+    return codes[(yaw[split:, None] - yaw[:split]).abs().argmin(dim=1)]
+
+
+def _rim_steps(steps: int) -> int:
+    return min(RIM_STEPS, steps // 4)
 
 
 def _grid_pattern(faces: Tensor) -> Tensor:
@@ -219,17 +244,17 @@ class PainterTrainer:
 
     def __init__(self, probe: Probe) -> None:
         self._probe = probe
-        self.painter, self._encoder = Painter(), Encoder()
-        self._optimizers = _Optimizers(self.painter, self._encoder, muon=0.008, adam=8e-4)
+        self.painter, self.encoder = Painter(), Encoder()
+        self._optimizers = _Optimizers(self.painter, self.encoder, muon=0.008, adam=8e-4)
         self.parts: Parts = {
             "painter": self.painter,
-            "encoder": self._encoder,
+            "encoder": self.encoder,
             **self._optimizers.parts("painter"),
         }
 
     def encode(self, batch: FaceBatch) -> tuple[Tensor, Tensor]:
         """Encode the batch's real faces, and return the mean and log variance of each face's latent vector."""
-        return cast("tuple[Tensor, Tensor]", self._encoder(batch.real * _FADE, batch.conditions))
+        return cast("tuple[Tensor, Tensor]", self.encoder(batch.real * _ENCODED, batch.conditions))
 
     def step(
         self, examples: Examples, chances: Chances, rng: np.random.Generator, done: int, steps: int
@@ -239,7 +264,7 @@ class PainterTrainer:
         code = mean + (log_variance / 2).exp() * _normal(BATCH, rng)
         colours, opacity, _ = self.painter(batch.conditions, code)
         error = batch.blended(colours, opacity) - batch.real
-        nats = (mean**2 + log_variance.exp() - 1 - log_variance).sum(dim=1).mean() / 2
+        nats = _nats(mean, log_variance)
         focused = error * _FOCUS
         fake, real = (
             _as_seen(faces, batch.skin) for faces in (batch.real + error * _FOCUS.clamp(max=1), batch.real)
@@ -247,7 +272,7 @@ class PainterTrainer:
         losses = {
             "pixels": focused.abs().mean(),
             "edges": (focused.diff(dim=2).abs().mean() + focused.diff(dim=3).abs().mean()) / 2,
-            "features": _feature_distance(self._probe.features(fake), self._probe.features(real)),
+            "features": _feature_distances(self._probe.features(fake), self._probe.features(real)).sum(),
             "code": functional.smooth_l1_loss(nats, torch.tensor(CODE_NATS), beta=20) * 40,
             "rim": (opacity * _RIM).mean(),
         }
@@ -259,23 +284,21 @@ class PainterTrainer:
 class EnlargerTrainer:
     """Trains the enlarger, the network that makes painted faces larger and sharper, against a GAN discriminator.
 
-    A copy of the painter, which draws the small faces, is trained further along with it.
+    The painter, which draws the small faces, and its encoder are trained further along with it.
     """
 
-    def __init__(self, painting: PainterTrainer, probe: Probe, *, perceptual: bool) -> None:
-        self._painting, self._probe = painting, probe
-        self._generator = nn.ModuleList([Painter(), Enlarger()])
+    def __init__(self, painting: PainterTrainer, *, perceptual: bool) -> None:
+        self._painting, self._enlarger = painting, Enlarger()
+        self._generator = nn.ModuleList([painting.painter, self._enlarger])
         self._critics = nn.ModuleList([Critic(), *([FeatureCritic()] if perceptual else [])])
-        self._prior = CodePrior()
         self._generator_optimizers = _Optimizers(
-            self._generator, muon=0.004, adam=3e-4, momentum=GAN_MOMENTUM
+            self._generator, painting.encoder, muon=0.004, adam=3e-4, momentum=GAN_MOMENTUM
         )
         self._critic_optimizers = _Optimizers(self._critics, muon=0.005, adam=6e-4, momentum=GAN_MOMENTUM)
-        self._rim_optimizers = _Optimizers(cast("Enlarger", self._generator[1]).rim, muon=0.01, adam=2e-3)
-        self._average = AveragedModel(self._generator, half_life_images=2500, ramp=0.05)
+        self._rim_optimizers = _Optimizers(self._enlarger.rim, muon=0.01, adam=2e-3)
+        self._average = AveragedModel(self._generator, half_life_images=3000, ramp=0.05)
         self.parts: Parts = {
-            "prior": self._prior,
-            "generator": self._generator,
+            "enlarger": self._enlarger,
             "average": self._average.module,
             "critics": self._critics,
             **self._rim_optimizers.parts("rim"),
@@ -283,31 +306,42 @@ class EnlargerTrainer:
             **self._critic_optimizers.parts("critics"),
         }
 
-    def networks(self, *, has_started: bool) -> tuple[CodePrior, Painter, Enlarger]:
-        """Return the three parts of the face generator to export. The networks' weights are moving averages.
+    def networks(self, done: int, steps: int) -> tuple[Painter, Enlarger]:
+        """Return the networks to export after `done` of this stage's `steps`: their moving averages, once these exist."""
+        painter, enlarger = cast(
+            "tuple[Painter, Enlarger]", self._average.module if done > _rim_steps(steps) else self._generator
+        )
+        return painter, enlarger
 
-        `has_started` says whether this last training stage has begun. If not, the painter is that of the
-        previous stage, and the prior is not fitted yet.
-        """
-        painter, enlarger = cast("tuple[Painter, Enlarger]", self._average.module)
-        return self._prior, painter if has_started else self._painting.painter, enlarger
-
-    def _rim_step(self, batch: FaceBatch, rng: np.random.Generator, progress: float) -> dict[str, float]:
+    def _rim_step(self, batch: FaceBatch, progress: float) -> dict[str, float]:
         """Do one training step that makes a painted face's edge match the real hair, jaw and background.
 
-        It uses a pixel loss and no discriminator.
+        It uses a pixel loss and no discriminator. Half of the faces are strangers to their surroundings.
         """
-        painter, enlarger = cast("tuple[Painter, Enlarger]", self._generator)
         with torch.no_grad():
-            colours, opacity, _ = painter(
-                batch.conditions, self._prior(batch.conditions, _normal(BATCH, rng))
-            )
-        joined = batch.real.lerp(enlarger.joined(batch.context, colours, opacity)[0], batch.counted)
+            codes, _ = self._painting.encode(batch)
+            codes[BATCH // 2 :] = _strangers(batch.conditions, codes, BATCH // 2)
+            colours, opacity, features = self._painting.painter(batch.conditions, codes)
+        painted, _ = self._enlarger.joined(batch.context, colours, opacity, features)
+        joined = batch.real.lerp(painted, batch.counted)
         error = joined - batch.blended(colours, opacity).lerp(batch.real, _SEAM)
         loss = error.abs().mean() + error.diff(dim=2).abs().mean() + error.diff(dim=3).abs().mean()
         self._rim_optimizers.backward(loss)
         self._rim_optimizers.step(progress)
         return {"rim": loss.item(), "seam": ((joined - batch.real) * _SEAM).abs().mean().item()}
+
+    def _paint(self, batch: FaceBatch, rng: np.random.Generator) -> tuple[Tensor, Tensor]:
+        """Return the batch's enlarged faces, and the information in the latent vectors of the rebuilt ones.
+
+        The strangers train only the enlarger. With no real face to resemble, they would distort the painter.
+        """
+        painter, conditions = self._painting.painter, batch.conditions
+        mean, log_variance = (part[:REBUILT] for part in self._painting.encode(batch))
+        rebuilt = painter(conditions[:REBUILT], mean + (log_variance / 2).exp() * _normal(REBUILT, rng))
+        with torch.no_grad():
+            strangers = painter(conditions[REBUILT:], _strangers(conditions, mean, REBUILT))
+        painted = map(torch.cat, zip(rebuilt, strangers, strict=True))
+        return self._enlarger(batch.context, *painted), _nats(mean, log_variance)
 
     def _judge(
         self, images: Tensor, batch: FaceBatch, shift: NDArray[np.int64]
@@ -317,49 +351,41 @@ class EnlargerTrainer:
         The discriminator on ImageNet features sees the images with `shift` pixels cut from their four sides.
         Without that, the generator learns patterns that fool it only at one position.
         """
+        images = images * functional.interpolate(batch.shown, scale_factor=DETAIL, mode="bilinear")
         scores, layers = self._critics[0](face_box(images, DETAIL), batch.conditions)
         for critic in self._critics[1:]:
             top, bottom, left, right = shift
-            more = critic(_as_seen(images[:, :, 12 + top : -1 - bottom, left : -1 - right], batch.skin))
+            more = critic(_as_seen(images[:, :, 24 + top : -1 - bottom, 6 + left : -7 - right], batch.skin))
             scores, layers = scores + more[0], layers + more[1]
         return scores, layers
 
     def step(
         self, examples: Examples, chances: Chances, rng: np.random.Generator, done: int, steps: int
     ) -> dict[str, float]:
-        painter, enlarger = self._generator
-        if not done:
-            painter.load_state_dict(self._painting.painter.state_dict())
-            self._prior.fit(self._painting.encode, examples, rng)
-        if done < (rim_steps := min(RIM_STEPS, steps // 4)):
-            return self._rim_step(draw_faces(examples, chances, BATCH, rng), rng, done / rim_steps)
+        if done < (rim_steps := _rim_steps(steps)):
+            return self._rim_step(draw_faces(examples, chances, BATCH, rng), done / rim_steps)
         done, steps = done - rim_steps, steps - rim_steps
-        batch = draw_faces(examples, chances, ENLARGER_BATCH, rng)
-        with torch.no_grad():
-            mean, log_variance = self._painting.encode(batch)
-            noise = _normal(ENLARGER_BATCH, rng)
-            code = self._prior(batch.conditions, noise)
-            code[:REBUILT] = (mean + (log_variance / 2).exp() * noise)[:REBUILT]
-        real = batch.detailed(examples)
+        batch = draw_faces(examples, chances, ENLARGER_BATCH, rng, cut_off_share=CUT_OFF_SHARE)
+        (painted, nats), real = self._paint(batch, rng), batch.detailed(examples)
         weight = functional.interpolate(batch.counted, scale_factor=DETAIL, mode="bilinear") * _DETAILED_FADE
-        change = weight * (enlarger(batch.context, *painter(batch.conditions, code)) - face_box(real, DETAIL))
+        change = weight * (painted - face_box(real, DETAIL))
         fake, shift = real + with_margin(change, DETAIL), rng.integers(0, 9, 4)
         (real_scores, real_layers), (fake_scores, fake_layers) = (
             self._judge(images, batch, shift) for images in (real, fake)
         )
-        fake = face_box(fake, DETAIL)
         margins = [one - two for one, two in zip(real_scores, fake_scores, strict=True)]
-        small = functional.avg_pool2d(fake, DETAIL)
-        errors = _estimate_errors(self._probe(_as_seen(small, batch.skin)[REBUILT:]), batch.values[REBUILT:])
+        distances = _feature_distances(
+            *([item[:REBUILT] for item in side] for side in (fake_layers, real_layers))
+        )
+        error = functional.avg_pool2d(change, DETAIL).abs()
         losses = {
-            "pixels": ((small - batch.real)[:REBUILT] * _FOCUS).abs().mean(),
-            "features": _feature_distance(
-                *([item[:REBUILT] for item in side] for side in (fake_layers, real_layers))
-            ),
+            "pixels": (error[:REBUILT] * _FOCUS).mean(),
+            "features": distances @ torch.tensor(LAYER_WEIGHTS[: len(distances)]),
             "critic": torch.stack([functional.softplus(margin).mean() for margin in margins]).sum(),
-            "values": (errors[:, POSE].sum() + errors[:, ATTRIBUTES].sum()) / len(errors),
-            "grid": _grid_pattern(fake),
-            "seam": ((small - batch.real)[REBUILT:] * _SEAM).abs().mean(),
+            "code": nats,
+            "seam": (error[REBUILT:] * _SEAM).mean(),
+            "edge": (error * _EDGE).mean(),
+            "grid": _grid_pattern(face_box(fake, DETAIL)),
         }
         self._generator_optimizers.backward(_weighted(losses, ENLARGER_WEIGHTS), retain_graph=True)
         # The second term keeps the critic's scores, and with them its gradients, from growing without bound.

@@ -7,6 +7,7 @@ face does not fill the mask, such as beside the nose of a face in profile.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 import cv2
@@ -37,13 +38,14 @@ _WEIGHTS: Final = (np.square(_OFFSETS).sum(axis=2) ** -2.0).astype(np.float32)
 There is a row for each pixel inside that area, and a column for each pixel that borders on it.
 """
 _TOTALS: Final = _WEIGHTS.sum(axis=1, keepdims=True)
-_DEPTH: Final = cv2.distanceTransform(PADDED_MASK.astype(np.uint8), cv2.DIST_L2, cv2.DIST_MASK_PRECISE)
-FADE: Final[Floats] = np.clip((_DEPTH[FACE] - 0.5) / FADE_PIXELS, 0, 1).astype(np.float32)
+DEPTH: Final = cv2.distanceTransform(PADDED_MASK.astype(np.uint8), cv2.DIST_L2, cv2.DIST_MASK_PRECISE)[FACE]
+"""The distance from the edge of the replaced area, for each pixel of its bounding box."""
+FADE: Final[Floats] = np.clip((DEPTH - 0.5) / FADE_PIXELS, 0, 1).astype(np.float32)
 """The highest opacity that a newly painted face may have, for each pixel of its bounding box.
 
 It is 0 at the edge of the replaced area, so that no seam shows.
 """
-DETAILED_FADE: Final[Floats] = np.clip(cv2.resize(_DEPTH[FACE], None, fx=DETAIL, fy=DETAIL) - 0.4, 0, 1)
+DETAILED_FADE: Final[Floats] = np.clip(cv2.resize(DEPTH, None, fx=DETAIL, fy=DETAIL) - 0.4, 0, 1)
 """The opacity of a newly painted face at its full resolution, which is `DETAIL` times that of the face crop.
 
 It rises from 0 at the edge of the replaced area to 1, over the width of one pixel of the crop.
@@ -61,6 +63,23 @@ def continued(crops: Crops, known: NDArray[np.bool_] | None = None) -> Floats:
     result = crops[:, *FACE].astype(np.float32)
     result[:, _INSIDE] = weights @ crops[:, _EDGE].astype(np.float32) / totals
     return result
+
+
+def filler(colour: Floats, share: Floats) -> Callable[[Floats | int], Crops]:
+    """Return a function that fills the erased pixels of a crop from the colours near them.
+
+    `share` says how much of each pixel is left, from 0 to 1, and `colour` is darkened by that factor. Pixels
+    with nothing near them, such as a forehead at the image's edge, get the colour that is passed to the
+    function.
+    """
+    wide_colour, wide_share = cv2.blur(colour, (13, 13)), cv2.blur(share, (13, 13))
+    is_known, known = share[..., None] > 0.1, colour / np.maximum(share, 0.1)[..., None]
+
+    def filled_with(fill: Floats | int) -> Crops:
+        guess = (wide_colour + 0.01 * fill) / (wide_share[..., None] + 0.01)
+        return np.asarray(np.clip(np.rint(np.where(is_known, known, guess)), 0, 255), np.uint8)
+
+    return filled_with
 
 
 def padded_without_face(crops: Crops, mask: NDArray[np.bool_]) -> Crops:

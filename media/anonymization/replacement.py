@@ -5,7 +5,7 @@ skin colour, are measured. Then all faces are erased from the image, at its full
 image resampled for the painting network. Resampling therefore cannot carry in a pixel of the erased face or
 of a neighbouring one.
 
-If a new face fails the checks in the module `new_face_checks`, the area gets a cover instead (see `covers`).
+If a new face fails the checks in the module `new_face_checks`, the area gets a cover instead (see `face_covers`).
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ import cv2
 import numpy as np
 
 from .alignment import Array, Box, Placement, clipped, union, within
+from .background_fill import filler
 from .cover_reasons import FillReason
 from .crop_geometry_and_attributes import CROP, DETAIL, MARGIN, PADDED_SIDE, SIDE, SKIN, enlarged
 from .detection import Face
@@ -340,19 +341,10 @@ def _surroundings(image: Array, kept: Array, placement: Placement) -> Callable[[
     """Crop the area around an erased face. Return a function that fills its erased pixels from the colours near them.
 
     `kept` is 0 where the image was erased, and 255 elsewhere. Erased pixels are black, so resampling darkens
-    their neighbours. Dividing by the resampled `kept` undoes that. Pixels with nothing near them, such as a
-    forehead at the image's edge, get the colour that is passed to the function.
+    their neighbours. Dividing by the resampled `kept` undoes that.
     """
-    colour = placement.cut(image, PADDED_SIDE).astype(np.float32)
-    share = placement.cut(kept, PADDED_SIDE).astype(np.float32) / 255
-    wide_colour, wide_share = cv2.blur(colour, (13, 13)), cv2.blur(share, (13, 13))
-    is_known, known = share[..., None] > 0.1, colour / np.maximum(share, 0.1)[..., None]
-
-    def filled_with(fill: Array | int) -> Array:
-        guess = (wide_colour + 0.01 * fill) / (wide_share[..., None] + 0.01)
-        return np.asarray(np.clip(np.rint(np.where(is_known, known, guess)), 0, 255), np.uint8)
-
-    return filled_with
+    colour, share = (placement.cut(item, PADDED_SIDE).astype(np.float32) for item in (image, kept))
+    return filler(colour, share / 255)
 
 
 def _in_colours_of(surroundings: Array, painted: Array) -> Array:

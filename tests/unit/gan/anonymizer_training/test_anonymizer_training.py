@@ -9,7 +9,7 @@ import pytest
 import torch
 from PIL import Image
 
-from facechain.gan.anonymizer_training import training
+from facechain.gan.anonymizer_training import train_and_export, training
 from facechain.gan.anonymizer_training.assemble_generator import FaceSampler
 from facechain.gan.anonymizer_training.batches import (
     draw_faces,
@@ -17,8 +17,9 @@ from facechain.gan.anonymizer_training.batches import (
     painter_chances,
     probe_chances,
 )
+from facechain.gan.anonymizer_training.latent_prior import CODE_SPREAD, CodePrior
 from facechain.gan.anonymizer_training.muon_optimizer import Muon
-from facechain.gan.anonymizer_training.networks import OUTSIDE, Enlarger
+from facechain.gan.anonymizer_training.networks import OUTSIDE, PAINT_WIDTHS, Enlarger
 from facechain.gan.anonymizer_training.train_and_export import RECORD_FILE, train_anonymizer
 from facechain.gan.anonymizer_training.training import Plan, Training, estimate
 from facechain.gan.anonymizer_training.training_data import (
@@ -31,6 +32,7 @@ from facechain.gan.errors import ConfigError, DatasetError, MissingPackageError
 from facechain.gan.model.checkpoints import newest_state
 from facechain.media.anonymization.crop_geometry_and_attributes import (
     AGE,
+    MARGIN,
     POSE,
     TEMPLATE,
     TONE,
@@ -130,7 +132,8 @@ def test_the_surroundings_shape_the_rim_of_a_face_and_not_its_middle():
     torch.manual_seed(0)
     enlarger, face, opaque = Enlarger(), torch.randn(1, 3, 48, 40), torch.ones(1, 1, 48, 40)
     torch.nn.init.normal_(enlarger.rim.finish[-1].weight)
-    one, other = (enlarger.joined(torch.randn(1, 3, 64, 56), face, opaque)[0] for _ in range(2))
+    features = torch.randn(1, PAINT_WIDTHS[-1], 24, 20)
+    one, other = (enlarger.joined(torch.randn(1, 3, 64, 56), face, opaque, features)[0] for _ in range(2))
     difference = (one - other).abs().amax(dim=(0, 1))
     assert difference[OUTSIDE == 0].max() < 1e-5
     assert difference[(OUTSIDE > 2) & (enlarger.fade[0, 0] == 1)].min() > 1e-3
@@ -155,6 +158,7 @@ def test_muon_takes_equal_steps_along_strong_and_weak_directions():
 
 def test_a_resumed_run_ends_with_the_same_model(finished, data, tmp_path, monkeypatch):
     monkeypatch.setattr(training, "CHECKPOINT_STEPS", 1)
+    monkeypatch.setattr(train_and_export, "_preview", lambda *_: None)  # takes a second at each checkpoint
 
     def stop_at(step):
         def progress(done, _losses):
@@ -223,6 +227,44 @@ def test_the_painter_sees_every_turned_face_look_right(lit_from_the_right):
     for faces in (batch.real, batch.detailed(lit_from_the_right)):
         left, right = faces.chunk(2, dim=3)
         assert left.mean() > right.mean() + 0.3
+
+
+def test_a_face_at_the_edge_of_its_photograph_can_be_drawn_without_what_lies_beyond(split):
+    """The mask reaches the crop's last row, so the rows that repeat it would show the real chin."""
+    examples = label(split.training.images[:1], np.zeros((1, 4)), detector)
+    examples.values[:, YAW] = 2
+    examples.crops[0, -MARGIN - 1 :, 36:40] = 0, 255, 0
+    whole, cut_off = (
+        draw_faces(examples, np.ones(1), 1, np.random.default_rng(0), cut_off_share=share) for share in (0, 1)
+    )
+    greenness = [(batch.context[0, 1] - batch.context[0, 0]).max() for batch in (whole, cut_off)]
+    assert greenness[0] > 1
+    assert greenness[1] < 0.3
+    assert whole.shown.all()
+    assert cut_off.shown[0, 0, :-MARGIN].all()
+    assert not cut_off.shown[0, 0, -MARGIN:].any()
+
+
+@pytest.mark.usefixtures("cpu")
+def test_the_prior_learns_latent_vectors_that_no_gaussian_describes(lit_from_the_right):
+    """The numbers of the first half are all -1 or all 1, and those of the second half follow the face's age."""
+    rng, half = np.random.default_rng(0), CODE // 2
+
+    def encode(batch):
+        signs = torch.from_numpy(rng.choice(np.float32([-1, 1]), len(batch.values)))
+        means = torch.stack([signs, batch.conditions[:, AGE]], 1).repeat_interleave(half, 1)
+        return means, torch.zeros_like(means)
+
+    torch.manual_seed(0)
+    prior = CodePrior()
+    batch = draw_faces(lit_from_the_right, np.full(2, 0.5), 200, rng)
+    noise = torch.randn(200, CODE)
+    assert torch.allclose(prior(batch.conditions, noise), CODE_SPREAD * noise, atol=0.05)
+    prior.fit(encode, lit_from_the_right, rng, 200)
+    signs, ages = prior(batch.conditions, noise).unflatten(1, (2, half)).mean(dim=2).T
+    assert (signs.abs() > 0.5).float().mean() > 0.8  # a Gaussian of this spread has 0.62
+    assert 0.25 < (signs > 0).float().mean() < 0.75
+    assert (ages - batch.conditions[:, AGE]).abs().mean() < 0.3
 
 
 def test_too_few_people_are_refused(split, tmp_path):
