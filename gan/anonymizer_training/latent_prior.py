@@ -49,20 +49,20 @@ class CodePrior(nn.Module):
             nn.init.zeros_(parameter)
 
     def velocity(self, conditions: Tensor, code: Tensor, time: Tensor) -> Tensor:
-        """Return how `code` moves at the `time` (N, 1), which runs from 0 for noise to 1 for a face's vector.
+        """Return how `code` moves at the `time` (N or 1, 1), which runs from 0 for noise to 1 for a face's vector.
 
         The network only corrects the velocity that would be right if real vectors were standard normal.
         """
-        state = self.start(torch.cat([conditions, code, 4 * time - 2], 1))
+        state = self.start(torch.cat([conditions, code, (4 * time - 2).expand_as(code[:, :1])], 1))
         for block in self.blocks:
             state = state + block(state)
-        return cast("Tensor", self.finish(state) + code * (2 * time - 1) / (time**2 + (1 - time) ** 2))
+        return cast("Tensor", self.finish(state) + code * ((2 * time - 1) / (time**2 + (1 - time) ** 2)))
 
     def forward(self, conditions: Tensor, noise: Tensor) -> Tensor:
         """Follow the velocity from noise to latent vectors, with the midpoint method."""
         code, length = CODE_SPREAD * noise, 1 / SOLVER_STEPS
         for step in range(SOLVER_STEPS):
-            time = 0 * conditions[:, :1] + step * length
+            time = torch.full((1, 1), step * length)
             middle = code + length / 2 * self.velocity(conditions, code, time)
             code = code + length * self.velocity(conditions, middle, time + length / 2)
         return code
