@@ -13,6 +13,7 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
+from ...media.anonymization.crop_geometry_and_attributes import BINARY
 from .latent_prior import FITTING_STEPS, CodePrior
 from .networks import CONDITIONS
 from .training import Training
@@ -20,6 +21,7 @@ from .training_data import Examples
 
 SHARPNESS: Final = 0.3
 """The sharpness that the exported generator is asked to give every face, on a scale from -1 to 1."""
+_LIMITS: Final = torch.full((CONDITIONS,), 10.0).index_fill_(0, torch.arange(CONDITIONS)[BINARY], 1)
 
 
 class FaceSampler(nn.Module):
@@ -51,5 +53,6 @@ class FaceSampler(nn.Module):
 
     def forward(self, values: Tensor, code: Tensor, background: Tensor) -> Tensor:
         conditions = self.with_sharpness(values)
-        face = self.painter(conditions, self.prior(conditions, code))
+        # The anonymiser exaggerates some values for the painter. With those, the prior would give caricatures.
+        face = self.painter(conditions, self.prior(conditions.minimum(_LIMITS).maximum(-_LIMITS), code))
         return cast("Tensor", self.enlarger(background, *face))

@@ -25,8 +25,6 @@ FITTED_FACES: Final = 32_768
 FITTING_STEPS: Final = 4000
 """The largest number of steps of the fit. It is short and the network is small, so that it learns no face by heart."""
 FITTING_BATCH: Final = 256
-CODE_SPREAD: Final = 0.85
-"""The spread of the random numbers from which a latent vector is made. It is below 1 because unlikely vectors give odd faces."""
 SOLVER_STEPS: Final = 4
 _WIDTH: Final = 256
 _RATE: Final = 3e-3
@@ -35,7 +33,7 @@ _RATE: Final = 3e-3
 class CodePrior(nn.Module):
     """Turns standard normal random numbers into latent vectors like those of real faces with the given attributes.
 
-    Before it is fitted, it only scales the numbers by about `CODE_SPREAD`.
+    Before it is fitted, it leaves the numbers almost as they are.
     """
 
     def __init__(self) -> None:
@@ -60,7 +58,7 @@ class CodePrior(nn.Module):
 
     def forward(self, conditions: Tensor, noise: Tensor) -> Tensor:
         """Follow the velocity from noise to latent vectors, with the midpoint method."""
-        code, length = CODE_SPREAD * noise, 1 / SOLVER_STEPS
+        code, length = noise, 1 / SOLVER_STEPS
         for step in range(SOLVER_STEPS):
             time = torch.full((1, 1), step * length)
             middle = code + length / 2 * self.velocity(conditions, code, time)

@@ -79,7 +79,7 @@ ENLARGER_WEIGHTS: Final = {
     "pixels": 16.0,
     "features": 1.5,
     "critic": 0.09,
-    "code": 0.002,
+    "code": 0.001,
     "seam": 2.0,
     "edge": 5.0,
     "grid": 3.0,

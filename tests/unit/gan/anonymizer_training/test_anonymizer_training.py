@@ -17,7 +17,7 @@ from facechain.gan.anonymizer_training.batches import (
     painter_chances,
     probe_chances,
 )
-from facechain.gan.anonymizer_training.latent_prior import CODE_SPREAD, CodePrior
+from facechain.gan.anonymizer_training.latent_prior import CodePrior
 from facechain.gan.anonymizer_training.muon_optimizer import Muon
 from facechain.gan.anonymizer_training.networks import OUTSIDE, PAINT_WIDTHS, Enlarger
 from facechain.gan.anonymizer_training.train_and_export import RECORD_FILE, train_anonymizer
@@ -259,7 +259,7 @@ def test_the_prior_learns_latent_vectors_that_no_gaussian_describes(lit_from_the
     prior = CodePrior()
     batch = draw_faces(lit_from_the_right, np.full(2, 0.5), 200, rng)
     noise = torch.randn(200, CODE)
-    assert torch.allclose(prior(batch.conditions, noise), CODE_SPREAD * noise, atol=0.05)
+    assert torch.allclose(prior(batch.conditions, noise), noise, atol=0.05)
     prior.fit(encode, lit_from_the_right, rng, 200)
     signs, ages = prior(batch.conditions, noise).unflatten(1, (2, half)).mean(dim=2).T
     assert (signs.abs() > 0.5).float().mean() > 0.8  # a Gaussian of this spread has 0.62
