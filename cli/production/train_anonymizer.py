@@ -70,7 +70,7 @@ def train_anonymizer(
     face crops that are aligned like CelebA's, with a labels.csv that has the columns file and identity, and 0 or 1 in
     Smiling, Male, Eyeglasses and Young for at least some faces.
 
-    The default run takes about two and a half hours on one core and needs the extra 'onnx'. Every 500 steps it writes a
+    The default run takes about three and a half hours on one core and needs the extra 'onnx'. Every 500 steps it writes a
     checkpoint, and samples.png shows the progress.
     """
     from ...gan.anonymizer_training import train_and_export

@@ -50,7 +50,7 @@ def train_anonymizer(
     and validation faces only for sample images and accuracies. Returns the summary saved as `training.json`.
 
     With `perceptual`, the last stage has a second discriminator, on the features of an ImageNet network. A
-    step then takes about twice as long, and the faces become clean much sooner.
+    step then takes about 1.6 times as long, and the faces become clean much sooner.
 
     Raises:
         ConfigError: another process is using `out`; or `out` holds a run and `resume` is false; or `resume`

@@ -48,7 +48,7 @@ _LIMITS: Final = np.array([2.8, 1.2, 2, 1.7, 1.7, 1.7, 1, 1, 1, 3], dtype=np.flo
 
 The training data had few faces beyond these limits, so the network draws such faces harshly.
 """
-_EMPHASIS: Final = np.array([1, 1, 1, 1, 1, 1, 1.6, 1.8, 2, 1.1], dtype=np.float32)
+_EMPHASIS: Final = np.array([1, 1, 1, 1, 1, 1, 1.6, 2.2, 2, 1.25], dtype=np.float32)
 """Factors that exaggerate smile, sex, glasses and age. Without them, the random numbers often override these values."""
 
 

@@ -344,7 +344,7 @@ def _surroundings(image: Array, kept: Array, placement: Placement) -> Callable[[
     their neighbours. Dividing by the resampled `kept` undoes that.
     """
     colour, share = (placement.cut(item, PADDED_SIDE).astype(np.float32) for item in (image, kept))
-    return filler(colour, share / 255)
+    return filler(colour, share / np.float32(255))
 
 
 def _in_colours_of(surroundings: Array, painted: Array) -> Array:

@@ -233,13 +233,14 @@ def test_a_face_at_the_edge_of_its_photograph_can_be_drawn_without_what_lies_bey
     """The mask reaches the crop's last row, so the rows that repeat it would show the real chin."""
     examples = label(split.training.images[:1], np.zeros((1, 4)), detector)
     examples.values[:, YAW] = 2
+
+    def draw(share):
+        return draw_faces(examples, np.ones(1), 1, np.random.default_rng(0), cut_off_share=share)
+
+    whole, cut_off = draw(0), draw(1)
     examples.crops[0, -MARGIN - 1 :, 36:40] = 0, 255, 0
-    whole, cut_off = (
-        draw_faces(examples, np.ones(1), 1, np.random.default_rng(0), cut_off_share=share) for share in (0, 1)
-    )
-    greenness = [(batch.context[0, 1] - batch.context[0, 0]).max() for batch in (whole, cut_off)]
-    assert greenness[0] > 1
-    assert greenness[1] < 0.3
+    assert not torch.equal(draw(0).context, whole.context)
+    assert torch.equal(draw(1).context, cut_off.context)
     assert whole.shown.all()
     assert cut_off.shown[0, 0, :-MARGIN].all()
     assert not cut_off.shown[0, 0, -MARGIN:].any()
