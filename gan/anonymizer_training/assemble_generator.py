@@ -14,7 +14,7 @@ import torch
 from torch import Tensor, nn
 
 from ...media.anonymization.crop_geometry_and_attributes import BINARY
-from .latent_prior import FITTING_STEPS, CodePrior
+from .latent_prior import CodePrior, fitting_steps
 from .networks import CONDITIONS
 from .training import Training
 from .training_data import Examples
@@ -22,6 +22,7 @@ from .training_data import Examples
 SHARPNESS: Final = 0.3
 """The sharpness that the exported generator is asked to give every face, on a scale from -1 to 1."""
 _LIMITS: Final = torch.full((CONDITIONS,), 10.0).index_fill_(0, torch.arange(CONDITIONS)[BINARY], 1)
+"""The largest inputs of the prior: 1 for smile, sex and glasses, and in effect no limit for the others."""
 
 
 class FaceSampler(nn.Module):
@@ -46,7 +47,7 @@ class FaceSampler(nn.Module):
             self.prior = CodePrior()
         if last_stage_done >= plan.enlarger_steps:
             rng = np.random.default_rng([plan.seed, training.done])
-            self.prior.fit(training.painting.encode, examples, rng, min(FITTING_STEPS, training.done))
+            self.prior.fit(training.painting.encode, examples, rng, fitting_steps(len(examples.crops)))
         self.with_sharpness, identity = nn.Linear(CONDITIONS - 1, CONDITIONS), torch.eye(CONDITIONS)
         self.with_sharpness.load_state_dict({"weight": identity[:, :-1], "bias": SHARPNESS * identity[-1]})
         self.eval().requires_grad_(requires_grad=False)

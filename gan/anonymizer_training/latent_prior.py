@@ -23,11 +23,17 @@ from .training_data import Examples
 FITTED_FACES: Final = 32_768
 """The largest number of faces that are drawn from the data set, with repetition, to fit the prior."""
 FITTING_STEPS: Final = 4000
-"""The largest number of steps of the fit. It is short and the network is small, so that it learns no face by heart."""
 FITTING_BATCH: Final = 256
+FACES_PER_STEP: Final = 9
+"""A small data set gets fewer steps. Seeing its faces more often, the prior would learn them by heart and repaint them."""
 SOLVER_STEPS: Final = 4
 _WIDTH: Final = 256
 _RATE: Final = 3e-3
+
+
+def fitting_steps(faces: int) -> int:
+    """Return for how many steps the prior is fitted to a data set of this size."""
+    return min(FITTING_STEPS, faces // FACES_PER_STEP)
 
 
 class CodePrior(nn.Module):

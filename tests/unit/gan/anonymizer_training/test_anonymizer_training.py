@@ -17,7 +17,7 @@ from facechain.gan.anonymizer_training.batches import (
     painter_chances,
     probe_chances,
 )
-from facechain.gan.anonymizer_training.latent_prior import CodePrior
+from facechain.gan.anonymizer_training.latent_prior import FITTING_BATCH, CodePrior, fitting_steps
 from facechain.gan.anonymizer_training.muon_optimizer import Muon
 from facechain.gan.anonymizer_training.networks import OUTSIDE, PAINT_WIDTHS, Enlarger
 from facechain.gan.anonymizer_training.train_and_export import RECORD_FILE, train_anonymizer
@@ -266,6 +266,11 @@ def test_the_prior_learns_latent_vectors_that_no_gaussian_describes(lit_from_the
     assert (signs.abs() > 0.5).float().mean() > 0.8  # a Gaussian of this spread has 0.62
     assert 0.25 < (signs > 0).float().mean() < 0.75
     assert (ages - batch.conditions[:, AGE]).abs().mean() < 0.3
+
+
+@pytest.mark.parametrize("faces", [100, 2_000, 36_248, 1_000_000])
+def test_the_prior_sees_no_face_of_a_small_data_set_more_often_than_those_of_fairface(faces):
+    assert 0 < fitting_steps(faces) * FITTING_BATCH / faces < 30
 
 
 def test_too_few_people_are_refused(split, tmp_path):
