@@ -93,7 +93,7 @@ MOSTLY_COMPUTING = ("property", "simulation", "unit/gan", "unit/media")
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """With several workers, spread the files that wait for processes among those that compute, so that no core idles.
+    """With several workers, spread the files that wait for processes among those that compute.
 
     The remaining files are short, and fill the end.
     """

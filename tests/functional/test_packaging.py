@@ -86,9 +86,8 @@ def repository(tmp_path_factory: pytest.TempPathFactory) -> Path:
         ("commit", "--quiet", "-m", "a step"),
     ):
         subprocess.run([*git, *step], check=True)
-    (
-        folder / ".git" / "shallow"
-    ).unlink()  # pip cannot clone a shallow repository, and the new commit has no parent
+    # pip cannot clone a shallow repository. The new commit has no parent, so nothing is missing.
+    (folder / ".git" / "shallow").unlink()
     return folder
 
 
