@@ -75,7 +75,8 @@ def test_a_wrapped_key_is_for_one_viewer_batch_and_network() -> None:
             unwrap(wrapped, KEY, replace(GRANT, **{name: bytes(32)}))
     with pytest.raises(WrappedKeyInvalid):
         unwrap(wrapped, X25519PrivateKey.from_private_bytes(seed("other")), GRANT)
-    for changed in (wrapped[:-1], wrapped + b"\0", b"", wrapped[:40] + b"\0" + wrapped[41:], bytes(80)):
+    flipped = wrapped[:40] + bytes([wrapped[40] ^ 1]) + wrapped[41:]
+    for changed in (wrapped[:-1], wrapped + b"\0", b"", flipped, bytes(80)):
         with pytest.raises(WrappedKeyInvalid) as caught:
             unwrap(changed, KEY, GRANT)
     assert "it was not encrypted for this viewer" in caught.value.diagnostics()
