@@ -75,8 +75,7 @@ def train_anonymizer(
         examples = training.train_probe(faces.training, progress)
 
         def show_progress(done: int, losses: Mapping[str, float]) -> None:
-            if done < plan.probe_steps + plan.painter_steps + plan.enlarger_steps:
-                _preview(training, examples, faces.validation, out)
+            _preview(training, examples, faces.validation, out)
             progress(done, losses)
 
         training.train_painter(examples, show_progress)
@@ -118,7 +117,10 @@ def probe_accuracy(painter: FacePainter, examples: Examples) -> dict[str, float]
 
 
 def _preview(training: Training, examples: Examples, validation: Examples, out: Path) -> None:
-    _write_samples(export_model(training, examples, out), validation, out)
+    """Export an unfinished model and write its sample image. The finished one is exported once, by the caller."""
+    plan = training.plan
+    if training.done < plan.probe_steps + plan.painter_steps + plan.enlarger_steps:
+        _write_samples(export_model(training, examples, out), validation, out)
 
 
 def _write_samples(painter: FacePainter, examples: Examples, out: Path) -> None:
