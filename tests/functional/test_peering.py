@@ -141,8 +141,10 @@ async def test_a_feeler_leaves_a_connection_of_its_node_alone(tmp_path: Path, ge
             dataclasses.replace(plan._policy, feeler_ms=2, named_only=False),
             None,
         )
-        where = hear(first, second)
         book = first.node.peering.book
+        # In one run of 32, the advertised address has the slot that the real one needs.
+        book.forget(elsewhere.host, elsewhere.port)
+        where = hear(first, second)
         await first.until(lambda: (entry := book.get(where)) and entry.tried)
         assert first.node.peering.door.counts.feelers_worked
         request = GetLeaves(block_hash=genesis.network_id)
