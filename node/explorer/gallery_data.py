@@ -9,10 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from itertools import islice
-from typing import Any, Final
-
-import numpy as np
-from numpy.typing import NDArray
+from typing import TYPE_CHECKING, Any, Final
 
 from ...consensus.audit.combine_registrations import result_of
 from ...consensus.enums_and_permissions import Kind, Role, StageType
@@ -32,6 +29,10 @@ from ..store.schema import Table
 from .batch_catalogue import Catalogue, CatalogueEntry
 from .image_grid import face_view, verified_indexes
 from .revocation_status import ImageStatuses
+
+if TYPE_CHECKING:
+    import numpy as np
+    from numpy.typing import NDArray
 
 FACES_OF_A_BATCH: Final = 12
 FACES_OF_A_MODEL: Final = 8
@@ -73,6 +74,8 @@ class Gallery:
         }
         if opened is None:
             return card
+        import numpy as np
+
         clusters = clusters_of(opened)
         names, first = np.unique(clusters, return_index=True)
         shown: list[int] = []
@@ -93,6 +96,8 @@ class Gallery:
         Each cluster is shown by its most typical image: the one whose perceptual hash is closest to those of
         the others.
         """
+        import numpy as np
+
         column = self._snapshot.chain.reader.get(Table.LOOKS, place.encode())
         looks = None if column is None else np.frombuffer(column, np.uint8).reshape(-1, LOOK_BYTES)
         found = []
@@ -150,6 +155,8 @@ def clusters_of(opened: CachedBatch) -> NDArray[np.uint16]:
 
     The number is stored in the last two bytes of the image's record.
     """
+    import numpy as np
+
     records = np.frombuffer(opened.records.packed, np.uint8).reshape(-1, RECORD_BYTES)
     return records[:, -2:].copy().view(">u2")[:, 0].astype(np.uint16)
 
@@ -166,6 +173,8 @@ def rank_by_typicality(
     Yields (cluster number, the images' positions in the batch in ranked order, their mean distance from the
     centre in bits). If `looks` is None, the images keep their order and the distance is None.
     """
+    import numpy as np
+
     order = np.argsort(clusters, kind="stable")
     names, starts, sizes = np.unique(clusters[order], return_index=True, return_counts=True)
     spreads: list[float | None] = [None] * len(names)

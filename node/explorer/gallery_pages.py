@@ -6,7 +6,6 @@ from collections import Counter
 from itertools import islice
 from typing import Any, Final
 
-import numpy as np
 from aiohttp import web
 
 from ...consensus.enums_and_permissions import Kind, StageType
@@ -80,7 +79,7 @@ async def clusters(request: web.Request) -> web.Response:
         shown = Gallery(snapshot, context.objects)
         if cluster is None:
             return shown.batch(batch, faces=0), shown.clusters(place, opened), None
-        numbers = np.flatnonzero(clusters_of(opened) == cluster)
+        numbers = (clusters_of(opened) == cluster).nonzero()[0]
         pages = max(-(-len(numbers) // FACES_PER_PAGE), 1)
         at = (min(number, pages) - 1) * FACES_PER_PAGE
         faces = [face_view(opened, int(item), context.objects) for item in numbers[at : at + FACES_PER_PAGE]]

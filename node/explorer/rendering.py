@@ -11,15 +11,16 @@ from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
 from types import MappingProxyType
-from typing import Any, Final
-
-from jinja2 import Environment, FileSystemLoader, StrictUndefined, select_autoescape
+from typing import TYPE_CHECKING, Any, Final
 
 from ...consensus.audit.anonymization_review_claims import describe_review
 from ...media.marks.generator_model import VERSION_DETAIL, model_label
 from ...media.verdict.sentence_formatting import on_date, sentence, short, short_hashes
 from ..api.views.revocation_status import claims_composite, claims_replaced_faces
 from .glossary import TERMS
+
+if TYPE_CHECKING:
+    from jinja2 import Environment
 
 FOLDER: Final = Path(__file__).parent
 MEDIA_TYPES: Final = MappingProxyType({".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"})
@@ -77,6 +78,8 @@ def ago(time_ms: int, now_ms: int) -> str:
 @cache
 def environment() -> Environment:
     """Return the Jinja environment for the explorer's templates."""
+    from jinja2 import Environment, FileSystemLoader, StrictUndefined, select_autoescape
+
     made = Environment(
         loader=FileSystemLoader(FOLDER / "templates"),
         autoescape=select_autoescape(default=True, default_for_string=True),
