@@ -4,7 +4,7 @@
 #   PYTHON=…     the interpreter to make .venv with (default: the first of python3, python3.13 … that is new enough)
 #   PIP_ARGS=…   more arguments for pip, for example another index with a smaller build of torch
 #   ARGS=…       more arguments for pytest (make test, make test-fast) or the demo (make demo)
-#   WORKERS=…    processes of make test (default: one more than there are cores, at most 8)
+#   WORKERS=…    processes of make test (default: two more than there are cores, at most 8)
 #   MODULES=…    what make mutate changes (default: the rules, the work, the trees and the fork choice)
 #   PACKAGES=…   what make constraints renews, and nothing else (default: everything)
 #   SECONDS=…    how long make fuzz fuzzes in all; TARGET=… one decoder only; KEEP=1 replaces the corpus by what was found
@@ -31,7 +31,7 @@ SCHEMAS := build/kubernetes-validate
 PYTHON ?=
 PIP_ARGS ?=
 ARGS ?=
-WORKERS ?= $(shell echo $$(($$(nproc) + 1)))
+WORKERS ?= $(shell echo $$(($$(nproc) + 2)))
 KILLS ?= 200
 FAULTS ?= 6
 SEED ?= 1

@@ -1,6 +1,7 @@
 """What holds for every test: no user's settings leak in, nothing is written to the user's folders."""
 
 import gc
+import logging
 import os
 import signal
 import tempfile
@@ -85,6 +86,13 @@ def pytest_collection() -> Generator[None, object, object]:
         gc.freeze()
         gc.set_threshold(10_000)
         gc.enable()
+
+
+def pytest_collection_finish() -> None:
+    """Let torch's loggers propagate. pytest would otherwise add and remove handlers on each of them, for every test."""
+    for name, logger in logging.root.manager.loggerDict.items():
+        if name.startswith("torch") and isinstance(logger, logging.Logger):
+            logger.propagate = True
 
 
 MOSTLY_WAITING = ("browser", "functional", "hostile", "netns", "released")

@@ -1,8 +1,8 @@
 """What each release offered to programs and scripts is still there, where it was."""
 
 import json
-import os
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -10,6 +10,7 @@ import pytest
 from released.records import RELEASES
 from released.surface.declared import compare_types, read_declared
 from released.surface.losses import GROUPS
+from support.warm_start import warm_python
 
 MARKS = ["facechain.media.marks"]
 
@@ -18,13 +19,13 @@ MARKS = ["facechain.media.marks"]
 def comparisons(environment: Path) -> dict[str, dict]:
     """Compare with every release in one process of the environment that is checked."""
     files = {release: str(folder / "surface.json") for release, folder in RELEASES.items()}
-    done = subprocess.run(
-        [environment / "bin" / "python", "-m", "released.surface", *files.values()],
-        env={**os.environ, "PYTHONPATH": str(Path(__file__).parents[1])},
-        capture_output=True,
-        text=True,
-        check=False,
+    source = (
+        f"import sys; sys.path.insert(0, {str(Path(__file__).parents[1])!r}); "
+        f"from released.surface.__main__ import main; main({list(files.values())!r})"
     )
+    is_own = environment == Path(sys.prefix)
+    command = warm_python(source) if is_own else [environment / "bin" / "python", "-c", source]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.stdout, done.stderr
     results = json.loads(done.stdout)
     return {release: results[file] for release, file in files.items()}

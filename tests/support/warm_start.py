@@ -40,6 +40,8 @@ NODE_MODULES = (
 TORCH_MODULES = ("facechain.gan.training.train_generator",)
 LIBRARIES = ("torch._dynamo", "torchvision", "opacus", "matplotlib.figure", "sklearn.cluster")
 """Slow imports of the producer's commands and tests. torch imports `_dynamo` for the first optimiser."""
+HUGE_PAGES = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"}
+"""Makes glibc's heap use huge pages where Linux offers them. Work on large arrays then causes fewer page faults."""
 WORKER_ARGUMENT = "--xdist-worker"
 """With this first argument, the program runs the Python code in its last argument."""
 REQUEST_BYTES_MAX = 2**18
@@ -87,12 +89,18 @@ def warm_worker() -> str:
     return f"popen//python={shlex.quote(str(warm_facechain()))} {WORKER_ARGUMENT}"
 
 
+def warm_python(source: str) -> list[str]:
+    """Return a command like `python -c source`, for a process that has the slow libraries imported already."""
+    return [str(warm_facechain()), WORKER_ARGUMENT, source]
+
+
 def _start_server(folder: str, name: str) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
         listener.bind(f"{folder}/{name}")
         listener.listen()
         command = [sys.executable, "-P", __file__, str(listener.fileno()), name]
-        server = subprocess.Popen(command, stdin=subprocess.PIPE, pass_fds=[listener.fileno()])
+        variables = os.environ | (HUGE_PAGES if name == "torch" else {})
+        server = subprocess.Popen(command, stdin=subprocess.PIPE, pass_fds=[listener.fileno()], env=variables)
     atexit.register(server.communicate)
 
 
