@@ -189,14 +189,11 @@ class _FaceMaker:
         if self.stand_ins is None or patch.placement.scale <= DETAIL:
             return None
         factor = min(math.ceil(patch.placement.scale), STAND_IN_DETAIL_MAX)
-        view, side = patch.placement.enlarged(factor), PADDED_SIDE * factor
-        sharp: Array = view.cut(self.image, side, interpolation=cv2.INTER_CUBIC).astype(np.float32)
-        missing = 1 - view.cut(self.kept, side, interpolation=cv2.INTER_CUBIC)[..., None] / np.float32(255)
-        sharp = cv2.convertScaleAbs(sharp + missing * enlarged(surroundings, side))
+        painted = enlarged(self.painter.model.paint(surroundings, values, rng), PADDED_SIDE * factor)
         is_blurred = cache(lambda detail: looks_blurred(self.image, self.kept, patch.placement, detail))
         drawn = self.stand_ins.draw(values, self.painter, rng)
         for stand_in in islice((item for item in drawn if not is_blurred(int(item.portrait.detail))), DRAWS):
-            crop = _in_colours_of(surroundings, stand_in.fit(sharp, values, self.painter.model.mask))
+            crop = _in_colours_of(surroundings, stand_in.fit(painted, values, self.painter.model.mask))
             if not (self.network and find_flaw(crop, self.network)):
                 return crop
         return None

@@ -34,6 +34,7 @@ def portrait(number, side=256):
     cv2.ellipse(image, (127, 162), (72, 90), 0, 0, 360, (200, 150, 120), -1)
     for x in (95, 160):
         cv2.circle(image, (x, 135), 4, (90, 70, 60), -1)
+        cv2.line(image, (x - 16, 118), (x + 16, 118), (90, 70, 60), 4)
     pattern = np.random.default_rng(number).uniform(0.4, 1.2, (6, 8, 1)).repeat(8, axis=0).repeat(8, axis=1)
     image[180:228, 96:160] = image[180:228, 96:160] * pattern
     return cv2.resize(image, (side, side), interpolation=cv2.INTER_AREA)

@@ -1,8 +1,8 @@
-"""Fits the face of a synthetic portrait into the gap that an erased face has left in a photograph.
+"""Lays the face of a synthetic portrait over a painted face, which already fills the gap in a photograph.
 
-The portrait's face is cut out along its outline, so it keeps its own sharp jaw. The space between that
-outline and the edge of the gap is filled by extending the photograph inwards. The new face gets the pose,
-skin tone and lighting that were measured on the erased face (its *steering values*).
+The painted face supplies what must meet the photograph: hairline, temples and neck. The portrait's face is cut
+out along its outline. It fades into painted skin, and keeps a sharp jaw against anything else. It gets the
+pose, skin tone and lighting that were measured on the erased face (its *steering values*).
 """
 
 from __future__ import annotations
@@ -14,29 +14,20 @@ import numpy as np
 
 from ..alignment import Array
 from ..crop_geometry_and_attributes import PADDED_SIDE, POSE, SKIN, TONE, YAW
-from .outline import ANGLES, CENTRE, DARK_OFFSET, depth_in, points_of, sample, skin_zone, smoothed, towards
+from .outline import ANGLES, CENTRE, DARK_OFFSET, depth_in, points_of, sample, skin_zone, smoothed
 
-GAP_MARGIN: Final = 1.1
-"""How far the erased area may extend beyond the mask that marks the face, in pixels of the face crop."""
+RIM: Final = 0.9
+"""How far the portrait's face stays within the mask that marks the face, in pixels of the face crop."""
 FLATTENING: Final = 0.5
 """Fraction of a portrait's large-scale shading that is removed, because the photograph is lit differently."""
 CONTRAST_MAX: Final = 0.3
 """Highest standard deviation of a face's log brightness. Generated portraits are often glossier than photographs."""
-STRETCH_MAX: Final = 1.22
-"""Largest factor by which a portrait's outline is widened to meet the hair, ears and neck of the photograph."""
-_CLEARANCE: Final = np.interp(
-    np.degrees(np.arcsin(np.sin(ANGLES))), (-35, -10, 15, 45, 90), (-0.5, 1.4, 2.9, 5, 2.3)
-)
-"""For each direction, the distance that the new face's outline keeps from the edge of the erased area.
-
-There is none at the forehead, and it is greatest beside the jaw.
-"""
 
 
 def fit_face(
     face: Array, outline: Array, own: Array, wanted: Array, *, surroundings: Array, mask: Array
 ) -> Array:
-    """Return a crop of a photograph with a portrait's face in place of the erased one.
+    """Return a crop of a photograph with a portrait's face over the painted one.
 
     Both images are face crops with a margin, and have the same size.
 
@@ -45,25 +36,20 @@ def fit_face(
         outline: the edge of the portrait's face.
         own: the attributes of the portrait's face, such as pose, skin tone and lighting.
         wanted: the same attributes of the face that is replaced.
-        surroundings: the photograph. Its pixels inside the mask are not used.
-        mask: marks the pixels of `surroundings` that were erased.
+        surroundings: the photograph with a painted face.
+        mask: marks the pixels of `surroundings` that were painted.
     """
-    points, gap = points_of(len(face)), _outline_of(mask) + GAP_MARGIN
-    inside_gap = depth_in(gap, points)
-    background = np.log(_continued(surroundings, inside_gap) + DARK_OFFSET)
-
-    source = _turned(_narrowed(points, outline, gap), *(wanted - own)[POSE].tolist())
-    depth = np.minimum(depth_in(outline, source), inside_gap + 0.3)
+    points, background = points_of(len(face)), np.log(surroundings + np.float32(DARK_OFFSET))
+    source = _turned(points, *(wanted - own)[POSE].tolist())
+    depth = np.minimum(depth_in(outline, source), depth_in(_outline_of(mask) - RIM, points))
     colours = np.log(sample(face, source) + np.float32(DARK_OFFSET))
     colours = _relit(_with_clean_rim(colours, depth), depth, wanted)
-    upper = np.clip((42 - points.imag) / 20, 0, 1)  # 1 on the forehead and 0 along the jaw
-    colours += _seam_correction(colours, background, upper * (inside_gap > -1) * (depth > 0) * (depth < 4))
-    opacity = np.clip(depth / (0.45 + 2.4 * upper**2), 0, 1)[..., None]
+    seam = (depth > 0) * (depth < 4) * _likeness(background, colours)
+    colours += _local_mean(background - colours, seam, 4, prior=0.02)
+    on_skin = _local_mean(_likeness(background, colours)[..., None], np.abs(depth) < 1, 2)
+    on_forehead = np.clip((42 - points.imag) / 15, 0, 1)
+    opacity = np.clip(depth / (0.45 + 3 * np.maximum(on_forehead, on_skin) ** 2), 0, 1)[..., None]
     opacity = opacity * opacity * (3 - 2 * opacity)
-    below_chin = np.clip((points.imag - 54) / 6, 0, 1) * np.clip(
-        1 - np.abs(points.real - CENTRE.real) / 14, 0, 0.5
-    )
-    background -= (0.5 * below_chin * np.clip(1 + depth / 3, 0, 1) * np.clip(inside_gap / 2, 0, 1))[..., None]
     result = opacity * np.exp(colours) + (1 - opacity) * np.exp(background) - DARK_OFFSET
     return np.asarray(np.rint(result.clip(0, 255)), np.uint8)
 
@@ -72,42 +58,6 @@ def _outline_of(mask: Array) -> Array:
     steps = np.arange(0.05, 30, 0.1)
     rays = sample(mask.astype(np.float32), CENTRE + np.exp(1j * ANGLES)[:, None] * steps)
     return smoothed((rays > 0.5).sum(axis=1) * 0.1, 8)
-
-
-def _continued(surroundings: Array, inside_gap: Array) -> Array:
-    """Return the photograph with its erased area filled in from the pixels around that area.
-
-    The colours at the edge are extended inwards and blurred. The fine texture just outside is mirrored
-    inwards.
-    """
-    points, detail = points_of(len(surroundings)), len(surroundings) / PADDED_SIDE
-    down, right = np.gradient(-inside_gap)
-    normal = (right + 1j * down) / (np.hypot(right, down) + 1e-6)
-    depth = np.maximum(inside_gap, 0)
-    streaks, mirrored = (
-        sample(surroundings, points + normal * depth * reach).astype(np.float32) for reach in (1, 2)
-    )
-    texture = np.clip(mirrored - cv2.blur(mirrored, (round(detail),) * 2), -10, 10)
-    soft = cv2.GaussianBlur(streaks, (0, 0), 0.7 * detail) + texture
-    return np.asarray(np.maximum(streaks + np.clip(depth / 1.5, 0, 1)[..., None] * (soft - streaks), 0))
-
-
-def _narrowed(points: Array, outline: Array, gap: Array) -> Array:
-    """For each output point, return the point of the portrait to sample so that its face fills the erased area.
-
-    `outline` is the edge of the portrait's face, and `gap` is the edge of the erased area. The rim of the
-    face is stretched more than the eyes, nose and mouth.
-    """
-    stretch = smoothed(np.minimum((gap - _CLEARANCE) / outline, STRETCH_MAX), 5)
-    rim = np.minimum(np.abs(points - CENTRE) / towards(outline * stretch, points), 1) ** 4.5
-    inner = float(1 + (stretch.mean() - 1) / 4)
-    extra, offset = rim * (towards(stretch, points) - inner), points - CENTRE
-    beyond_brows = np.clip(
-        (np.abs(points.imag - 33) - 5) / 7, 0, 1
-    )  # a vertical stretch would bend the eyebrows
-    return np.asarray(
-        CENTRE + offset.real / (inner + extra) + 1j * offset.imag / (inner + extra * beyond_brows)
-    )
 
 
 def _turned(points: Array, yaw: float, pitch: float) -> Array:
@@ -151,15 +101,11 @@ def _relit(colours: Array, depth: Array, wanted: Array) -> Array:
     return np.asarray(colours + np.log(wanted[SKIN] + DARK_OFFSET))
 
 
-def _seam_correction(colours: Array, background: Array, seam: Array) -> Array:
-    """Return the colour offset that blends the new face into the photograph's forehead.
-
-    Only places where the photograph shows skin are matched, and not those where it shows hair.
-    """
-    difference = background - colours
+def _likeness(one: Array, other: Array) -> Array:
+    """Return for each pixel of two images in log colours how likely both show the same skin, from 0 to 1."""
+    difference = one - other
     tint = np.linalg.norm(difference - difference.mean(axis=2, keepdims=True), axis=2)
-    is_skin = np.exp(-np.square(difference.mean(axis=2) / 0.35) - np.square(tint / 0.15))
-    return _local_mean(difference, seam * is_skin, 5, prior=0.02)
+    return np.asarray(np.exp(-np.square(difference.mean(axis=2) / 0.35) - np.square(tint / 0.15)))
 
 
 def _local_mean(colours: Array, weights: Array, sigma: float, prior: float = 1e-4) -> Array:
@@ -168,4 +114,4 @@ def _local_mean(colours: Array, weights: Array, sigma: float, prior: float = 1e-
     small = cv2.GaussianBlur(
         cv2.resize(weighted, (PADDED_SIDE,) * 2, interpolation=cv2.INTER_AREA), (0, 0), sigma
     )
-    return cv2.resize(small[..., :3] / (small[..., 3:] + prior), weights.shape)
+    return cv2.resize(small[..., :-1] / (small[..., -1:] + prior), weights.shape)

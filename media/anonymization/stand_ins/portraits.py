@@ -69,6 +69,7 @@ TOLERANCES: Final = {
 }
 """For each face attribute, the largest allowed difference between a portrait and the real face that it replaces."""
 _INNER_FACE: Final = (slice(26, 58), slice(18, 46))
+_TILTS: Final = np.radians(np.arange(-12, 13, 2))
 BRIGHTENING_MAX: Final = 1.25
 DARKENING_MAX: Final = 1.4
 """Largest factor by which a portrait's skin is darkened to match the real face.
@@ -100,7 +101,7 @@ class StandIn:
     is_mirrored: bool
 
     def fit(self, surroundings: Array, values: Array, mask: Array) -> Array:
-        """Paste this portrait's face into `surroundings`, a crop around an erased face, and return the result.
+        """Paste this portrait's face into `surroundings`, a crop with a painted face, and return the result.
 
         The crop may have any resolution. The portrait is adapted to `values`, the real face's attributes such
         as skin colour. `mask` marks the area to replace.
@@ -232,13 +233,14 @@ def _read_portrait(image: Array, detector: Detector) -> Portrait | str:
     placement = found[0].within(Placement(origin=(step - 1) / 2 * (1 + 1j), step=step))
     if placement.scale < DETAIL:
         return "face too small"
+    crop = placement.cut(image, SIDE)
     factor = min(round(placement.scale), STORED_DETAIL)
     padded = (
-        placement.padded(MARGIN)
+        placement.tilted(_remaining_tilt(crop))
+        .padded(MARGIN)
         .enlarged(factor)
         .cut(image, PADDED_SIDE * factor, interpolation=cv2.INTER_CUBIC)
     )
-    crop = placement.cut(image, SIDE)
     yaw = float(shipped_painter().describe(crop[None])[0, YAW])
     if abs(yaw) > YAW_MAX:
         return "head turned too far"
@@ -253,13 +255,24 @@ def _read_portrait(image: Array, detector: Detector) -> Portrait | str:
     )
 
 
-def _signatures(portrait: Portrait) -> Array:
-    """Return two unit vectors for detecting duplicate portraits: one for the face, and one for its mirror image.
+def _remaining_tilt(crop: Array) -> float:
+    """Return by how many radians the face in an aligned crop is still tilted; the detector underrates a tilt.
 
-    They describe the centre of the face, filtered so that colour, lighting and compression hardly affect
-    them.
+    Brows, eyes and lips are horizontal lines, so brightness changes most sharply between the rows of an upright face.
     """
-    grey = np.log(portrait.crop.mean(axis=2) + DARK_OFFSET)
-    inner = (cv2.GaussianBlur(grey, (0, 0), 0.8) - cv2.GaussianBlur(grey, (0, 0), 2.5))[_INNER_FACE]
+    features, whole = _features(crop).astype(np.float32), Placement(origin=0j, step=1 + 0j)
+    rows = (whole.tilted(tilt).cut(features, SIDE)[_INNER_FACE][:, 3:-3].mean(axis=1) for tilt in _TILTS)
+    return float(_TILTS[np.argmax([np.diff(row, 2).std() for row in rows])])
+
+
+def _features(crop: Array) -> Array:
+    """Return a grey image of a crop's facial features, on which colour, lighting and compression have little effect."""
+    grey = np.log(crop.mean(axis=2) + DARK_OFFSET)
+    return cv2.GaussianBlur(grey, (0, 0), 0.8) - cv2.GaussianBlur(grey, (0, 0), 2.5)
+
+
+def _signatures(portrait: Portrait) -> Array:
+    """Return two unit vectors for detecting duplicate portraits: one for the face, and one for its mirror image."""
+    inner = _features(portrait.crop)[_INNER_FACE]
     inner = (inner - inner.mean()) / (inner.std() * np.sqrt(inner.size) + 1e-9)
     return np.array([inner.ravel(), inner[:, ::-1].ravel()], np.float32)

@@ -58,6 +58,14 @@ def test_copies_and_unusable_portraits_do_not_count_towards_twenty(tmp_path):
         assert count in str(caught.value)
 
 
+@pytest.mark.parametrize("degrees", [-8, 10])
+def test_a_tilted_portrait_is_turned_upright(degrees):
+    turn = cv2.getRotationMatrix2D((127, 169), degrees, 1)
+    tilted = cv2.warpAffine(portrait(0), turn, (256, 256), borderMode=cv2.BORDER_REPLICATE)
+    stored = np.asarray(opened(portraits._read_portrait(tilted, ALIGNED).jpeg))[24:-24, 24:-24]
+    assert np.abs(stored - portrait(0).astype(int)).mean() < 3 < np.abs(stored - tilted.astype(int)).mean()
+
+
 def test_too_many_images_are_refused(tmp_path, monkeypatch):
     monkeypatch.setattr(portraits, "STAND_INS_MAX", 2)
     with pytest.raises(ConfigError, match="has 3 images, but at most 2"):
@@ -98,6 +106,14 @@ def test_the_face_gets_the_wanted_tone_and_light_a_sharp_jaw_and_none_of_the_por
     assert (crop[..., 1] <= crop[..., 0] + 3).all()
     across_jaw = crop[330, :170, 2]
     assert ((across_jaw > 120) & (across_jaw < 235)).sum() <= 4
+
+
+def test_a_portrait_fades_into_painted_skin_and_leaves_the_rim_to_the_painted_face():
+    painted, mask = np.full((456, 456, 3), (210, 155, 125), np.uint8), Frontal().model.mask
+    crop = draw()[0].fit(painted, np.float32(list(TYPICAL.values())), mask).astype(int)
+    assert np.abs(np.diff(crop[330, :170], axis=0)).max() <= 2
+    assert (crop == painted)[~mask.repeat(6, axis=0).repeat(6, axis=1)].all()
+    assert np.abs(crop - painted).max() > 50
 
 
 def test_small_faces_and_those_that_no_portrait_fits_are_painted():
