@@ -56,4 +56,4 @@ class FaceSampler(nn.Module):
         conditions = self.with_sharpness(values)
         # The anonymiser exaggerates some values for the painter. With those, the prior would give caricatures.
         face = self.painter(conditions, self.prior(conditions.minimum(_LIMITS).maximum(-_LIMITS), code))
-        return cast("Tensor", self.enlarger(background, *face))
+        return cast("Tensor", self.enlarger(background, *face)[0])

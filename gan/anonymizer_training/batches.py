@@ -6,6 +6,7 @@ This module decides how often each training face is sampled, and converts the sa
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -47,6 +48,8 @@ FRONTAL_YAW: Final = 0.7
 
 Frontal faces are mirrored at random. All others are mirrored if necessary, so that they look to the right.
 """
+_BESIDE_JAW: Final = (slice(52, 60), (slice(17, 20), slice(56, 59)))
+_ABOVE_BROWS: Final = (slice(29, 33), (slice(28, 34), slice(34, 42), slice(42, 48)))
 _INSIDE: Final = PADDED_MASK[FACE]
 _FADE: Final = torch.from_numpy(FADE)
 
@@ -106,6 +109,7 @@ def painter_chances(examples: Examples, *, sharpness_min: float = -0.8) -> Chanc
     """Return the probability of sampling each face when training the painter, which draws new faces.
 
     Faces worth imitating are favoured: sharp, well lit, uncovered, and not cut off by the photograph's edge.
+    So are rare kinds: children, old people, turned heads, and faces against a light background.
     """
     values = examples.values
     is_turned = np.abs(values[:, YAW]) > 5
@@ -116,7 +120,20 @@ def painter_chances(examples: Examples, *, sharpness_min: float = -0.8) -> Chanc
         (examples.visible[:, _INSIDE].mean(axis=1) - 0.8) / 0.13,
         0.3 + skin_likelihood(values[:, SKIN]),
     )
-    return _normalised(np.clip(rise, 0.02, 1).prod(axis=0) * _age_weights(values) * (1 + 0.5 * is_turned))
+    light_sides = np.clip(2 * _brightness(examples, *_BESIDE_JAW) - 1.6, 0, 1).sum(axis=1)
+    rarity = _age_weights(values) * (1 + 0.5 * is_turned) * (1 + light_sides)
+    return _normalised(np.clip(rise, 0.02, 1).prod(axis=0) * rarity)
+
+
+def prior_chances(examples: Examples) -> Chances:
+    """Return the probability of sampling each face when fitting the prior, which decides what new faces look like.
+
+    Faces with hair or a hat down to the brows are avoided. Such a fringe would float on a bare forehead.
+    """
+    forehead = _brightness(examples, *_ABOVE_BROWS).min(axis=1)
+    return _normalised(
+        painter_chances(examples, sharpness_min=-0.3) * np.clip((forehead - 0.55) / 0.2, 0.01, 1)
+    )
 
 
 def draw_for_probe(
@@ -183,6 +200,14 @@ def _flipped(images: NDArray[np.generic], flips: NDArray[np.bool_]) -> NDArray[n
 def _relative(images: NDArray[np.generic], skin: Tensor) -> Tensor:
     planes = torch.from_numpy(images.astype(np.float32)).permute(0, 3, 1, 2)
     return ((planes + SKIN_OFFSET) / skin - 1).clamp(max=BRIGHTEST)
+
+
+def _brightness(examples: Examples, rows: slice, columns: Sequence[slice]) -> Floats:
+    """Return the brightness (N, len(columns)) of some rectangles of each padded crop, relative to the face's skin."""
+    areas = np.column_stack([examples.crops[:, rows, part].mean(axis=(1, 2, 3)) for part in columns])
+    return np.asarray(
+        areas / (examples.values[:, SKIN].mean(axis=1, keepdims=True) + SKIN_OFFSET), np.float32
+    )
 
 
 def _age_weights(values: Floats) -> Chances:

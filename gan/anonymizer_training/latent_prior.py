@@ -16,7 +16,7 @@ from torch import Tensor, nn
 from torch.nn import functional
 
 from ...media.anonymization.model_v2 import CODE
-from .batches import FaceBatch, draw_faces, painter_chances
+from .batches import FaceBatch, draw_faces, prior_chances
 from .networks import CONDITIONS
 from .training_data import Examples
 
@@ -79,7 +79,7 @@ class CodePrior(nn.Module):
         steps: int,
     ) -> None:
         """Fit the prior to a sample of `examples`. `encode` returns the means and log variances of their vectors."""
-        chances, parts = painter_chances(examples, sharpness_min=-0.3), []
+        chances, parts = prior_chances(examples), []
         with torch.no_grad():
             for _ in range(0, min(FITTED_FACES, len(examples.crops)), 64):
                 batch = draw_faces(examples, chances, 64, rng)

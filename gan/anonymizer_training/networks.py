@@ -42,6 +42,12 @@ _Y, _X = torch.meshgrid(torch.arange(48.0), torch.arange(40.0), indexing="ij")
 _BESIDE: Final = (_X - 20).abs() - 13.5 + 0.3 * (_Y - 19).clamp(min=0)
 OUTSIDE: Final = torch.stack([_BESIDE, 10 - _Y, _Y - 35]).clamp(min=0).norm(dim=0)
 """Each pixel's distance from the inner face, which holds the brows, the eyes, the nose and the mouth."""
+_WITHIN_CHEEKS: Final = 13.7 - 0.009 * (_Y - 16).clamp(min=0) ** 2 - (_X - 20).abs()
+ENCODED: Final = (torch.stack([_Y - 7.5, _WITHIN_CHEEKS, 44.5 - _Y]).amin(dim=0) / 2).clamp(0, 1)
+"""The part of a face that the encoder sees: from the brows to the chin, and within the cheeks.
+
+If it saw hair or background, the latent vector would describe them, and they would clash with the photograph.
+"""
 
 
 def face_box(images: Tensor, scale: float = 1) -> Tensor:
@@ -266,12 +272,15 @@ class Enlarger(nn.Module):
         change, rim = self.rim(context, opacity * self.fade * (colours - background), features)
         return background + change, rim
 
-    def forward(self, context: Tensor, colours: Tensor, opacity: Tensor, features: Tensor) -> Tensor:
+    def forward(
+        self, context: Tensor, colours: Tensor, opacity: Tensor, features: Tensor
+    ) -> tuple[Tensor, Tensor]:
+        """Return the painted face in its surroundings, enlarged and not yet enlarged."""
         small, rim = self.joined(context, colours, opacity, features)
         coarse = self.coarse(0.5 * features + rim + self.halved(4 * small))
         state = _resized(coarse, 2) + self.colours(4 * small) + self.position
         detail = functional.pixel_shuffle(self.finish(state + self.fine(state)), DETAIL)
-        return _resized(small, DETAIL) + 0.1 * detail
+        return _resized(small, DETAIL) + 0.1 * detail, small
 
 
 class Encoder(nn.Module):
@@ -288,7 +297,9 @@ class Encoder(nn.Module):
         )
 
     def forward(self, faces: Tensor, conditions: Tensor) -> tuple[Tensor, Tensor]:
-        mean, log_variance = self.head(torch.cat([self.body(2 * faces), conditions], 1)).chunk(2, dim=1)
+        mean, log_variance = self.head(torch.cat([self.body(2 * ENCODED * faces), conditions], 1)).chunk(
+            2, dim=1
+        )
         return mean, log_variance - 2
 
 

@@ -49,14 +49,15 @@ def train_anonymizer(
     `data` is the FairFace data set, or a folder or zip of aligned face crops. Held-out people are never used,
     and validation faces only for sample images and accuracies. Returns the summary saved as `training.json`.
 
-    With `perceptual`, the last stage has a second discriminator, on the features of an ImageNet network. A
-    step then takes about 1.6 times as long, and the faces become clean much sooner.
+    With `perceptual`, the last stage has a second discriminator, on the features of an ImageNet network, and
+    compares reconstructions with real faces in dlib's face recogniser. A step then takes about twice as long,
+    and the faces become clean much sooner.
 
     Raises:
         ConfigError: another process is using `out`; or `out` holds a run and `resume` is false; or `resume`
             is true and `out` holds no matching run.
         DatasetError: the data cannot be read, has too few people, or lacks attribute labels.
-        MissingPackageError: onnx is not installed, or the ImageNet network that `perceptual` needs.
+        MissingPackageError: onnx is not installed, or a network that `perceptual` needs.
     """
     require_onnx()
     keep_large_blocks()

@@ -67,7 +67,7 @@ class Plan:
     seed: int
     data_digest: str
     perceptual: bool = False
-    """Whether the last stage also has a discriminator on the features of an ImageNet network."""
+    """Whether the last stage also judges faces by the features of an ImageNet network and of dlib's face recogniser."""
 
 
 class Training:

@@ -22,23 +22,33 @@ from numpy.typing import NDArray
 from torch import Tensor, nn
 from torch.nn import functional
 
-from ...media.anonymization.background_fill import DEPTH, DETAILED_FADE, FADE, SKIN_OFFSET
+from ...media.anonymization.background_fill import DETAILED_FADE
 from ...media.anonymization.crop_geometry_and_attributes import (
     AGE,
-    BINARY,
     DETAIL,
     MALE,
     VALUES,
     YAW,
-    Floats,
-    scaled,
 )
 from ...media.anonymization.model_v2 import CODE
 from ..model.ema import AveragedModel
+from ..model.face_embedding import FaceEmbedding
 from .batches import Chances, FaceBatch, draw_faces, draw_for_probe
+from .losses import (
+    EDGE,
+    FOCUS,
+    RIM,
+    SEAM,
+    as_seen,
+    estimate_errors,
+    feature_distances,
+    grid_pattern,
+    identity_distance,
+    information,
+    with_edges,
+)
 from .muon_optimizer import Muon, is_hidden_kernel
 from .networks import (
-    OUTSIDE,
     Critic,
     Encoder,
     Enlarger,
@@ -79,33 +89,17 @@ ENLARGER_WEIGHTS: Final = {
     "pixels": 16.0,
     "features": 1.5,
     "critic": 0.09,
-    "code": 0.001,
+    "code": 0.0005,
+    "small": 2.0,
+    "identity": 0.7,
     "seam": 2.0,
     "edge": 5.0,
     "grid": 3.0,
 }
+_ESTIMATE_WEIGHTS: Final = torch.ones(len(VALUES)).index_fill_(0, torch.tensor([MALE, AGE]), 2)
 LAYER_WEIGHTS: Final = (0.5, 0.5, 0.5, 0.5, 1.0, 1.5, 2.0, 1.5)
 """The last stage's perceptual loss weighs four layers of the critic, and then any four of the ImageNet network."""
-
-_ESTIMATE_WEIGHTS: Final = torch.ones(len(VALUES)).index_fill_(0, torch.tensor([MALE, AGE]), 2)
-_FADE, _DETAILED_FADE = map(torch.from_numpy, (FADE, DETAILED_FADE))
-_Y, _X = torch.meshgrid(torch.arange(48.0), torch.arange(40.0), indexing="ij")
-_FOCUS: Final = 0.35 + 1.65 * torch.exp(-((((_X - 20.5) / 14) ** 2 + ((_Y - 24) / 16) ** 2) ** 2))
-"""Weight of each pixel in the losses that compare a painted face with the real one.
-
-It is high from the brows to the mouth, and low for hair and background.
-"""
-_RIM: Final = (1.35 - _FOCUS).clamp(min=0) * (_FADE > 0)
-"""Per-pixel penalty for covering the photograph with paint. It is highest at the edge of the face.
-
-Without it, the painter invents hair and background that do not match the photograph.
-"""
-_SEAM: Final = (OUTSIDE / 4).clamp(max=1)
-"""Per-pixel weights of the loss that makes a painted face's edge match the real hair, jaw and background."""
-_EDGE: Final = _SEAM * ((6 - torch.from_numpy(DEPTH)) / 5).clamp(0, 1)
-"""The same for the outermost pixels, which must match most closely."""
-_ENCODED: Final = _FADE * ((_Y - 5) / 4).clamp(0, 1) * ((17.5 - (_X - 19.5).abs()) / 3).clamp(0, 1)
-"""The part of a face that the encoder sees. It leaves out the hair, which must fit the photograph instead."""
+_DETAILED_FADE: Final = torch.from_numpy(DETAILED_FADE)
 
 
 class _Optimizers:
@@ -150,7 +144,7 @@ class _Optimizers:
 
 
 def _weighted(losses: dict[str, Tensor], weights: dict[str, float]) -> Tensor:
-    return torch.stack([weight * losses[name] for name, weight in weights.items()]).sum()
+    return torch.stack([weights[name] * loss for name, loss in losses.items()]).sum()
 
 
 def _figures(losses: dict[str, Tensor]) -> dict[str, float]:
@@ -161,32 +155,6 @@ def _normal(count: int, rng: np.random.Generator) -> Tensor:
     return torch.from_numpy(rng.standard_normal((count, CODE), dtype=np.float32))
 
 
-def _estimate_errors(estimates: Tensor, values: Floats) -> Tensor:
-    """Return the loss (N, 10) between the estimated face attributes and the true `values`.
-
-    The loss is 0 where the true value is unknown (NaN).
-    """
-    known, filled = torch.from_numpy(~np.isnan(values)), np.nan_to_num(values)
-    errors = functional.smooth_l1_loss(
-        estimates, torch.from_numpy(scaled(filled)), reduction="none", beta=0.5
-    )
-    errors[:, BINARY] = functional.binary_cross_entropy_with_logits(
-        estimates[:, BINARY], torch.from_numpy(filled[:, BINARY]), reduction="none"
-    )
-    return errors * known
-
-
-def _feature_distances(fake: list[Tensor], real: list[Tensor]) -> Tensor:
-    """Return the relative distance between the feature maps of each layer."""
-    pairs = zip(fake, (layer.detach() for layer in real), strict=True)
-    return torch.stack([functional.l1_loss(one, two) / (two.abs().mean() + 1e-6) for one, two in pairs])
-
-
-def _nats(mean: Tensor, log_variance: Tensor) -> Tensor:
-    """Return the mean KL divergence of the faces' latent vectors from the standard normal distribution."""
-    return (mean**2 + log_variance.exp() - 1 - log_variance).sum(dim=1).mean() / 2
-
-
 def _strangers(conditions: Tensor, codes: Tensor, split: int) -> Tensor:
     """For each face from `split` on, return the latent vector of the face before `split` that is turned most alike."""
     yaw = conditions[:, YAW]
@@ -195,26 +163,6 @@ def _strangers(conditions: Tensor, codes: Tensor, split: int) -> Tensor:
 
 def _rim_steps(steps: int) -> int:
     return min(RIM_STEPS, steps // 4)
-
-
-def _grid_pattern(faces: Tensor) -> Tensor:
-    """Return a loss that measures the checkerboard artefacts of enlarging.
-
-    Neighbouring tiles of 6 x 6 pixels are averaged, which blurs real detail but keeps a repeating pattern.
-    The loss is the roughness of the averaged tiles.
-    """
-    tiles = functional.pixel_shuffle(functional.avg_pool2d(functional.pixel_unshuffle(faces, 6), 4), 6)
-    tiles = tiles.reshape(*tiles.shape[:2], -1, 6, tiles.shape[3] // 6, 6)
-    return tiles.diff(n=2, dim=3).abs().mean() + tiles.diff(n=2, dim=5).abs().mean()
-
-
-def _as_seen(faces: Tensor, skin: Tensor) -> Tensor:
-    """Convert faces whose colours are relative to their `skin` colour to ordinary images in about [-1, 1].
-
-    That is the probe's input format. All faces get the same brightness, so dark ones weigh as much in the
-    loss.
-    """
-    return ((faces + 1) * (150 * skin / skin.mean(dim=1, keepdim=True)) - SKIN_OFFSET) / 127.5 - 1
 
 
 class ProbeTrainer:
@@ -229,7 +177,7 @@ class ProbeTrainer:
         self, examples: Examples, chances: Chances, rng: np.random.Generator, done: int, steps: int
     ) -> dict[str, float]:
         faces, values = draw_for_probe(examples, chances, PROBE_BATCH, rng, blind=PROBE_BLIND)
-        loss = (_estimate_errors(self.probe(faces), values) @ _ESTIMATE_WEIGHTS).mean()
+        loss = (estimate_errors(self.probe(faces), values) @ _ESTIMATE_WEIGHTS).mean()
         self._optimizers.backward(loss)
         self._optimizers.step(done / steps)
         return {"probe": loss.item()}
@@ -254,7 +202,7 @@ class PainterTrainer:
 
     def encode(self, batch: FaceBatch) -> tuple[Tensor, Tensor]:
         """Encode the batch's real faces, and return the mean and log variance of each face's latent vector."""
-        return cast("tuple[Tensor, Tensor]", self.encoder(batch.real * _ENCODED, batch.conditions))
+        return cast("tuple[Tensor, Tensor]", self.encoder(batch.real, batch.conditions))
 
     def step(
         self, examples: Examples, chances: Chances, rng: np.random.Generator, done: int, steps: int
@@ -264,17 +212,17 @@ class PainterTrainer:
         code = mean + (log_variance / 2).exp() * _normal(BATCH, rng)
         colours, opacity, _ = self.painter(batch.conditions, code)
         error = batch.blended(colours, opacity) - batch.real
-        nats = _nats(mean, log_variance)
-        focused = error * _FOCUS
+        nats = information(mean, log_variance)
+        focused = error * FOCUS
         fake, real = (
-            _as_seen(faces, batch.skin) for faces in (batch.real + error * _FOCUS.clamp(max=1), batch.real)
+            as_seen(faces, batch.skin) for faces in (batch.real + error * FOCUS.clamp(max=1), batch.real)
         )
         losses = {
             "pixels": focused.abs().mean(),
             "edges": (focused.diff(dim=2).abs().mean() + focused.diff(dim=3).abs().mean()) / 2,
-            "features": _feature_distances(self._probe.features(fake), self._probe.features(real)).sum(),
+            "features": feature_distances(self._probe.features(fake), self._probe.features(real)).sum(),
             "code": functional.smooth_l1_loss(nats, torch.tensor(CODE_NATS), beta=20) * 40,
-            "rim": (opacity * _RIM).mean(),
+            "rim": (opacity * RIM).mean(),
         }
         self._optimizers.backward(_weighted(losses, PAINTER_WEIGHTS))
         self._optimizers.step(done / steps)
@@ -291,6 +239,7 @@ class EnlargerTrainer:
         self._painting, self._enlarger = painting, Enlarger()
         self._generator = nn.ModuleList([painting.painter, self._enlarger])
         self._critics = nn.ModuleList([Critic(), *([FeatureCritic()] if perceptual else [])])
+        self._recognizer = FaceEmbedding() if perceptual else None
         self._generator_optimizers = _Optimizers(
             self._generator, painting.encoder, muon=0.004, adam=3e-4, momentum=GAN_MOMENTUM
         )
@@ -324,14 +273,14 @@ class EnlargerTrainer:
             colours, opacity, features = self._painting.painter(batch.conditions, codes)
         painted, _ = self._enlarger.joined(batch.context, colours, opacity, features)
         joined = batch.real.lerp(painted, batch.counted)
-        error = joined - batch.blended(colours, opacity).lerp(batch.real, _SEAM)
-        loss = error.abs().mean() + error.diff(dim=2).abs().mean() + error.diff(dim=3).abs().mean()
+        error = joined - batch.blended(colours, opacity).lerp(batch.real, SEAM)
+        loss = with_edges(error)
         self._rim_optimizers.backward(loss)
         self._rim_optimizers.step(progress)
-        return {"rim": loss.item(), "seam": ((joined - batch.real) * _SEAM).abs().mean().item()}
+        return {"rim": loss.item(), "seam": ((joined - batch.real) * SEAM).abs().mean().item()}
 
-    def _paint(self, batch: FaceBatch, rng: np.random.Generator) -> tuple[Tensor, Tensor]:
-        """Return the batch's enlarged faces, and the information in the latent vectors of the rebuilt ones.
+    def _paint(self, batch: FaceBatch, rng: np.random.Generator) -> tuple[Tensor, Tensor, Tensor]:
+        """Return the batch's enlarged and small faces, and the information in the latent vectors of the rebuilt ones.
 
         The strangers train only the enlarger. With no real face to resemble, they would distort the painter.
         """
@@ -341,7 +290,7 @@ class EnlargerTrainer:
         with torch.no_grad():
             strangers = painter(conditions[REBUILT:], _strangers(conditions, mean, REBUILT))
         painted = map(torch.cat, zip(rebuilt, strangers, strict=True))
-        return self._enlarger(batch.context, *painted), _nats(mean, log_variance)
+        return *self._enlarger(batch.context, *painted), information(mean, log_variance)
 
     def _judge(
         self, images: Tensor, batch: FaceBatch, shift: NDArray[np.int64]
@@ -355,7 +304,7 @@ class EnlargerTrainer:
         scores, layers = self._critics[0](face_box(images, DETAIL), batch.conditions)
         for critic in self._critics[1:]:
             top, bottom, left, right = shift
-            more = critic(_as_seen(images[:, :, 24 + top : -1 - bottom, 6 + left : -7 - right], batch.skin))
+            more = critic(as_seen(images[:, :, 24 + top : -1 - bottom, 6 + left : -7 - right], batch.skin))
             scores, layers = scores + more[0], layers + more[1]
         return scores, layers
 
@@ -366,7 +315,7 @@ class EnlargerTrainer:
             return self._rim_step(draw_faces(examples, chances, BATCH, rng), done / rim_steps)
         done, steps = done - rim_steps, steps - rim_steps
         batch = draw_faces(examples, chances, ENLARGER_BATCH, rng, cut_off_share=CUT_OFF_SHARE)
-        (painted, nats), real = self._paint(batch, rng), batch.detailed(examples)
+        (painted, small, nats), real = self._paint(batch, rng), batch.detailed(examples)
         weight = functional.interpolate(batch.counted, scale_factor=DETAIL, mode="bilinear") * _DETAILED_FADE
         change = weight * (painted - face_box(real, DETAIL))
         fake, shift = real + with_margin(change, DETAIL), rng.integers(0, 9, 4)
@@ -374,19 +323,23 @@ class EnlargerTrainer:
             self._judge(images, batch, shift) for images in (real, fake)
         )
         margins = [one - two for one, two in zip(real_scores, fake_scores, strict=True)]
-        distances = _feature_distances(
+        distances = feature_distances(
             *([item[:REBUILT] for item in side] for side in (fake_layers, real_layers))
         )
         error = functional.avg_pool2d(change, DETAIL).abs()
         losses = {
-            "pixels": (error[:REBUILT] * _FOCUS).mean(),
+            "pixels": (error[:REBUILT] * FOCUS).mean(),
             "features": distances @ torch.tensor(LAYER_WEIGHTS[: len(distances)]),
             "critic": torch.stack([functional.softplus(margin).mean() for margin in margins]).sum(),
             "code": nats,
-            "seam": (error[REBUILT:] * _SEAM).mean(),
-            "edge": (error * _EDGE).mean(),
-            "grid": _grid_pattern(face_box(fake, DETAIL)),
+            "small": with_edges(((small - batch.real) * batch.counted)[:REBUILT]),
+            "seam": (error[REBUILT:] * SEAM).mean(),
+            "edge": (error * EDGE).mean(),
+            "grid": grid_pattern(face_box(fake, DETAIL)),
         }
+        if self._recognizer is not None:
+            seen = (as_seen(images[:REBUILT], batch.skin[:REBUILT]) for images in (fake, real))
+            losses["identity"] = identity_distance(self._recognizer, *seen, shift=shift)
         self._generator_optimizers.backward(_weighted(losses, ENLARGER_WEIGHTS), retain_graph=True)
         # The second term keeps the critic's scores, and with them its gradients, from growing without bound.
         fooled = [(functional.softplus(-margin) + 0.02 * margin**2).mean() for margin in margins]

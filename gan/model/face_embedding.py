@@ -14,7 +14,6 @@ import hashlib
 import importlib.util
 from dataclasses import dataclass
 from pathlib import Path
-from typing import cast
 
 import numpy as np
 import torch
@@ -80,10 +79,12 @@ class FaceEmbedding(nn.Module):
         weights = _Weights(weights_path())
         channels = STAGES[0][0]
         layers = [weights.convolution(RGB, channels, 7, halves=True), nn.MaxPool2d(3, 2), nn.ReLU()]
+        self._stage_ends = set()
         for stage, (width, blocks) in enumerate(STAGES):
             for block in range(blocks):
                 layers.append(_Block(weights, channels, width, halves=stage > 0 and block == 0))
                 channels = width
+            self._stage_ends.add(len(layers))
         self.body = nn.Sequential(*layers)
         self.register_buffer("projection", weights.matrix(channels, DIMENSION))
         self.register_buffer("mean", torch.tensor(MEAN_LEVELS)[:, None, None])
@@ -91,12 +92,20 @@ class FaceEmbedding(nn.Module):
 
     def forward(self, images: Tensor) -> Tensor:
         """Return each image's face embedding. Images are first cropped to `self.framing` and scaled to `SIDE` pixels."""
+        return self.features(images)[-1]
+
+    def features(self, images: Tensor) -> list[Tensor]:
+        """Return the feature maps after each of the network's `STAGES`, and last the embeddings."""
         size = round(SIDE / self.framing.side)
         top, left = (min(round(share * size), size - SIDE) for share in (self.framing.top, self.framing.left))
         large = functional.interpolate(images, size=size, mode="bicubic", antialias=True).clamp(-1, 1)
         shown = ((large[..., top : top + SIDE, left : left + SIDE] + 1) * HALF_RANGE - self.mean) / LEVELS
-        features = self.body(shown.contiguous(memory_format=torch.channels_last))
-        return cast("Tensor", features.mean(dim=(2, 3)) @ self.projection)
+        state, maps = shown.contiguous(memory_format=torch.channels_last), []
+        for depth, layer in enumerate(self.body, 1):
+            state = layer(state)
+            if depth in self._stage_ends:
+                maps.append(state)
+        return [*maps, state.mean(dim=(2, 3)) @ self.projection]
 
     @torch.inference_mode()
     def embed(self, images: Pixels) -> NDArray[np.float32]:

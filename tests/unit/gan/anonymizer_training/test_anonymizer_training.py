@@ -15,11 +15,12 @@ from facechain.gan.anonymizer_training.batches import (
     draw_faces,
     draw_for_probe,
     painter_chances,
+    prior_chances,
     probe_chances,
 )
 from facechain.gan.anonymizer_training.latent_prior import FITTING_BATCH, CodePrior, fitting_steps
 from facechain.gan.anonymizer_training.muon_optimizer import Muon
-from facechain.gan.anonymizer_training.networks import OUTSIDE, PAINT_WIDTHS, Enlarger
+from facechain.gan.anonymizer_training.networks import CONDITIONS, OUTSIDE, PAINT_WIDTHS, Encoder, Enlarger
 from facechain.gan.anonymizer_training.train_and_export import RECORD_FILE, train_anonymizer
 from facechain.gan.anonymizer_training.training import Plan, Training, estimate
 from facechain.gan.anonymizer_training.training_data import (
@@ -139,12 +140,12 @@ def test_the_surroundings_shape_the_rim_of_a_face_and_not_its_middle():
     assert difference[(OUTSIDE > 2) & (enlarger.fade[0, 0] == 1)].min() > 1e-3
 
 
-def test_the_discriminator_on_imagenet_features_changes_the_model_and_is_not_saved(finished, data, tmp_path):
+def test_the_pretrained_networks_change_the_model_and_are_not_saved(finished, data, tmp_path):
     record = train_anonymizer(data, tmp_path, detector, **STEPS, perceptual=True)
     assert record["perceptual"]
     assert record["model_digest"] != finished[1]["model_digest"]
     growth = newest_state(tmp_path).stat().st_size - newest_state(finished[0]).stat().st_size
-    assert growth < 5e6  # the frozen network alone has 15 MB
+    assert growth < 5e6  # the frozen networks have 15 and 22 MB
 
 
 def test_muon_takes_equal_steps_along_strong_and_weak_directions():
@@ -227,6 +228,29 @@ def test_the_painter_sees_every_turned_face_look_right(lit_from_the_right):
     for faces in (batch.real, batch.detailed(lit_from_the_right)):
         left, right = faces.chunk(2, dim=3)
         assert left.mean() > right.mean() + 0.3
+
+
+def test_the_encoder_sees_the_mouth_but_neither_hair_nor_background():
+    torch.manual_seed(0)
+    encoder, conditions, face = Encoder(), torch.zeros(1, CONDITIONS), torch.zeros(1, 3, 48, 40)
+    plain = encoder(face, conditions)[0]
+    face[:, :, :8] = face[..., :7] = face[..., 34:] = face[:, :, 40:, :10] = 1
+    assert torch.equal(encoder(face, conditions)[0], plain)
+    face[:, :, 32, 15:25] = 1
+    assert not torch.equal(encoder(face, conditions)[0], plain)
+
+
+def test_light_backgrounds_are_favoured_and_the_prior_avoids_fringes():
+    crops = np.full((3, 64, 64, 3), 40, np.uint8)
+    crops[1] = 250
+    crops[:, 18:62, 16:48] = 200, 150, 125
+    crops[2, :28] = 40
+    examples = label(crops, np.zeros((3, 4)), detector)
+    examples.values[:], examples.sharpness[:] = examples.values[0], 1
+    plain, light, fringe = painter_chances(examples)
+    assert (light / plain, fringe / plain) == pytest.approx((3, 1))
+    plain, _, fringe = prior_chances(examples)
+    assert fringe < plain / 20
 
 
 def test_a_face_at_the_edge_of_its_photograph_can_be_drawn_without_what_lies_beyond(split):
