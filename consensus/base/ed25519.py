@@ -71,6 +71,7 @@ def _point_problem(encoding: bytes) -> str | None:
     return None
 
 
+@lru_cache(maxsize=256)  # the keys of a genesis file are checked each time that it is read
 def _is_on_curve(encoding: bytes) -> bool:
     """Return whether an encoded point is on the Ed25519 curve.
 
