@@ -84,7 +84,7 @@ def pytest_collection() -> Generator[None, object, object]:
         return (yield)
     finally:
         gc.freeze()
-        gc.set_threshold(10_000)
+        gc.set_threshold(50_000)
         gc.enable()
 
 
@@ -113,6 +113,15 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         group = [path for path in paths if any(map(path.is_relative_to, folders))]
         places |= {path: number / len(group) for number, path in enumerate(group)}
     items.sort(key=lambda item: places.get(item.path, 1))
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _no_public_authorities(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Spare child processes the loading of public certificate authorities. They talk only to local servers."""
+    with pytest.MonkeyPatch.context() as patch:
+        if any(request.path.is_relative_to(Path(__file__).parent / name) for name in MOSTLY_WAITING):
+            patch.setenv("SSL_CERT_FILE", os.devnull)
+        yield
 
 
 @pytest.fixture(autouse=True, scope="session")

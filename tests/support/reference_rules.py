@@ -102,6 +102,7 @@ def canonical_point(point: bytes) -> bool:
     return y < P
 
 
+@cache
 def valid_key(key: bytes) -> bool:
     if not canonical_point(key):
         return False

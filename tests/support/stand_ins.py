@@ -10,6 +10,7 @@ import numpy as np
 
 from facechain.media.anonymization import ALIGNED, FacePainter, open_stand_ins
 from facechain.media.anonymization.crop_geometry_and_attributes import VALUES
+from facechain.media.anonymization.painter import shipped_painter
 from facechain.media.anonymization.stand_ins import portraits
 from support.photographs import file_of
 
@@ -21,7 +22,7 @@ class Frontal(FacePainter):
     """The built-in painter, except that every face has the same steering values."""
 
     def __init__(self, **values):
-        super().__init__()
+        vars(self).update(vars(shipped_painter()))
         self.values = TYPICAL | values
 
     def describe(self, crops, *, blind=False):

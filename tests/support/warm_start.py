@@ -8,8 +8,7 @@ and takes the command along if it is killed.
 All commands share the server's hash seed, limits and namespaces, and skip most of the interpreter's shutdown. Tests of
 those, of imports, or of the program's own process id must start `facechain` in the usual way.
 
-The second server also starts the workers of xdist, before it imports anything of facechain. Each of them would otherwise
-spend ten seconds on importing torch and the other libraries.
+The second server also starts the workers of xdist. Each of them would otherwise spend ten seconds on imports.
 """
 
 import atexit
@@ -38,7 +37,7 @@ NODE_MODULES = (
     "facechain.node.maintenance.verify",
 )
 TORCH_MODULES = ("facechain.gan.training.train_generator",)
-LIBRARIES = ("torch._dynamo", "torchvision", "opacus", "matplotlib.figure", "sklearn.cluster")
+LIBRARIES = ("torch._dynamo", "torchvision", "opacus", "matplotlib.figure", "sklearn.cluster", "scipy.signal")
 """Slow imports of the producer's commands and tests. torch imports `_dynamo` for the first optimiser."""
 HUGE_PAGES = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"}
 """Makes glibc's heap use huge pages where Linux offers them. Work on large arrays then causes fewer page faults."""
@@ -121,13 +120,12 @@ def _import_facechain() -> None:
 
 
 @cache
-def _import_in_advance(*, has_torch: bool, is_worker: bool) -> None:
+def _import_in_advance(*, has_torch: bool) -> None:
     gc.disable()
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # some imports wait for a process
-    if not is_worker:
-        _import_facechain()
+    _import_facechain()
     if has_torch:
-        for name in LIBRARIES if is_worker else (*LIBRARIES, *TORCH_MODULES):
+        for name in (*LIBRARIES, *TORCH_MODULES):
             import_module(name)
     gc.freeze()
     gc.enable()
@@ -137,9 +135,9 @@ def _serve(listener: socket.socket, *, has_torch: bool) -> None:
     """Fork for each request, until standard input is closed. The imports wait for the first request."""
     while sys.stdin not in select([sys.stdin, listener], [], [])[0]:
         with listener.accept()[0] as caller:
-            if not (peeked := caller.recv(REQUEST_BYTES_MAX, socket.MSG_PEEK)):
+            if not caller.recv(1, socket.MSG_PEEK):
                 continue
-            _import_in_advance(has_torch=has_torch, is_worker=WORKER_ARGUMENT in marshal.loads(peeked)[0])
+            _import_in_advance(has_torch=has_torch)
             signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # leaves no zombies
             if os.fork() == 0:
                 listener.close()

@@ -10,6 +10,7 @@ import pytest
 from facechain.gan.device import open_device
 
 CHURN = """
+import gc
 import sys
 from pathlib import Path
 
@@ -25,6 +26,7 @@ before = anonymous_mib()
 layers = [b"x" * (24 << 20) for _ in range(4)]
 del layers
 print(anonymous_mib() - before)
+gc.freeze()  # saves a second at exit
 """
 
 

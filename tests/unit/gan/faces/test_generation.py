@@ -17,13 +17,14 @@ from facechain.media.pixels.pixel_hashing import decode_image
 
 SEED = bytes(range(32))
 SCRIPT = """
+import gc
 import sys
-import threading
 from pathlib import Path
 from facechain.gan.model.checkpoints import load_generator
 from facechain.gan.device import open_device
 from facechain.gan.faces.generation import Renderer, write_images
 import torch
+gc.freeze()  # saves a second at exit
 torch.set_num_threads(int(sys.argv[3]))
 renderer = Renderer(load_generator(Path(sys.argv[1])), seed=bytes(range(32)),
                     device=open_device("cpu", bf16=False), micro_batch=16)

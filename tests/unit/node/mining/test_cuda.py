@@ -8,7 +8,9 @@ import pytest
 
 from facechain.node.mining.worker_pool import IMPORT_ROOT
 
-OPEN = "from facechain.node.mining.cuda import CudaSearch; print(CudaSearch('cpu').name)"
+OPEN = (
+    "import gc; from facechain.node.mining.cuda import CudaSearch; gc.freeze(); print(CudaSearch('cpu').name)"
+)
 
 
 @pytest.mark.slow
