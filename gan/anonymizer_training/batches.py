@@ -131,9 +131,8 @@ def prior_chances(examples: Examples) -> Chances:
     Faces with hair or a hat down to the brows are avoided. Such a fringe would float on a bare forehead.
     """
     forehead = _brightness(examples, *_ABOVE_BROWS).min(axis=1)
-    return _normalised(
-        painter_chances(examples, sharpness_min=-0.3) * np.clip((forehead - 0.55) / 0.2, 0.01, 1)
-    )
+    bare = np.clip((forehead - 0.55) / 0.2, 0.01, 1)
+    return _normalised(painter_chances(examples, sharpness_min=-0.3) * bare)
 
 
 def draw_for_probe(
@@ -205,9 +204,8 @@ def _relative(images: NDArray[np.generic], skin: Tensor) -> Tensor:
 def _brightness(examples: Examples, rows: slice, columns: Sequence[slice]) -> Floats:
     """Return the brightness (N, len(columns)) of some rectangles of each padded crop, relative to the face's skin."""
     areas = np.column_stack([examples.crops[:, rows, part].mean(axis=(1, 2, 3)) for part in columns])
-    return np.asarray(
-        areas / (examples.values[:, SKIN].mean(axis=1, keepdims=True) + SKIN_OFFSET), np.float32
-    )
+    skin = examples.values[:, SKIN].mean(axis=1, keepdims=True) + SKIN_OFFSET
+    return np.asarray(areas / skin, np.float32)
 
 
 def _age_weights(values: Floats) -> Chances:

@@ -43,7 +43,7 @@ _BESIDE: Final = (_X - 20).abs() - 13.5 + 0.3 * (_Y - 19).clamp(min=0)
 OUTSIDE: Final = torch.stack([_BESIDE, 10 - _Y, _Y - 35]).clamp(min=0).norm(dim=0)
 """Each pixel's distance from the inner face, which holds the brows, the eyes, the nose and the mouth."""
 _WITHIN_CHEEKS: Final = 13.7 - 0.009 * (_Y - 16).clamp(min=0) ** 2 - (_X - 20).abs()
-ENCODED: Final = (torch.stack([_Y - 7.5, _WITHIN_CHEEKS, 44.5 - _Y]).amin(dim=0) / 2).clamp(0, 1)
+_ENCODED: Final = (torch.stack([_Y - 7.5, _WITHIN_CHEEKS, 44.5 - _Y]).amin(dim=0) / 2).clamp(0, 1)
 """The part of a face that the encoder sees: from the brows to the chin, and within the cheeks.
 
 If it saw hair or background, the latent vector would describe them, and they would clash with the photograph.
@@ -297,9 +297,8 @@ class Encoder(nn.Module):
         )
 
     def forward(self, faces: Tensor, conditions: Tensor) -> tuple[Tensor, Tensor]:
-        mean, log_variance = self.head(torch.cat([self.body(2 * ENCODED * faces), conditions], 1)).chunk(
-            2, dim=1
-        )
+        features = self.body(2 * _ENCODED * faces)
+        mean, log_variance = self.head(torch.cat([features, conditions], 1)).chunk(2, dim=1)
         return mean, log_variance - 2
 
 

@@ -9,7 +9,7 @@ The networks are trained in three stages, in this order:
   a perceptual loss and against a critic (a GAN discriminator). Nearly all faces of this stage are
   reconstructions: at the budget of a CPU, a GAN on random vectors alone gives distorted faces.
 
-All randomness of a step comes from the random number generator that it is given.
+The module `losses` defines the losses. All randomness of a step comes from the random number generator that it is given.
 """
 
 from __future__ import annotations
