@@ -98,4 +98,5 @@ def identity_distance(
     top, bottom, left, right = shift
     faces = (images[:, :, 35 + top : 178 - bottom, 14 + left : 157 - right] for images in (fake, real))
     one, two = (recognizer.features(functional.interpolate(face, SIDE, mode="bilinear")) for face in faces)
-    return feature_distances(one[1:4], two[1:4]).sum() + 2 * (one[-1] - two[-1]).norm(dim=1).mean()
+    apart: Tensor = (one[-1] - two[-1]).norm(dim=1).mean()
+    return feature_distances(one[1:4], two[1:4]).sum() + 2 * apart

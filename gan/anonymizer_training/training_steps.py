@@ -338,8 +338,8 @@ class EnlargerTrainer:
             "grid": grid_pattern(face_box(fake, DETAIL)),
         }
         if self._recognizer is not None:
-            seen = (as_seen(images[:REBUILT], batch.skin[:REBUILT]) for images in (fake, real))
-            losses["identity"] = identity_distance(self._recognizer, *seen, shift=shift)
+            rebuilt, original = (as_seen(images[:REBUILT], batch.skin[:REBUILT]) for images in (fake, real))
+            losses["identity"] = identity_distance(self._recognizer, rebuilt, original, shift)
         self._generator_optimizers.backward(_weighted(losses, ENLARGER_WEIGHTS), retain_graph=True)
         # The second term keeps the critic's scores, and with them its gradients, from growing without bound.
         fooled = [(functional.softplus(-margin) + 0.02 * margin**2).mean() for margin in margins]

@@ -268,7 +268,7 @@ def _remaining_tilt(crop: Array) -> float:
 def _features(crop: Array) -> Array:
     """Return a grey image of a crop's facial features, on which colour, lighting and compression have little effect."""
     grey = np.log(crop.mean(axis=2) + DARK_OFFSET)
-    return cv2.GaussianBlur(grey, (0, 0), 0.8) - cv2.GaussianBlur(grey, (0, 0), 2.5)
+    return np.asarray(cv2.GaussianBlur(grey, (0, 0), 0.8) - cv2.GaussianBlur(grey, (0, 0), 2.5))
 
 
 def _signatures(portrait: Portrait) -> Array:
