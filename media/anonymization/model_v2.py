@@ -48,8 +48,10 @@ _LIMITS: Final = np.array([2.8, 1.2, 2, 1.7, 1.7, 1.7, 1, 1, 1, 3], dtype=np.flo
 
 The training data had few faces beyond these limits, so the network draws such faces harshly.
 """
-_EMPHASIS: Final = np.array([1, 1, 1, 1, 1, 1, 1.6, 2.2, 2, 1.25], dtype=np.float32)
+_EMPHASIS: Final = np.array([1, 1, 1, 1, 1, 1, 1.6, 2.2, 2, 1.2], dtype=np.float32)
 """Factors that exaggerate smile, sex, glasses and age. Without them, the random numbers often override these values."""
+_SPREAD: Final = np.float32(1.15)
+"""Standard deviation of the random numbers. More distinctive faces hide the person better, but look harsher."""
 
 
 class ModelV2:
@@ -81,7 +83,7 @@ class ModelV2:
         relative = (background + SKIN_OFFSET) / skin - 1
         planes = self._painter(
             values=_requested(mirrored(values) if side < 0 else values)[None],
-            code=rng.standard_normal((1, CODE), dtype=np.float32),
+            code=_SPREAD * rng.standard_normal((1, CODE), dtype=np.float32),
             background=np.minimum(relative[CONTEXT], BRIGHTEST)[:, ::side].transpose(2, 0, 1)[None],
         )
         # NumPy is much faster on whole colour planes than on pixels of three values.
