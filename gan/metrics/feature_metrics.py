@@ -8,6 +8,7 @@ density and coverage are computed by the package prdc. The Fréchet distance com
 from __future__ import annotations
 
 import io
+import warnings
 from collections.abc import Sequence
 from contextlib import redirect_stdout
 from dataclasses import dataclass
@@ -167,7 +168,9 @@ def _precision_recall(common: _Comparison) -> list[MetricResult]:
     from prdc import compute_prdc
 
     generated, real = (part[:PRDC_MAX] for part in common.both)
-    with redirect_stdout(io.StringIO()):  # prdc prints the sizes of both sets
+    # prdc prints the sizes of both sets. It also runs scikit-learn in eight threads, which race to reset the
+    # process's warning filters, can leave them empty, and then warn about that.
+    with redirect_stdout(io.StringIO()), warnings.catch_warnings(record=True):
         result = compute_prdc(real_features=real, fake_features=generated, nearest_k=NEIGHBOURS)
     trials = {"precision": len(generated), "recall": len(real), "coverage": len(real)}
     measures = []

@@ -1,3 +1,6 @@
+import sys
+import warnings
+
 import numpy as np
 import pytest
 import torch
@@ -118,3 +121,18 @@ def test_the_interval_of_a_kernel_distance_is_as_wide_as_repeated_samples_are_ap
     assert len(widths) == len(told)
     assert 0.8 < np.mean(widths) / (2 * 1.96 * apart) < 2
     assert "subsets of 80, of which 2 fit" in told[0].method
+
+
+def test_a_comparison_warns_of_nothing_and_keeps_the_warning_filters() -> None:
+    left, right = sample("a", 160), sample("b", 240, seed=1)
+    figures(left, right)  # its imports may add filters
+    switch_seconds = sys.getswitchinterval()
+    sys.setswitchinterval(1e-6)  # makes scikit-learn's threads overlap
+    try:
+        with warnings.catch_warnings(record=True) as shown:
+            before = list(warnings.filters)
+            for _ in range(3):
+                figures(left, right)
+            assert (warnings.filters, shown) == (before, [])
+    finally:
+        sys.setswitchinterval(switch_seconds)

@@ -64,6 +64,7 @@ class Trap:
         return (Path.touch, (self.path,))
 
 
+@pytest.mark.filterwarnings("ignore:Detected pickle protocol:UserWarning")
 def test_a_training_state_runs_no_code(tmp_path: Path) -> None:
     sprung = tmp_path / "sprung"
     torch.save({"step": Trap(sprung)}, tmp_path / "state.pt")
