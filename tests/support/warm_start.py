@@ -34,7 +34,15 @@ TORCH_COMMANDS = ("attest", "cluster", "evaluate", "expression", "generate", "pr
 NODE_MODULES = (
     "facechain.node.run",
     "facechain.node.client.base.transport",
+    "facechain.node.client.batch.batch_reader",
+    "facechain.node.keys.keystore",
+    "facechain.node.keys.node_key",
     "facechain.node.maintenance.verify",
+    "facechain.node.settings.run_as_data_dir_owner",
+    "facechain.node.upload_registration",
+    "cryptography.hazmat.backends.openssl.backend",
+    "encodings.idna",
+    "psutil",
 )
 TORCH_MODULES = ("facechain.gan.training.train_generator",)
 LIBRARIES = ("torch._dynamo", "torchvision", "opacus", "matplotlib.figure", "sklearn.cluster", "scipy.signal")
