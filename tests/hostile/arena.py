@@ -50,7 +50,7 @@ from support.chain import (
     seed,
     solve,
 )
-from support.node_processes import NodeProcess
+from support.node_processes import NodeProcess, WarmNodeProcess
 from support.ports import free_ports
 from support.statements import revoke
 
@@ -77,15 +77,10 @@ LONG_BLOCKS: Final = 2_300
 VICTIM_SCRIPT: Final = Path(__file__).with_name("victim.py")
 
 
-class PatientProcess(NodeProcess):
-    """A node that may take long to start: the machine has other work."""
-
-    start_seconds = 90.0
-
-
-class Victim(PatientProcess):
+class Victim(NodeProcess):
     """A node whose named defences are taken out or changed; without any it is the plain command."""
 
+    start_seconds = 90.0
     defences: Sequence[str] = ()
 
     def command(self) -> list[str]:
@@ -237,7 +232,7 @@ class Arena:
 
     def _honest(self, name: str, *options: str) -> NodeProcess:
         folder = self._prepare(self.root / name, "max_outbound = 0\n")
-        process = PatientProcess(folder, self.genesis_file, "--peers", f"127.0.0.1:{self.port}", *options)
+        process = WarmNodeProcess(folder, self.genesis_file, "--peers", f"127.0.0.1:{self.port}", *options)
         return self._nodes.enter_context(process)
 
     async def restart(self, defences: Sequence[str]) -> None:
