@@ -99,7 +99,7 @@ def traced(folder: Path, script_file: Path, log: Path, *inject: str) -> subproce
     """Run the child under strace, which looks at calls on the store's files alone."""
     inside = (folder / name for name in ("", "data.mdb", "lock.mdb", "instance.lock", "rebuild/data.mdb"))
     paths = [item for path in inside for item in ("-P", str(path))]
-    strace = [strace_path() or "strace", "-f", "-qq", "-y", "-o", str(log), *paths]
+    strace = [strace_path() or "strace", "-f", "--seccomp-bpf", "-qq", "-y", "-o", str(log), *paths]
     calls = f"trace={','.join(CALLS)}"
     return subprocess.run(
         [*strace, "-e", calls, *inject, *child_command(folder, script_file)],

@@ -37,6 +37,7 @@ def evidence() -> Evidence:
     return Evidence.decode(evidence_bytes())
 
 
+@cache
 def subject() -> Subject:
     return Subject(pixel_hash=pixel_hash(decode_image(FILES[1])), file_hash=file_hash(FILES[1]))
 
