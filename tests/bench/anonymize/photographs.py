@@ -12,7 +12,8 @@ from facechain.media import anonymization
 
 
 def list_photographs(folder):
-    paths = sorted(path for path in folder.glob("*") if path.suffix.lower() in {".jpg", ".jpeg", ".png"})
+    """Return a folder's images. Hidden files, such as the `._` files of macOS in the London set, are left out."""
+    paths = sorted(path for path in folder.glob("[!.]*") if path.suffix.lower() in {".jpg", ".jpeg", ".png"})
     if not paths:
         sys.exit(f"{folder} has no JPEG or PNG files.")
     return paths

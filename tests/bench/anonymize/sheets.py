@@ -19,7 +19,7 @@ PORTRAIT_SIDES = {"100-to-200": 400, "over-200": PORTRAIT_SIDE}
 RESULTS = 50
 RESULTS_OF_A_PHOTOGRAPH = 5
 """Most faces of one class from one photograph, so that a single crowd does not fill a sheet."""
-PAGE_SIDE = 1400
+PAGE_SIDE = 1080
 """A larger sheet is split into pages, so that a viewer need not shrink it."""
 GAP = 4
 
