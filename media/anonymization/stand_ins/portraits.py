@@ -22,7 +22,18 @@ from ...files.image_finder import open_images
 from ...pixels.limits import ImageRejected
 from ..alignment import Array, Placement
 from ..anonymization_json import STAND_INS_MAX, stand_ins_digest
-from ..crop_geometry_and_attributes import AGE, DETAIL, MARGIN, PADDED_SIDE, SIDE, SKIN, VALUES, YAW, mirrored
+from ..crop_geometry_and_attributes import (
+    AGE,
+    AGE_GROUPS,
+    DETAIL,
+    MARGIN,
+    PADDED_SIDE,
+    SIDE,
+    SKIN,
+    VALUES,
+    YAW,
+    mirrored,
+)
 from ..painter import shipped_painter
 from ..strip_metadata import read_bare
 from .fitting import fit_face
@@ -68,6 +79,8 @@ TOLERANCES: Final = {
     "older": 0.5,
 }
 """For each face attribute, the largest allowed difference between a portrait and the real face that it replaces."""
+_AGE_LIMITS: Final = (AGE_GROUPS[10], AGE_GROUPS[20])
+"""Children, teenagers and adults never stand in for each other. The model takes some adults for teenagers."""
 _INNER_FACE: Final = (slice(26, 58), slice(18, 46))
 _TILTS: Final = np.radians(np.arange(-12, 13, 2))
 BRIGHTENING_MAX: Final = 1.25
@@ -156,7 +169,7 @@ class StandIns:
         brightness = (values[:, SKIN].mean(axis=1) + DARK_OFFSET) / (wanted[SKIN].mean() + DARK_OFFSET)
         fits = (np.abs(values - wanted) <= [TOLERANCES.get(name, np.inf) for name in VALUES]).all(axis=1)
         fits &= (brightness >= 1 / BRIGHTENING_MAX) & (brightness <= DARKENING_MAX)
-        fits &= (values[:, AGE] < 0) == (wanted[AGE] < 0)  # never an adult for a child, or the reverse
+        fits &= np.digitize(values[:, AGE], _AGE_LIMITS) == np.digitize(wanted[AGE], _AGE_LIMITS)
         if (same_age := fits & (values[:, AGE] == wanted[AGE])).sum() >= SAME_AGE_MIN:
             fits = same_age
         for index in rng.permutation(np.flatnonzero(fits)).tolist():

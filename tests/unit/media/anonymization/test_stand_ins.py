@@ -96,6 +96,11 @@ def test_a_portrait_that_does_not_fit_is_never_drawn(wanted):
     assert draw(**wanted) == []
 
 
+def test_a_child_gets_the_portrait_of_a_younger_child_but_not_that_of_a_teenager():
+    assert len(draw(Frontal(older=-1.5), older=-1)) == 40
+    assert draw(Frontal(older=-0.5), older=-1) == []
+
+
 def test_the_face_gets_the_wanted_tone_and_light_a_sharp_jaw_and_none_of_the_portraits_background():
     painter = Frontal()
     values = np.float32(list((TYPICAL | {"red": 170, "green": 110, "blue": 80, "light": 0.1}).values()))
