@@ -50,14 +50,15 @@ def collect(options, anonymize):
 
 
 def pages(tiles):
-    """Yield images that hold the tiles in rows, the tallest first."""
-    side = max([PAGE_SIDE, *(max(tile.shape) for tile in tiles)])
-    page, left, top, bottom = np.full((side, side, 3), 255, np.uint8), 0, 0, 0
+    """Yield images that hold the tiles in rows, the tallest first. A tile larger than a page stands alone."""
+    yield from (tile for tile in tiles if max(tile.shape) > PAGE_SIDE)
+    tiles = [tile for tile in tiles if max(tile.shape) <= PAGE_SIDE]
+    page, left, top, bottom = np.full((PAGE_SIDE, PAGE_SIDE, 3), 255, np.uint8), 0, 0, 0
     for tile in sorted(tiles, key=len, reverse=True):
         height, width = tile.shape[:2]
-        if left + width > side:
+        if left + width > PAGE_SIDE:
             left, top = 0, bottom + GAP
-        if top + height > side:
+        if top + height > PAGE_SIDE:
             yield page[:bottom]
             page, left, top, bottom = np.full_like(page, 255), 0, 0, 0
         page[top : top + height, left : left + width] = tile
