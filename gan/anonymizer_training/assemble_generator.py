@@ -15,6 +15,7 @@ from torch import Tensor, nn
 
 from ...media.anonymization.crop_geometry_and_attributes import BINARY
 from .latent_prior import CodePrior, fitting_steps
+from .latent_spread import LatentSpread
 from .networks import CONDITIONS
 from .training import Training
 from .training_data import Examples
@@ -31,8 +32,8 @@ class FaceSampler(nn.Module):
     Its inputs are scaled face attributes such as age ("steering values"), random numbers and a background.
     The output is in the anonymiser's relative colours, not in 8-bit RGB.
 
-    Once the training is finished, the prior is fitted here, which takes up to a minute. Until then the latent
-    vectors are plain random numbers.
+    Once the training is finished, the prior and its spread are fitted here, which takes a few minutes. Until
+    then the latent vectors are plain random numbers.
     """
 
     def __init__(self, training: Training, examples: Examples) -> None:
@@ -44,10 +45,14 @@ class FaceSampler(nn.Module):
         )
         with torch.random.fork_rng(devices=[]):
             torch.manual_seed(plan.seed)
-            self.prior = CodePrior()
+            prior = CodePrior()
+        self.codes = LatentSpread(prior)
         if last_stage_done >= plan.enlarger_steps:
             rng = np.random.default_rng([plan.seed, training.done])
-            self.prior.fit(training.painting.encode, examples, rng, fitting_steps(len(examples.crops)))
+            prior.fit(training.painting.encode, examples, rng, fitting_steps(len(examples.crops)))
+            if plan.perceptual:
+                self.codes.fit_gains(self.painter, self.enlarger, examples, rng)
+            self.codes.fit_distance(examples, rng)
         self.with_sharpness, identity = nn.Linear(CONDITIONS - 1, CONDITIONS), torch.eye(CONDITIONS)
         self.with_sharpness.load_state_dict({"weight": identity[:, :-1], "bias": SHARPNESS * identity[-1]})
         self.eval().requires_grad_(requires_grad=False)
@@ -55,5 +60,5 @@ class FaceSampler(nn.Module):
     def forward(self, values: Tensor, code: Tensor, background: Tensor) -> Tensor:
         conditions = self.with_sharpness(values)
         # The anonymiser exaggerates some values for the painter. With those, the prior would give caricatures.
-        face = self.painter(conditions, self.prior(conditions.minimum(_LIMITS).maximum(-_LIMITS), code))
+        face = self.painter(conditions, self.codes(conditions.minimum(_LIMITS).maximum(-_LIMITS), code))
         return cast("Tensor", self.enlarger(background, *face)[0])

@@ -31,6 +31,10 @@ _WIDTH: Final = 256
 _RATE: Final = 3e-3
 
 
+def random_codes(count: int, rng: np.random.Generator) -> Tensor:
+    return torch.from_numpy(rng.standard_normal((count, CODE), dtype=np.float32))
+
+
 def fitting_steps(faces: int) -> int:
     """Return for how many steps the prior is fitted to a data set of this size."""
     return min(FITTING_STEPS, faces // FACES_PER_STEP)

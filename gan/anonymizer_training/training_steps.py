@@ -30,10 +30,10 @@ from ...media.anonymization.crop_geometry_and_attributes import (
     VALUES,
     YAW,
 )
-from ...media.anonymization.model_v2 import CODE
 from ..model.ema import AveragedModel
 from ..model.face_embedding import FaceEmbedding
 from .batches import Chances, FaceBatch, draw_faces, draw_for_probe
+from .latent_prior import random_codes
 from .losses import (
     EDGE,
     FOCUS,
@@ -151,10 +151,6 @@ def _figures(losses: dict[str, Tensor]) -> dict[str, float]:
     return {name: loss.item() for name, loss in losses.items()}
 
 
-def _normal(count: int, rng: np.random.Generator) -> Tensor:
-    return torch.from_numpy(rng.standard_normal((count, CODE), dtype=np.float32))
-
-
 def _strangers(conditions: Tensor, codes: Tensor, split: int) -> Tensor:
     """For each face from `split` on, return the latent vector of the face before `split` that is turned most alike."""
     yaw = conditions[:, YAW]
@@ -209,7 +205,7 @@ class PainterTrainer:
     ) -> dict[str, float]:
         batch = draw_faces(examples, chances, BATCH, rng)
         mean, log_variance = self.encode(batch)
-        code = mean + (log_variance / 2).exp() * _normal(BATCH, rng)
+        code = mean + (log_variance / 2).exp() * random_codes(BATCH, rng)
         colours, opacity, _ = self.painter(batch.conditions, code)
         error = batch.blended(colours, opacity) - batch.real
         nats = information(mean, log_variance)
@@ -286,7 +282,7 @@ class EnlargerTrainer:
         """
         painter, conditions = self._painting.painter, batch.conditions
         mean, log_variance = (part[:REBUILT] for part in self._painting.encode(batch))
-        rebuilt = painter(conditions[:REBUILT], mean + (log_variance / 2).exp() * _normal(REBUILT, rng))
+        rebuilt = painter(conditions[:REBUILT], mean + (log_variance / 2).exp() * random_codes(REBUILT, rng))
         with torch.no_grad():
             strangers = painter(conditions[REBUILT:], _strangers(conditions, mean, REBUILT))
         painted = map(torch.cat, zip(rebuilt, strangers, strict=True))

@@ -13,7 +13,7 @@ from typing import Final
 import cv2
 import numpy as np
 
-from .background_fill import BRIGHTEST, DETAILED_FADE, SKIN_OFFSET, continued, padded_without_face
+from .background_fill import BRIGHTEST, DEPTH, DETAILED_FADE, SKIN_OFFSET, continued, padded_without_face
 from .crop_geometry_and_attributes import (
     CONTEXT,
     DETAIL,
@@ -50,8 +50,11 @@ The training data had few faces beyond these limits, so the network draws such f
 """
 _EMPHASIS: Final = np.array([1, 1, 1, 1, 1, 1, 1.6, 2.2, 2, 1.2], dtype=np.float32)
 """Factors that exaggerate smile, sex, glasses and age. Without them, the random numbers often override these values."""
-_SPREAD: Final = np.float32(1.15)
-"""Standard deviation of the random numbers. More distinctive faces hide the person better, but look harsher."""
+_HIGHLIGHT_MAX: Final = 1.1 + (cv2.resize(DEPTH, None, fx=DETAIL, fy=DETAIL) / 9) ** 4
+"""How many times brighter than the skin each painted pixel may be, unless the background near it is brighter still.
+
+The limit is tight only at the rim, where the network overshoots and would draw a halo beside the cheek.
+"""
 
 
 class ModelV2:
@@ -83,7 +86,7 @@ class ModelV2:
         relative = (background + SKIN_OFFSET) / skin - 1
         planes = self._painter(
             values=_requested(mirrored(values) if side < 0 else values)[None],
-            code=_SPREAD * rng.standard_normal((1, CODE), dtype=np.float32),
+            code=rng.standard_normal((1, CODE), dtype=np.float32),
             background=np.minimum(relative[CONTEXT], BRIGHTEST)[:, ::side].transpose(2, 0, 1)[None],
         )
         # NumPy is much faster on whole colour planes than on pixels of three values.
@@ -92,7 +95,7 @@ class ModelV2:
             # Where the network let a very bright background through, restore what was cut off above.
             excess = cv2.resize(excess, None, fx=DETAIL, fy=DETAIL).transpose(2, 0, 1)
             face += excess * np.clip(face - BRIGHTEST + 1.2, 0, 1)
-        face = ((face + 1) * skin - SKIN_OFFSET).clip(0, 255)
+        face = _without_halo(((face + 1) * skin - SKIN_OFFSET).clip(0, 255), background, float(skin.mean()))
         result = enlarged(background, PADDED_SIDE * DETAIL)
         behind = result[DETAILED_FACE].transpose(2, 0, 1)
         behind[:] = np.rint(DETAILED_FADE * face + (1 - DETAILED_FADE) * behind)
@@ -100,6 +103,13 @@ class ModelV2:
 
     def backdrop(self, values: Floats, rng: np.random.Generator) -> Crops:
         return draw_backdrop(values, rng)
+
+
+def _without_halo(face: Floats, background: Crops, skin: float) -> Floats:
+    """Darken the rim of a painted face (3, H, W) where it outshines both the `skin` and the background near it."""
+    nearby = cv2.dilate(background.mean(axis=2, dtype=np.float32), np.ones((9, 9), np.uint8))[FACE]
+    limit = np.maximum(cv2.resize(nearby, None, fx=DETAIL, fy=DETAIL), skin * _HIGHLIGHT_MAX)
+    return np.asarray(face * (limit / np.maximum(face.mean(axis=0), limit)), np.float32)
 
 
 def _requested(values: Floats) -> Floats:

@@ -5,6 +5,7 @@ import json
 import sys
 
 import numpy as np
+import onnx
 import pytest
 import torch
 from PIL import Image
@@ -146,6 +147,10 @@ def test_the_pretrained_networks_change_the_model_and_are_not_saved(finished, da
     assert record["model_digest"] != finished[1]["model_digest"]
     growth = newest_state(tmp_path).stat().st_size - newest_state(finished[0]).stat().st_size
     assert growth < 5e6  # the frozen networks have 15 and 22 MB
+    weights = {item.name: item for item in onnx.load(tmp_path / PAINTER_FILE).graph.initializer}
+    gains = np.linalg.eigvalsh(onnx.numpy_helper.to_array(weights["codes.gains.half"]).astype(float))
+    assert gains.min() < 0.9
+    assert gains.max() > 1.1
 
 
 def test_muon_takes_equal_steps_along_strong_and_weak_directions():

@@ -76,6 +76,13 @@ def test_only_the_mask_changes(painter, crops):
     assert np.array_equal(given, crops)
 
 
+def test_a_face_has_no_halo_against_a_plain_background(painter):
+    plain = np.full((8, 64, 64, 3), 190, np.uint8)
+    painted = painter.paint(plain, values_of(8, yaw=3, red=150, green=100, blue=80), rng=rng())
+    beside_cheeks = painted[:, :, np.r_[:17, 47:64]]
+    assert beside_cheeks.mean(axis=3).max() <= 191
+
+
 def test_each_call_paints_another_face(painter, crops):
     first, second = (painter.replace(crops).astype(int) for _ in range(2))
     assert np.abs(first - second)[:, MASK].mean() > 5
