@@ -33,7 +33,7 @@ class FaceSampler(nn.Module):
     The output is in the anonymiser's relative colours, not in 8-bit RGB.
 
     Once the training is finished, the prior and its spread are fitted here, which takes a few minutes. Until
-    then the latent vectors are plain random numbers.
+    then the latent vectors are random vectors of a fixed length.
     """
 
     def __init__(self, training: Training, examples: Examples) -> None:

@@ -5,7 +5,8 @@ faces, and those near it give bland ones, which hide a person less well. So ever
 distance.
 
 Some directions change many pixels but not the person: they add shadows, strands of hair or a lopsided mouth,
-which clash with the photograph. A face recogniser finds these directions, and they are damped.
+which clash with the photograph. In a run with `--perceptual`, a face recogniser finds these directions, and
+they are damped.
 """
 
 from __future__ import annotations

@@ -54,6 +54,7 @@ _HIGHLIGHT_MAX: Final = 1.1 + (cv2.resize(DEPTH, None, fx=DETAIL, fy=DETAIL) / 9
 """How many times brighter than the skin each painted pixel may be, unless the background near it is brighter still.
 
 The limit is tight only at the rim, where the network overshoots and would draw a halo beside the cheek.
+The skin's brightness includes `SKIN_OFFSET`, so dark skin may have stronger highlights.
 """
 
 

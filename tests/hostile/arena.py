@@ -80,7 +80,6 @@ VICTIM_SCRIPT: Final = Path(__file__).with_name("victim.py")
 class Victim(NodeProcess):
     """A node whose named defences are taken out or changed; without any it is the plain command."""
 
-    start_seconds = 90.0
     defences: Sequence[str] = ()
 
     def command(self) -> list[str]:

@@ -67,7 +67,8 @@ Beyond that, the outline of the face is not found reliably.
 SAME_AGE_MIN: Final = 4
 """If at least this many suitable portraits are in the real face's age group, one of those replaces the face.
 
-Otherwise neighbouring age groups are allowed too. A portrait's mirror image counts separately.
+Otherwise neighbouring age groups are allowed too, within `_AGE_LIMITS`. A portrait's mirror image counts
+separately.
 """
 TOLERANCES: Final = {
     "yaw": 2,
@@ -80,7 +81,7 @@ TOLERANCES: Final = {
 }
 """For each face attribute, the largest allowed difference between a portrait and the real face that it replaces."""
 _AGE_LIMITS: Final = (AGE_GROUPS[10], AGE_GROUPS[20])
-"""Children, teenagers and adults never stand in for each other. The model takes some adults for teenagers."""
+"""No stand-in crosses these ages. A child gets no teenager's portrait, as the model takes some adults for teenagers."""
 _INNER_FACE: Final = (slice(26, 58), slice(18, 46))
 _TILTS: Final = np.radians(np.arange(-12, 13, 2))
 BRIGHTENING_MAX: Final = 1.25
