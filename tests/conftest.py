@@ -1,5 +1,6 @@
 """What holds for every test: no user's settings leak in, nothing is written to the user's folders."""
 
+import fcntl
 import gc
 import logging
 import os
@@ -141,4 +142,12 @@ def _own_folders_and_settings(tmp_path_factory: pytest.TempPathFactory) -> Itera
         home: Path = tmp_path_factory.mktemp("user")
         for name in USER_FOLDERS:
             patch.setenv(name, str(home / name.lower()))
+        yield
+
+
+@pytest.fixture
+def _machine_interfaces() -> Iterator[None]:
+    """Make tests that change or compare the machine's network interfaces take turns, across all workers."""
+    with Path(__file__).open("rb") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
         yield

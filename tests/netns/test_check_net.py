@@ -68,6 +68,7 @@ def test_four_hosts_recover_from_a_kill_an_empty_store_and_a_partition(tmp_path:
 
 
 @pytest.mark.netns
+@pytest.mark.usefixtures("_machine_interfaces")
 def test_interrupted_it_leaves_nothing(tmp_path: Path) -> None:
     folder = tmp_path / "net"
     interfaces = sorted(Path("/sys/class/net").iterdir())

@@ -51,6 +51,7 @@ def are_apart(views: tuple[NodeSnapshot, ...]) -> bool:
 
 
 @pytest.mark.netns
+@pytest.mark.usefixtures("_machine_interfaces")
 def test_hosts_are_divided_by_packets_and_come_together_again(root: Path, tmp_path: Path) -> None:
     scenario = tmp_path / "scenario.toml"
     scenario.write_text("[[step]]\ndo = 'partition'\ngroups = [['node-1']]\n")
@@ -102,6 +103,7 @@ def test_hosts_are_divided_by_packets_and_come_together_again(root: Path, tmp_pa
 
 
 @pytest.mark.netns
+@pytest.mark.usefixtures("_machine_interfaces")
 def test_killed_it_leaves_no_host(root: Path) -> None:
     with subprocess.Popen(
         facechain_command("testnet", "up", "--nodes", "2", "--namespaces", "--dir", str(root)),
@@ -123,6 +125,7 @@ def test_killed_it_leaves_no_host(root: Path) -> None:
 
 
 @pytest.mark.netns
+@pytest.mark.usefixtures("_machine_interfaces")
 def test_the_next_network_clears_what_is_nobodys(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     with lan_lock():
         left, busy = Lan.claim(str(tmp_path / "gone")), Lan.claim(str(tmp_path / "gone, too"))
@@ -146,6 +149,7 @@ def test_the_next_network_clears_what_is_nobodys(tmp_path: Path, capsys: pytest.
 
 
 @pytest.mark.netns
+@pytest.mark.usefixtures("_machine_interfaces")
 def test_a_host_reaches_those_that_are_not_shut_out() -> None:
     with lan_lock():
         lan = Lan.claim()
