@@ -14,7 +14,7 @@ from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.settings.network_presets import DEFAULT_VERSION
 from support.chain import PRODUCER, SUBMITTER, make_genesis
 from support.marking import signer_files
-from support.node_processes import NodeProcess
+from support.node_processes import NodeProcess, WarmNodeProcess
 from support.ports import free_ports
 
 
@@ -32,7 +32,7 @@ def service_node(folder: Path, *, spacing_ms: int) -> tuple[NodeProcess, dict[st
     layout = DataDir(root=folder / "node").create()
     Keystore(layout.keys).add("producer", PRODUCER, None)
     api = f"127.0.0.1:{free_ports(1)[0]}"
-    node = NodeProcess(
+    node = WarmNodeProcess(
         layout.root, folder / "genesis.json", "--api", api, "--mine", "--mining-key", "producer"
     )
     return node, {

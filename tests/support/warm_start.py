@@ -22,6 +22,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+from contextlib import suppress
 from functools import cache
 from importlib import import_module
 from pathlib import Path
@@ -45,7 +46,15 @@ NODE_MODULES = (
     "psutil",
 )
 TORCH_MODULES = ("facechain.gan.training.train_generator",)
-LIBRARIES = ("torch._dynamo", "torchvision", "opacus", "matplotlib.figure", "sklearn.cluster", "scipy.signal")
+LIBRARIES = (
+    "torch._dynamo",
+    "torchvision",
+    "opacus",
+    "matplotlib.figure",
+    "sklearn.cluster",
+    "scipy.signal",
+    "onnx",
+)
 """Slow imports of the producer's commands and tests. torch imports `_dynamo` for the first optimiser."""
 HUGE_PAGES = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"}
 """Makes glibc's heap use huge pages where Linux offers them. Work on large arrays then causes fewer page faults."""
@@ -54,11 +63,14 @@ WORKER_ARGUMENT = "--xdist-worker"
 REQUEST_BYTES_MAX = 2**18
 
 CLIENT = """#!{python} -IS
-import marshal, os, signal, socket, sys
+import marshal, os, sys
+import _signal as signal, _socket as socket  # their wrappers are slow to import
 server = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
 needs_torch = "".join(sys.argv[1:2]) in {torch_commands!r} or "--regenerate" in sys.argv
 server.connect({folder!r} + ("/torch" if needs_torch else "/plain"))
-socket.send_fds(server, [marshal.dumps((sys.argv[1:], dict(os.environ), os.getcwd(), os.umask(0)))], [0, 1, 2])
+request = marshal.dumps((sys.argv[1:], dict(os.environ), os.getcwd(), os.umask(0)))
+streams = b"".join(number.to_bytes(4, sys.byteorder) for number in range(3))
+server.sendmsg([request], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, streams)])
 passed_on = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 for number in passed_on:
     signal.signal(number, lambda number, _: server.send(bytes([number])))
@@ -130,7 +142,6 @@ def _import_facechain() -> None:
 @cache
 def _import_in_advance(*, has_torch: bool) -> None:
     gc.disable()
-    signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # some imports wait for a process
     _import_facechain()
     if has_torch:
         for name in (*LIBRARIES, *TORCH_MODULES):
@@ -139,33 +150,61 @@ def _import_in_advance(*, has_torch: bool) -> None:
     gc.enable()
 
 
+class _Command:
+    """A forked process, and the connection to the program that stands in for it."""
+
+    def __init__(self, caller: socket.socket, pid: int) -> None:
+        self.caller, self.pid, self.ended = caller, pid, os.pidfd_open(pid)
+
+    def pass_signal_on(self) -> None:
+        """Send the process the signal that the caller names, or SIGKILL if the caller is gone."""
+        os.kill(self.pid, ord(self.caller.recv(1) or bytes([signal.SIGKILL])))
+
+    def report_exit(self) -> None:
+        code = os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
+        with suppress(ConnectionError):
+            self.caller.send(b"%d" % code)
+
+    def close(self) -> None:
+        self.caller.close()
+        os.close(self.ended)
+
+
 def _serve(listener: socket.socket, *, has_torch: bool) -> None:
     """Fork for each request, until standard input is closed. The imports wait for the first request."""
-    while sys.stdin not in select([sys.stdin, listener], [], [])[0]:
-        with listener.accept()[0] as caller:
-            if not caller.recv(1, socket.MSG_PEEK):
-                continue
+    commands: list[_Command] = []
+    ready: list[object] = []
+    while sys.stdin not in ready:
+        watched = [file for command in commands for file in (command.caller, command.ended)]
+        ready = select([sys.stdin, listener, *watched], [], [])[0]
+        for command in commands.copy():
+            if command.ended in ready:
+                command.report_exit()
+                command.close()
+                commands.remove(command)
+            elif command.caller in ready:
+                command.pass_signal_on()
+        if listener in ready:
             _import_in_advance(has_torch=has_torch)
-            signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # leaves no zombies
-            if os.fork() == 0:
-                listener.close()
-                signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-                _supervise(caller)
+            _accept(listener, commands)
+    for command in commands:
+        os.kill(command.pid, signal.SIGKILL)
 
 
-def _supervise(caller: socket.socket) -> NoReturn:
-    """Run the caller's command in a child, send it the signals that the caller names, and report how it ended."""
-    try:
-        request, streams, _, _ = socket.recv_fds(caller, REQUEST_BYTES_MAX, 3)
-        if (child := os.fork()) == 0:
-            caller.close()
-            _run(request, streams)
-        ended = os.pidfd_open(child)
-        while ended not in select([ended, caller], [], [])[0]:
-            os.kill(child, ord(caller.recv(1) or bytes([signal.SIGKILL])))
-        caller.send(b"%d" % os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
-    finally:
-        os._exit(0)
+def _accept(listener: socket.socket, commands: list[_Command]) -> None:
+    """Start the next caller's command, and add it to `commands`."""
+    caller = listener.accept()[0]
+    request, streams, _, _ = socket.recv_fds(caller, REQUEST_BYTES_MAX, 3)
+    if not request:  # the caller was killed before it asked
+        caller.close()
+        return
+    if (pid := os.fork()) == 0:
+        for inherited in (listener, caller, *commands):
+            inherited.close()
+        _run(request, streams)
+    for stream in streams:
+        os.close(stream)
+    commands.append(_Command(caller, pid))
 
 
 def _run(request: bytes, streams: list[int]) -> NoReturn:
