@@ -1,19 +1,20 @@
 """Generate a batch of images on a Ray cluster, with the same result as in a single process.
 
-This needs the pip extra `ray`. Ray Data hands small groups of images (micro-batches) to its workers, and
-reassigns the work of a worker that died. Each worker has its own generator, and its own filter that rejects
-lookalikes of training faces. The worker builds that filter from the data set itself, so real faces never
-enter Ray's object store.
+This needs the pip extra `ray`. Each small group of images (micro-batch) is one Ray task, which Ray runs again if
+its worker dies. A worker keeps its generator, and its filter that rejects lookalikes of training faces, from one
+task to the next. It builds that filter from the data set itself, so real faces never enter Ray's object store.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from copy import deepcopy
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
-from typing import Any
+from typing import Any, ClassVar
+from uuid import UUID, uuid4
 
-import numpy as np
 import torch
 from numpy.typing import NDArray
 
@@ -31,7 +32,7 @@ from .release_filter import ReleaseFilter
 ENCODE_IMAGES = 512
 """Number of images that one Ray task encodes."""
 
-Rows = dict[str, NDArray[Any]]
+Rows = dict[str, NDArray[Any]]  # released under this path
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,33 +57,23 @@ class RayEngine:
     def __init__(self, work: RayWork, *, workers: int) -> None:
         self._work = work
         self._workers = workers
+        self._id = uuid4()
 
     def candidates(self, blocks: range) -> Iterator[Candidates]:
-        import ray.data
+        import ray
 
-        context = ray.data.DataContext.get_current()
-        context.enable_progress_bars = False
-        context.print_on_execution_start = False
-        rows = ray.data.from_items([{"block": block} for block in blocks], override_num_blocks=len(blocks))
-        rendered = rows.map_batches(
-            _RenderingWorker,
-            fn_constructor_args=(self._work,),
-            batch_size=1,
-            compute=ray.data.ActorPoolStrategy(size=min(self._workers, len(blocks))),
-            num_cpus=1,
-        )
-        waiting: dict[int, Candidates] = {}
-        following = iter(blocks)
-        wanted = next(following, None)
-        row: dict[str, Any]
-        for row in rendered.iter_rows():
-            finished = Candidates(
-                block=int(row["block"]), images=np.array(row["images"]), accepted=np.array(row["accepted"])
-            )
-            waiting[finished.block] = finished
-            while wanted is not None and wanted in waiting:
-                yield waiting.pop(wanted)
-                wanted = next(following, None)
+        render = ray.remote(num_cpus=1, max_retries=-1)(_render)
+        tasks = (render.remote(self._id, self._work, block) for block in blocks)
+        running = list(islice(tasks, self._workers))
+        finished: dict[int, Candidates] = {}
+        for block in blocks:
+            while block not in finished:
+                (ready,), running = ray.wait(running)
+                running += islice(tasks, 1)
+                result = ray.get(ready)
+                # Copies are writable, and free their place in Ray's object store.
+                finished[result.block] = deepcopy(result)
+            yield finished.pop(block)
 
     def encode(self, indices: Sequence[int], images: Pixels, on_done: OnDone) -> EncodedImages:
         import ray
@@ -105,6 +96,9 @@ class RayEngine:
 class _RenderingWorker:
     """A Ray worker that loads the generator once, then renders and filters many small groups of images."""
 
+    loaded: ClassVar[dict[UUID, _RenderingWorker]] = {}
+    """The instance in this process, under the id of the `RayEngine` that it works for."""
+
     def __init__(self, work: RayWork) -> None:
         torch.set_num_threads(1)
         loaded = load_generator(work.generator)
@@ -119,15 +113,15 @@ class _RenderingWorker:
         )
         self._filter = work.make_filter() if work.make_filter is not None else None
 
-    def __call__(self, rows: Rows) -> Rows:
-        """Render the small groups of faces (micro-batches) whose numbers are in `rows["block"]`.
+    def render(self, block: int) -> Candidates:
+        images = self._renderer.render_micro_batch(block)
+        return Candidates(block=block, images=images, accepted=apply_release_filter(self._filter, images))
 
-        Return those numbers, the images, and whether each image passed the filter that rejects lookalikes of
-        training faces.
-        """
-        images = np.stack([self._renderer.render_micro_batch(int(block)) for block in rows["block"]])
-        accepted = np.stack([apply_release_filter(self._filter, part) for part in images])
-        return {"block": rows["block"], "images": images, "accepted": accepted}
+
+def _render(engine: UUID, work: RayWork, block: int) -> Candidates:
+    if engine not in _RenderingWorker.loaded:
+        _RenderingWorker.loaded = {engine: _RenderingWorker(work)}
+    return _RenderingWorker.loaded[engine].render(block)
 
 
 def _encode_part(work: RayWork, indices: Sequence[int], images: Pixels) -> EncodedImages:

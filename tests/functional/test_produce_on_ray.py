@@ -8,9 +8,11 @@ import subprocess
 import sys
 from pathlib import Path
 
+import psutil
 import pytest
 
 from facechain.cli.main import run
+from facechain.cli.testnet.process import clean_environment
 from facechain.gan.device import open_device
 from facechain.gan.model.presets import TINY
 from facechain.gan.training.train_generator import TrainingRun
@@ -18,10 +20,8 @@ from support.deadline import wait_until
 from support.faces import made_faces, write_zip
 from support.namespaces import ONLY_LOOPBACK
 
-LAYOUT = Path(__file__).parents[2] / ".layout"
 DEADLINE_SECONDS = 500
 IMAGES = 48
-WORKER = b"ray::MapWorker"
 
 # A cluster is some ten processes, and half of them load torch.
 pytestmark = [pytest.mark.netns, pytest.mark.timeout(600)]
@@ -52,7 +52,7 @@ def start(arguments: list[str]) -> subprocess.Popen[str]:
     return subprocess.Popen(
         [*ONLY_LOOPBACK, sys.executable, "-m", "facechain.cli", *arguments],
         # Only --ray-address names a cluster. Ray's own variable must not send the work elsewhere.
-        env=os.environ | {"PYTHONPATH": str(LAYOUT), "OMP_NUM_THREADS": "1", "RAY_ADDRESS": "unusable://"},
+        env=clean_environment({"RAY_ADDRESS": "unusable://"}),
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
@@ -74,19 +74,14 @@ def contents(folder: Path) -> dict[str, str]:
 
 
 def workers_of(process: subprocess.Popen[str]) -> list[int]:
-    """Rendering processes below `process`, through its raylet."""
+    """Return the Ray workers below `process` that have been given a task, which makes them load torch."""
     found = []
-    for entry in Path("/proc").glob("[0-9]*/cmdline"):
+    for child in psutil.Process(process.pid).children(recursive=True):
         with contextlib.suppress(OSError):  # it has ended
-            if entry.read_bytes().startswith(WORKER) and descends(int(entry.parent.name), process.pid):
-                found.append(int(entry.parent.name))
+            is_worker = Path(f"/proc/{child.pid}/cmdline").read_bytes().startswith(b"ray::")
+            if is_worker and b"libtorch" in Path(f"/proc/{child.pid}/maps").read_bytes():
+                found.append(child.pid)
     return found
-
-
-def descends(pid: int, ancestor: int) -> bool:
-    while pid not in {0, ancestor}:
-        pid = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
-    return pid == ancestor
 
 
 def test_two_workers_give_the_bytes_of_one_process_though_one_dies(
