@@ -65,6 +65,14 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 USER_FOLDERS = ("XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME")
 
 
+def share_dataclass_bytecode(config: pytest.Config) -> None:
+    """Turn on `support/dataclass_cache` for all child processes."""
+    cache = tempfile.TemporaryDirectory(prefix="facechain-dataclasses-", ignore_cleanup_errors=True)
+    config.add_cleanup(cache.cleanup)
+    paths = (str(Path(__file__).parent / "support" / "dataclass_cache"), os.environ.get("PYTHONPATH"))
+    os.environ.update(DATACLASS_CACHE=cache.name, PYTHONPATH=os.pathsep.join(filter(None, paths)))
+
+
 def pytest_configure(config: pytest.Config) -> None:
     """Let Ctrl-C reach what the tests start, even where a shell runs the tests in the background.
 
@@ -72,6 +80,7 @@ def pytest_configure(config: pytest.Config) -> None:
     """
     signal.signal(signal.SIGINT, signal.default_int_handler)
     if config.getoption("numprocesses", None):
+        share_dataclass_bytecode(config)
         warm_facechain()  # before xdist starts its workers, so that they share it
         if config.getoption("warm_workers"):
             config.option.tx = [warm_worker()] * len(config.option.tx)

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from facechain.cli.testnet.process import clean_environment
 from facechain.node.keys.keystore import Keystore
 
 COMMAND = (
@@ -22,12 +23,11 @@ COMMAND = (
     "-c",
     "import sys; from facechain.cli.main import main; sys.argv[0] = 'facechain'; main()",
 )
-LAYOUT = Path(__file__).parents[2] / ".layout"
 PASSPHRASE = "correct horse"
 
 
 def environment(data_dir: Path, **more: str) -> dict[str, str]:
-    return {**os.environ, "PYTHONPATH": str(LAYOUT), "FACECHAIN_DATA_DIR": str(data_dir), **more}
+    return clean_environment({"FACECHAIN_DATA_DIR": str(data_dir), **more})
 
 
 def facechain(data_dir: Path, *arguments: str, **more: str) -> subprocess.CompletedProcess[str]:

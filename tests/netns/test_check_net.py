@@ -26,12 +26,9 @@ FAST = (Kind.KILL, Kind.EMPTY_STORE, Kind.PARTITION)
 
 
 def start(*arguments: str, **environment: str) -> subprocess.Popen[str]:
-    paths = os.pathsep.join(
-        str(Path(__file__).parents[level] / name) for level, name in ((1, ""), (2, ".layout"))
-    )
     return subprocess.Popen(
         [sys.executable, str(SCRIPT), *arguments],
-        env={**os.environ, "PYTHONPATH": paths, **environment},
+        env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path), **environment},
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
