@@ -51,7 +51,9 @@ def find_centroids(points: Floats, clusters: int, *, backend: KMeansBackend, ran
         return _faiss(points, clusters, random_state)
     from sklearn.cluster import MiniBatchKMeans
 
-    means = MiniBatchKMeans(n_clusters=clusters, batch_size=MINI_BATCH, n_init=1, random_state=random_state)
+    means = MiniBatchKMeans(
+        n_clusters=clusters, batch_size=MINI_BATCH, n_init=1, random_state=random_state, compute_labels=False
+    )
     draw = np.random.Generator(np.random.Philox(random_state))
     size = max(min(len(points), MINI_BATCH), clusters)
     batches = max(1, len(points) // size)
