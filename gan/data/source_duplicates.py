@@ -23,6 +23,9 @@ The limit applies to their root mean square pixel difference, as a share of the 
 original's pixels. That is about 7 grey levels for a face, and 0 for an image of one colour.
 """
 
+_DEVIATION_MAX: Final = 128
+"""No 8-bit image has a larger standard deviation. Most pairs differ too much even for this, and need no closer look."""
+
 NAMESAKES_MAX: Final = 4
 """Maximum number of same-named images kept for duplicate checks. Thousands of images can share a file name."""
 
@@ -59,4 +62,7 @@ class DuplicateIndex:
 
 def _is_copy(frame: Pixels, original: Pixels) -> bool:
     levels = original.astype(np.float32)
-    return bool(np.square(frame - levels).mean() <= CONTRAST_SHARE**2 * levels.var(axis=(0, 1)).mean())
+    difference = np.square(frame - levels).mean()
+    if difference > (CONTRAST_SHARE * _DEVIATION_MAX) ** 2:
+        return False
+    return bool(difference <= CONTRAST_SHARE**2 * levels.var(axis=(0, 1)).mean())
