@@ -4,7 +4,6 @@ import json
 import os
 import shutil
 import subprocess
-import sys
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -18,19 +17,18 @@ from facechain.gan.training.distributed import ALONE, ProcessGroup, open_group
 from facechain.gan.training.train_generator import read_stats
 from support.faces import made_faces, write_zip
 from support.ports import free_ports
-from support.warm_start import warm_facechain
+from support.warm_start import warm_facechain, warm_python
 
-LAYOUT = Path(__file__).parents[4] / ".layout"
 DEADLINE_SECONDS = 280
 UNDECIDED = "discriminator.score.bias"
 """RpGAN sees differences of scores only: this gradient is rounding noise, which Adam scales up."""
-LAUNCHER = ("torch.distributed.run", "--standalone", "--nproc-per-node", "2", "-m", "facechain.cli")
 
 
 def launch(*words: str) -> subprocess.CompletedProcess[bytes]:
+    arguments = ["--standalone", "--nproc-per-node", "2", "--no-python", str(warm_facechain()), *words]
     finished = subprocess.run(
-        [sys.executable, "-m", *LAUNCHER, *words],
-        env=os.environ | {"PYTHONPATH": str(LAYOUT), "OMP_NUM_THREADS": "1", "CUDA_VISIBLE_DEVICES": ""},
+        warm_python(f"from torch.distributed.run import main; main({arguments!r})"),
+        env=os.environ | {"OMP_NUM_THREADS": "1", "CUDA_VISIBLE_DEVICES": ""},
         capture_output=True,
         timeout=DEADLINE_SECONDS,
         check=False,
@@ -95,7 +93,7 @@ def test_two_processes_train_what_one_trains_and_one_resumes_it(tmp_path: Path) 
 
 
 def test_two_processes_match_the_moments_that_one_matches(tmp_path: Path) -> None:
-    data = write_zip(made_faces(people=8, per_person=4), tmp_path / "faces.zip")
+    data = write_zip(made_faces(people=8, per_person=2), tmp_path / "faces.zip")
     options = ["train", "--data", str(data), "--device", "cpu", "--preset", "tiny", "--images", "8"]
     options += ["--set", "matching_side=32", "--out"]
     printed, _ = launch_without_torchrun(*options, str(tmp_path / "two"), "--json")
