@@ -2,6 +2,7 @@
 
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
+from copy import deepcopy
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
@@ -13,10 +14,12 @@ from opacus.accountants.analysis import rdp
 
 from facechain.gan.device import Device, open_device
 from facechain.gan.model.checkpoints import LoadedGenerator, load_generator
+from facechain.gan.model.efficientnet_features import PooledFeatures
+from facechain.gan.model.face_embedding import FaceEmbedding
 from facechain.gan.model.presets import TINY
 from facechain.gan.model.resnet_weights import FILE, REPOSITORY, REVISION
 from facechain.gan.plots import loss_curves
-from facechain.gan.training import train_generator
+from facechain.gan.training import fine_tune_on_feature_sums, moment_matching, train_generator
 from facechain.gan.training.train_generator import TrainingRun
 from support.faces import made_faces
 
@@ -42,6 +45,21 @@ def _privacy_of_a_step_computed_once() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(rdp, "_compute_rdp", cache(rdp._compute_rdp))
         yield
+
+
+@cache
+def _built_once(network: type[torch.nn.Module], *arguments: int) -> torch.nn.Module:
+    return network(*arguments)
+
+
+@pytest.fixture
+def _teachers_loaded_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Give each trainer its own copy of the pretrained networks, instead of reading their files again."""
+    monkeypatch.setattr(moment_matching, "FaceEmbedding", lambda: deepcopy(_built_once(FaceEmbedding)))
+    for module in (moment_matching, fine_tune_on_feature_sums):
+        monkeypatch.setattr(
+            module, "PooledFeatures", lambda side: deepcopy(_built_once(PooledFeatures, side))
+        )
 
 
 @pytest.fixture(scope="session")

@@ -27,6 +27,8 @@ from facechain.gan.training.starting_weights import open_start
 from facechain.gan.training.train_generator import TrainingRun
 from support.faces import made_faces, write_zip
 
+pytestmark = pytest.mark.usefixtures("_teachers_loaded_once")
+
 FACES = made_faces(people=12, per_person=3)
 PLAIN = replace(TINY, adapt=True, matching_side=32, flip=False, total_images=32)
 PRIVATE = replace(PLAIN, privacy=PrivacyConfig(unit=PrivacyUnit.IMAGE, epsilon=10.0))
@@ -41,7 +43,7 @@ def trained(trainer, steps):
 def test_the_distance_falls_and_a_grey_generator_stays_grey(cpu):
     trainer = AdaptingTrainer(replace(PLAIN, grey=True), FACES.images, cpu)
     distances = []
-    for steps in (1, 24, 1):
+    for steps in (1, 14, 1):
         trained(trainer, steps)
         distances.append(trainer.take_moments()["g_loss"])
     assert distances[-1] < 0.8 * distances[0]

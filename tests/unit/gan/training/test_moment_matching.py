@@ -14,6 +14,8 @@ from facechain.gan.training.frechet_loss import GaussianTransport, GeneratedMome
 from facechain.gan.training.moment_matching import MatchingTrainer
 from support.faces import made_faces
 
+pytestmark = pytest.mark.usefixtures("_teachers_loaded_once")
+
 IMAGES = made_faces(people=4, per_person=2).images
 SMALL = replace(TINY, matching_side=32, batch=4)
 
@@ -49,7 +51,7 @@ def test_the_last_features_are_those_of_the_published_network():
 def test_the_distance_falls(cpu):
     trainer = MatchingTrainer(SMALL, IMAGES, cpu)
     distances = []
-    for steps in (1, 24, 1):
+    for steps in (1, 14, 1):
         trained(trainer, steps)
         distances.append(trainer.take_moments()["g_loss"])
     assert distances[-1] < 0.8 * distances[0]

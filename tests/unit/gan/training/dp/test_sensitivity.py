@@ -21,6 +21,8 @@ from facechain.gan.training.dp.secret_noise import Secret
 from facechain.gan.training.dp.step import PrivateTrainer, records_of
 from support.faces import made_faces
 
+pytestmark = pytest.mark.usefixtures("_teachers_loaded_once")
+
 BATCH = 16
 CLIP = 0.05
 PER_PERSON = 2
@@ -62,6 +64,9 @@ RECIPES["shifted"] = replace(TINY, shift=2, flip=True)
 
 def step(config: TrainingConfig, faces: FaceSet, cpu: Device, **coupling):
     """Return the gradient that the discriminator's optimiser gets, times the batch, and the generated images."""
+    # The generator only supplies images here, so a narrow one will do. The discriminator is the preset's own.
+    widths = tuple(min(width, 32) for width in config.generator.widths)
+    config = replace(config, generator=replace(config.generator, widths=widths))
     trainer = PrivateTrainer(config, faces, cpu, secret=Coupled(key=bytes(32), **coupling))
     gradients, generated = [], []
     weights = list(trainer.discriminator.parameters())
