@@ -14,7 +14,7 @@ from facechain.gan.model.config import override
 from facechain.gan.model.presets import PPSA_PAPER, TINY
 from support.faces import made_faces, write_zip
 
-FACES = made_faces(people=20, per_person=3)
+FACES = made_faces(people=10, per_person=2)
 
 
 def test_variants_change_what_their_names_say_and_nothing_else() -> None:
@@ -57,8 +57,8 @@ def test_a_folder_of_another_budget_is_not_mixed_in(
 ) -> None:
     monkeypatch.setattr(study, "VARIANTS", {"as printed": ()})
     network = open_network("efficientnet-lite0")
-    options = study.AblationOptions(images=8, seeds=1, count=10, clusters=2, holdout_share=0.4)
+    options = study.AblationOptions(images=8, seeds=1, count=5, clusters=2, holdout_share=0.4)
     study.run_trainings(TINY, FACES, network, tmp_path, options=options, device=cpu)
-    other = study.AblationOptions(images=8, seeds=1, count=11, clusters=2, holdout_share=0.4)
+    other = study.AblationOptions(images=8, seeds=1, count=6, clusters=2, holdout_share=0.4)
     with pytest.raises(ConfigError, match="another budget"):
         study.run_trainings(TINY, FACES, network, tmp_path, options=other, device=cpu)

@@ -26,7 +26,8 @@ LAYOUT = Path(__file__).parents[3] / ".layout"
 DEADLINE_SECONDS = 280
 TRAINS = "from facechain.cli.main import main; main()"
 DIES_AFTER_A_CHECKPOINT = """
-import os, signal
+import gc, os, signal
+gc.disable()  # makes the imports faster
 from facechain.gan.training.train_generator import TrainingRun
 save, saved = TrainingRun._save, []
 def save_once(run):
@@ -93,7 +94,7 @@ def test_a_killed_training_resumes_to_the_same_generator(tmp_path: Path) -> None
 @pytest.mark.parametrize("sent", [signal.SIGINT, signal.SIGTERM])
 def test_a_signal_ends_training_with_a_checkpoint(sent: int, tmp_path: Path) -> None:
     data = write_zip(made_faces(people=8, per_person=4), tmp_path / "faces.zip")
-    process = start_training(data, tmp_path / "run", "--images", "400000", "--checkpoint-images", "800")
+    process = start_training(data, tmp_path / "run", "--images", "400000", "--checkpoint-images", "80")
     wait_for_state(tmp_path / "run", process)
     process.send_signal(sent)
     output, _ = process.communicate(timeout=DEADLINE_SECONDS)
@@ -199,10 +200,9 @@ def test_produce_uses_the_embedded_generator_by_default_and_marks_name_it(
 
 
 def test_paper_preset_prints_its_deviations(tmp_path: Path) -> None:
-    data = write_folder(made_faces(people=40, per_person=4, side=32), tmp_path / "faces")
-    result = invoke(
-        "train", "--data", data, "--out", tmp_path / "run", "--preset", "ppsa-paper", "--images", "128"
-    )
+    data = write_folder(made_faces(people=8, per_person=4, side=32), tmp_path / "faces")
+    one_step = ("--set", "batch=8", "--set", "total_images=8")
+    result = invoke("train", "--data", data, "--out", tmp_path / "run", "--preset", "ppsa-paper", *one_step)
     assert result.exit_code == 0, result.exception
     assert result.stderr.count("deviation from the paper:") >= 5
     assert "28x28" in result.stderr

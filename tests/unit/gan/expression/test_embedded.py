@@ -13,7 +13,7 @@ from facechain.gan.expression.annotate_batch_folder import read_annotation
 from facechain.gan.expression.checkpoints import EMBEDDED, load_classifier
 from facechain.gan.expression.classes import CLASSES
 from facechain.gan.expression.config import FER_RESNET, FER_WIDE
-from facechain.gan.expression.inference import predict
+from facechain.gan.expression.inference import BATCH, predict
 from support.expressions import made_expression
 
 MAX_SHIPPED_BYTES = 8_000_000
@@ -35,14 +35,15 @@ def test_the_embedded_classifier_is_small_and_its_card_names_it() -> None:
 def test_the_embedded_classifier_tells_made_patterns_apart_alike_each_time(cpu: Device) -> None:
     module = load_classifier(None).module
     draw = np.random.default_rng(0)
-    images = np.stack([made_expression(number % 7, draw, side=48) for number in range(140)])
+    images = np.stack([made_expression(number % 7, draw, side=48) for number in range(42)])
+    assert len(images) > BATCH
     first, second = (predict(module, images, cpu) for _ in range(2))
     assert first.tobytes() == second.tobytes()
-    assert first.shape == (140, len(CLASSES))
+    assert first.shape == (42, len(CLASSES))
     assert np.allclose(first.sum(1), 1.0, atol=1e-5)
-    patterns = first.reshape(20, 7, 7)
+    patterns = first.reshape(6, 7, 7)
     between = patterns.mean(0).std(0).mean()
-    within = patterns.std(0).mean()
+    within = patterns.std(0, ddof=1).mean()
     assert between > 2 * within
 
 

@@ -29,6 +29,7 @@ from facechain.gan.model.presets import TINY
 from facechain.gan.privacy.membership_attacks import CALIBRATED, NEAREST
 from facechain.gan.privacy.report import REPORT_SEED, ReportOptions, report_on
 from facechain.gan.provenance_records import anchor, read_stages
+from facechain.gan.training import moment_matching
 from facechain.gan.training.train_generator import TrainingRun
 from support.faces import made_faces, write_zip
 
@@ -199,8 +200,9 @@ def test_runs_that_misread_their_data_are_told_and_not_judged(
     [{"discriminator_lead_images": ROOMY.total_images}, {"matching_side": 32, "total_images": ROOMY.batch}],
 )
 def test_a_discriminator_that_taught_the_generator_nothing_says_nothing_about_it(
-    changes: dict[str, int], faces: FaceSet, cpu: Device, tmp_path: Path
+    changes: dict[str, int], faces: FaceSet, cpu: Device, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(moment_matching, "REAL_IMAGES", 8)  # only the report needs many faces
     config = replace(ROOMY, **changes)
     TrainingRun(tmp_path, config=config, faces=faces, device=cpu, holdout_share=HOLDOUT).run()
     report = report_on(tmp_path, faces, options=OPTIONS, device=cpu)

@@ -109,7 +109,7 @@ def test_the_page_holds_everything_and_fetches_nothing(everything: dict[str, Pat
 
 def test_what_was_not_measured_is_named_with_its_command(everything: dict[str, Path], tmp_path: Path) -> None:
     out = tmp_path / "report.html"
-    result = invoke(everything["run"], "--out", out, "--json")
+    result = invoke(everything["run"], "--out", out, "--mining-blocks", 2, "--json")
     missing = json.loads(result.stdout)["missing"]
     for command in (
         "facechain evaluate",

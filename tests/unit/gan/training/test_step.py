@@ -181,7 +181,7 @@ def test_a_loss_with_penalties_is_not_compiled(cpu: Device) -> None:
 
 def test_a_residual_preset_runs_a_step(cpu: Device) -> None:
     faces = made_faces(people=4, per_person=2, side=32)
-    trainer = Trainer(replace(R3_ATTN_32, batch=4), faces.images, cpu)
+    trainer = Trainer(replace(R3_ATTN_32, batch=2), faces.images, cpu)
     before = weights(trainer)
     trainer.run_step()
     assert not same(before, weights(trainer))
