@@ -8,7 +8,6 @@ measure some false positive rate, no true positive rate is reported for it.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
 from dataclasses import dataclass
 
 import numpy as np
@@ -18,8 +17,6 @@ from ..errors import PrivacyError
 
 FALSE_POSITIVE_RATES = (0.001, 0.01)
 RESAMPLINGS = 500
-_WEIGHTS_AT_ONCE = 2**14
-"""Resamples are evaluated in groups with about this many scores in all, which fit into a processor's cache."""
 CONFIDENCE = 0.95
 COARSE_FALSE_POSITIVES = 10
 """An attack's true positive rate is flagged as imprecise if it rests on fewer false positives than this.
@@ -124,13 +121,17 @@ def evaluate_attack(
                 f"too few {role} for a membership attack: {people} people of the {MIN_PEOPLE} needed"
             )
     ranks = _Ranks.of(members.scores, non_members.scores)
-    auc, *true_rates = ranks.measure(np.ones((1, len(ranks.order))))[0].tolist()
-    repeated = np.concatenate([ranks.measure(group) for group in _resamples(members, non_members, seed)])
+    auc, true_rates = ranks.measure(np.ones(len(members.scores)), np.ones(len(non_members.scores)))
+    draw = np.random.default_rng(seed)
+    repeated = [
+        ranks.measure(_weights(members, draw), _weights(non_members, draw)) for _ in range(RESAMPLINGS)
+    ]
     tails = [(1 - CONFIDENCE) / 2, (1 + CONFIDENCE) / 2]
-    (low, high), *intervals = np.quantile(repeated, tails, axis=0).T
+    low, high = np.quantile([area for area, _ in repeated], tails)
     count = len(non_members.scores)
     points = tuple(
-        _point(rate, true_rates[k], intervals[k], count) for k, rate in enumerate(FALSE_POSITIVE_RATES)
+        _point(rate, true_rates[k], np.quantile([rates[k] for _, rates in repeated], tails), count)
+        for k, rate in enumerate(FALSE_POSITIVE_RATES)
     )
     return Attack(
         name=name,
@@ -161,19 +162,10 @@ def _point(rate: float, true_rate: float, interval: Floats, count: int) -> Opera
     )
 
 
-def _resamples(members: AttackScores, non_members: AttackScores, seed: int) -> Iterator[Floats]:
-    """Draw bootstrap samples of people, and yield groups of rows that say how often each image occurs in one."""
-    draw = np.random.default_rng(seed)
-    sides = [(side.people, int(side.people.max()) + 1) for side in (members, non_members)]
-    images = len(members.people) + len(non_members.people)
-    rows = max(1, _WEIGHTS_AT_ONCE // images)
-    for start in range(0, RESAMPLINGS, rows):
-        weights = [
-            np.bincount(draw.integers(0, count, count), minlength=count)[people]
-            for _ in range(min(rows, RESAMPLINGS - start))
-            for people, count in sides
-        ]
-        yield np.concatenate(weights, dtype=np.float64).reshape(-1, images)
+def _weights(side: AttackScores, draw: np.random.Generator) -> Floats:
+    """Draw a bootstrap sample of people, and return how often each image occurs in it."""
+    people = int(side.people.max()) + 1
+    return np.bincount(draw.integers(0, people, people), minlength=people)[side.people].astype(np.float64)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -196,18 +188,16 @@ class _Ranks:
         ends = np.append(np.flatnonzero(np.diff(both[order])), len(both) - 1)
         return cls(order=order, ends=ends, members=len(members))
 
-    def measure(self, weights: Floats) -> Floats:
-        """Return a row for each resample: the AUC, then the true positive rate at each reported false positive rate.
+    def measure(self, members: Floats, non_members: Floats) -> tuple[float, tuple[float, ...]]:
+        """Return the attack's AUC, and its true positive rate at each reported false positive rate, for one resample.
 
-        Each row of `weights` says how often each training face, and then each unseen face, occurs in a resample.
+        The arguments say how often each training face (`members`) and each unseen face occurs in the
+        resample.
         """
-        ordered, is_member = weights.take(self.order, axis=1), self.order < self.members
-        true, false = (self._shares(ordered * side) for side in (is_member, ~is_member))
-        rates = [true.max(axis=1, where=false <= rate + 1e-12, initial=0.0) for rate in FALSE_POSITIVE_RATES]
-        return np.column_stack([np.trapezoid(true, false), *rates])
-
-    def _shares(self, ordered: Floats) -> Floats:
-        """Return the share of each row's weight that lies above each threshold, from none to all."""
-        sums = np.pad(ordered.cumsum(axis=1).take(self.ends, axis=1), ((0, 0), (1, 0)))
-        shares: Floats = sums / sums[:, -1:]
-        return shares
+        weights = np.concatenate([members, non_members])[self.order]
+        is_member = self.order < self.members
+        true = np.append(0.0, np.cumsum(np.where(is_member, weights, 0.0))[self.ends])
+        false = np.append(0.0, np.cumsum(np.where(is_member, 0.0, weights))[self.ends])
+        true, false = true / true[-1], false / false[-1]
+        rates = tuple(float(true[false <= rate + 1e-12].max()) for rate in FALSE_POSITIVE_RATES)
+        return float(np.trapezoid(true, false)), rates
