@@ -1,5 +1,4 @@
 import json
-import os
 import signal
 import subprocess
 import sys
@@ -11,6 +10,7 @@ from click.testing import CliRunner, Result
 from facechain.cli import producer
 from facechain.cli.main import run
 from facechain.cli.production import train as producer_train
+from facechain.cli.testnet.process import clean_environment
 from facechain.gan.device import CHOICES
 from facechain.gan.faces.load_generator import open_generator
 from facechain.gan.model.checkpoints import newest_state
@@ -22,7 +22,6 @@ from support.deadline import wait_until
 from support.faces import made_faces, write_folder, write_zip
 from support.warm_start import warm_facechain
 
-LAYOUT = Path(__file__).parents[3] / ".layout"
 DEADLINE_SECONDS = 280
 TRAINS = "from facechain.cli.main import main; main()"
 DIES_AFTER_A_CHECKPOINT = """
@@ -58,7 +57,7 @@ def start_training(data: Path, out: Path, *more: str, before: str = "") -> subpr
     program = [sys.executable, "-c", before + TRAINS] if before else [warm_facechain()]
     return subprocess.Popen(
         [*program, "train", *options(data, out), "--json", *more],
-        env=os.environ | {"PYTHONPATH": str(LAYOUT), "OMP_NUM_THREADS": "1"},
+        env=clean_environment(),
         stdout=subprocess.PIPE,
         stderr=subprocess.DEVNULL,
     )
@@ -134,7 +133,7 @@ def test_a_folder_that_another_process_trains_into_is_refused(tmp_path: Path) ->
     hold += "with lock_run_folder(pathlib.Path(sys.argv[1])): print('held', flush=True); sys.stdin.read()"
     with subprocess.Popen(
         [sys.executable, "-c", hold, str(tmp_path / "run")],
-        env=os.environ | {"PYTHONPATH": str(LAYOUT)},
+        env=clean_environment(),
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
     ) as other:
@@ -200,9 +199,10 @@ def test_produce_uses_the_embedded_generator_by_default_and_marks_name_it(
 
 
 def test_paper_preset_prints_its_deviations(tmp_path: Path) -> None:
-    data = write_folder(made_faces(people=8, per_person=4, side=32), tmp_path / "faces")
-    one_step = ("--set", "batch=8", "--set", "total_images=8")
-    result = invoke("train", "--data", data, "--out", tmp_path / "run", "--preset", "ppsa-paper", *one_step)
+    data = write_folder(made_faces(people=40, per_person=4, side=32), tmp_path / "faces")
+    result = invoke(
+        "train", "--data", data, "--out", tmp_path / "run", "--preset", "ppsa-paper", "--images", "128"
+    )
     assert result.exit_code == 0, result.exception
     assert result.stderr.count("deviation from the paper:") >= 5
     assert "28x28" in result.stderr
@@ -273,7 +273,7 @@ def test_importing_the_commands_loads_nothing_heavy() -> None:
     )
     done_process = subprocess.run(
         [sys.executable, "-c", code],
-        env=os.environ | {"PYTHONPATH": str(LAYOUT)},
+        env=clean_environment(),
         capture_output=True,
         text=True,
         check=True,

@@ -10,7 +10,7 @@ import pytest
 import torch
 from PIL import Image
 
-from facechain.gan.anonymizer_training import train_and_export, training, training_steps
+from facechain.gan.anonymizer_training import train_and_export, training
 from facechain.gan.anonymizer_training.assemble_generator import FaceSampler
 from facechain.gan.anonymizer_training.batches import (
     draw_faces,
@@ -52,7 +52,6 @@ from support.photographs import YUNET, needs_yunet
 
 PEOPLE = 40
 STEPS = {"steps": 2, "probe_steps": 2, "enlarger_steps": 4}
-SMALL_BATCHES = {"PROBE_BATCH": 8, "BATCH": 4, "ENLARGER_BATCH": 3, "REBUILT": 2}
 
 
 class Interrupted(Exception):
@@ -86,18 +85,11 @@ def split(data):
     return open_split(data)
 
 
-def train_in_small_batches(data, out, **options):
-    with pytest.MonkeyPatch.context() as patch:
-        for name, size in SMALL_BATCHES.items():
-            patch.setattr(training_steps, name, size)
-        return train_anonymizer(data, out, detector, **STEPS, **options)
-
-
 @pytest.fixture(scope="module")
 def finished(cpu, data, tmp_path_factory):
     """The folder of a run, and its record."""
     out = tmp_path_factory.mktemp("run")
-    return out, train_in_small_batches(data, out)
+    return out, train_anonymizer(data, out, detector, **STEPS)
 
 
 def plan_of(record):
@@ -138,17 +130,6 @@ def test_the_exported_networks_equal_those_in_torch(finished, data, split):
     assert np.abs(OnnxNetwork((out / PAINTER_FILE).read_bytes())(**given) - expected).max() < 0.01
 
 
-@pytest.mark.usefixtures("cpu")
-def test_every_kind_of_step_works_with_full_batches(split):
-    examples = label(split.training.images, np.zeros((len(split.training), 4)), detector)
-    probing = training_steps.ProbeTrainer()
-    painting = training_steps.PainterTrainer(probing.probe)
-    enlarging = training_steps.EnlargerTrainer(painting, perceptual=False)
-    for trainer, done in ((probing, 0), (painting, 0), (enlarging, 0), (enlarging, 3)):
-        losses = trainer.step(examples, painter_chances(examples), np.random.default_rng(0), done, 4)
-        assert np.isfinite(list(losses.values())).all()
-
-
 def test_the_surroundings_shape_the_rim_of_a_face_and_not_its_middle():
     torch.manual_seed(0)
     enlarger, face, opaque = Enlarger(), torch.randn(1, 3, 48, 40), torch.ones(1, 1, 48, 40)
@@ -161,7 +142,7 @@ def test_the_surroundings_shape_the_rim_of_a_face_and_not_its_middle():
 
 
 def test_the_pretrained_networks_change_the_model_and_are_not_saved(finished, data, tmp_path):
-    record = train_in_small_batches(data, tmp_path, perceptual=True)
+    record = train_anonymizer(data, tmp_path, detector, **STEPS, perceptual=True)
     assert record["perceptual"]
     assert record["model_digest"] != finished[1]["model_digest"]
     growth = newest_state(tmp_path).stat().st_size - newest_state(finished[0]).stat().st_size
@@ -194,8 +175,8 @@ def test_a_resumed_run_ends_with_the_same_model(finished, data, tmp_path, monkey
 
     for step in (1, 3, 5, 6):  # within each stage, and after the steps that train only the rim
         with pytest.raises(Interrupted):
-            train_in_small_batches(data, tmp_path, resume=step > 1, progress=stop_at(step))
-    record = train_in_small_batches(data, tmp_path, resume=True)
+            train_anonymizer(data, tmp_path, detector, **STEPS, resume=step > 1, progress=stop_at(step))
+    record = train_anonymizer(data, tmp_path, detector, **STEPS, resume=True)
     assert record["model_digest"] == finished[1]["model_digest"]
 
 

@@ -25,7 +25,7 @@ UNDECIDED = "discriminator.score.bias"
 
 
 def launch(*words: str) -> subprocess.CompletedProcess[bytes]:
-    arguments = ["--standalone", "--nproc-per-node", "2", "--no-python", str(warm_facechain()), *words]
+    arguments = ["--standalone", "--nproc-per-node", "2", "-m", "facechain.cli", *words]
     finished = subprocess.run(
         warm_python(f"from torch.distributed.run import main; main({arguments!r})"),
         env=os.environ | {"OMP_NUM_THREADS": "1", "CUDA_VISIBLE_DEVICES": ""},
