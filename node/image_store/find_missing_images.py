@@ -53,16 +53,18 @@ class MissingImages:
 
     def at(self, height: int) -> tuple[WantedFiles, ...]:
         """Return download requests for the image files that this node lacks from its chain's block at `height`."""
-        images = self._images(height) if self._may_have_files(height) else None
+        with self._chain.snapshot() as chain:
+            if not self._may_have_files(chain, height):
+                return ()
+            images = images_at(chain, StateView(chain.reader), height)
         return () if images is None else self._missing(images)
 
-    def _may_have_files(self, height: int) -> bool:
+    def _may_have_files(self, chain: ChainReader, height: int) -> bool:
         """Return whether the block at `height` has a batch whose image files are offered for download."""
-        with self._chain.snapshot() as chain:
-            body = chain.body(chain.block_hash(height) or bytes(32))
-            numbered = () if body is None else enumerate(body.statements)
-            places = (Place(height, index) for index, item in numbered if item.header.batch is not None)
-            return any(self._states.publication_at(chain, at) is not Publication.UNPUBLISHED for at in places)
+        body = chain.body(chain.block_hash(height) or bytes(32))
+        numbered = () if body is None else enumerate(body.statements)
+        places = (Place(height, index) for index, item in numbered if item.header.batch is not None)
+        return any(self._states.publication_at(chain, at) is not Publication.UNPUBLISHED for at in places)
 
     def newest(self, lowest: int, highest: int) -> tuple[tuple[WantedFiles, ...], int]:
         """Search from the height `highest` down to `lowest` for a block whose image files this node lacks.

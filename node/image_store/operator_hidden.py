@@ -39,7 +39,7 @@ class HiddenImages:
 
     def among(self, digests: Collection[bytes]) -> set[bytes]:
         """Return those of `digests` that are hidden."""
-        return set(self.all()).intersection(digests)
+        return set(self.all()).intersection(digests) if digests else set()
 
     def all(self) -> list[bytes]:
         """Return the hashes of all files that the operator has hidden."""

@@ -74,16 +74,15 @@ class ChainPaths:
         """
         chain = self._chain
         called = None if chain.call is None else chain.call.node
-        least = max(chain.tree.tip.chainwork + 1, self._limits.minimum_chainwork)
-        candidates = (state.best, state.shown)
-        if (
-            called is not None
-            and state.shown is not None
-            and self._chain.tree.is_ancestor(called, state.shown)
-        ):
-            least, candidates = self._limits.minimum_chainwork, (None, state.shown)
-        good = (node for node in candidates if node is not None and not node.invalid)
-        return next((node for node in good if node.chainwork >= least and not self.is_refused(node)), None)
+        least, candidates = chain.tree.tip.chainwork + 1, (state.best, state.shown)
+        if called is not None and state.shown is not None and chain.tree.is_ancestor(called, state.shown):
+            least, candidates = 0, (None, state.shown)
+        for node in candidates:
+            if node is None or node.chainwork < least or node.chainwork < self._limits.minimum_chainwork:
+                continue
+            if not node.invalid and not self.is_refused(node):
+                return node
+        return None
 
     def is_refused(self, node: HeaderNode) -> bool:
         """Return whether the chain that ends at the block `node` is rejected for forking below a checkpoint.

@@ -150,6 +150,7 @@ PLANTED: Final = (
         by=replace(ambient.RELAY_LIMITS, known_per_peer=100_000),
         told="leaves known of a peer",
         attack=StatementFlood,
+        seed=10,
     ),
     Planted(
         name="a-pre-sync-keeps-all-headers",
@@ -175,13 +176,14 @@ PLANTED: Final = (
         by=nothing,
         told="still talks to",
         attack=WrongBits,
+        seed=14,
     ),
     astray("nobody-reorganises", first_branch, "of different work", submit_seconds=100_000),
     astray(
         "checkpoints-bind-nobody",
         any_candidate,
         "left the checkpoint",
-        seed=9,
+        seed=7,
         storm_seconds=900,
         fault_seconds=100,
         submit_seconds=60,
@@ -194,6 +196,7 @@ PLANTED: Final = (
         storm_seconds=900,
         fault_seconds=100,
         max_reorg=2,
+        seed=13,
     ),
     Planted(
         name="a-full-disk-is-kept-secret",
@@ -211,6 +214,7 @@ PLANTED: Final = (
         by=never,
         told="still takes nothing",
         fault="fill_disk",
+        seed=9,
     ),
     Planted(
         name="two-blocks-are-not-counted",
@@ -227,6 +231,7 @@ PLANTED: Final = (
         by=nothing,
         told="did not count two batches",
         attack=TwoWords,
+        seed=7,
     ),
     Planted(
         name="a-fault-is-only-logged",
@@ -243,6 +248,7 @@ PLANTED: Final = (
         told="bad-version",
         fault="reset",
         shape=UPGRADED,
+        seed=10,
     ),
     Planted(
         name="an-old-release-goes-on",
@@ -252,6 +258,7 @@ PLANTED: Final = (
         told="its last block before version",
         fault="reset",
         shape=replace(UPGRADED, outdated=2),
+        seed=9,
     ),
 )
 

@@ -362,13 +362,18 @@ class AddressBook:
         makes an address less likely.
         """
         patience = 1.0
+        unsuitable: set[Endpoint] = set()
+        count = len(self._new) + (0 if new_only else len(self._tried))
         for _ in range(self.policy.draws):
+            if len(unsuitable) == count:
+                break
             table = self._new if new_only or self._random.random() < 0.5 else self._tried
             endpoint = table.pick(self._random)
-            if endpoint is None:
+            if endpoint is None or endpoint in unsuitable:
                 continue
             entry = self._entries[endpoint]
             if entry.due_ms(self.policy) > now_ms or not suits(entry):
+                unsuitable.add(endpoint)
                 continue
             if self._random.random() < patience * FAILURE_WEIGHT ** min(entry.failures, 8):
                 return entry

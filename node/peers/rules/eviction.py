@@ -65,7 +65,8 @@ def choose_to_evict(peers: Sequence[InboundPeer], secret: bytes) -> PeerId | Non
         best = {peer_id for _, peer_id in sorted(ranked)[: max(1, int(places * share))]}
         left[:] = [peer for peer in left if peer.id not in best]
 
-    protect(PROTECTED_BY_GROUP_SHARE, lambda peer: _secret_rank(peer.group, secret))
+    ranks = {group: _secret_rank(group, secret) for group in {peer.group for peer in left}}
+    protect(PROTECTED_BY_GROUP_SHARE, lambda peer: ranks[peer.group])
     protect(PROTECTED_BY_PING_SHARE, lambda peer: peer.ping_seconds)
     protect(PROTECTED_BY_STATEMENTS_SHARE, lambda peer: -peer.last_statement or None)
     protect(PROTECTED_BY_BLOCKS_SHARE, lambda peer: -peer.last_block or None)
@@ -76,7 +77,7 @@ def choose_to_evict(peers: Sequence[InboundPeer], secret: bytes) -> PeerId | Non
     if not left:
         return None
     groups = Counter(peer.group for peer in left)
-    youngest = {group: max(peer.since for peer in left if peer.group == group) for group in groups}
+    youngest = {peer.group: peer.since for peer in left}  # `left` is sorted, oldest first
     crowd = max(groups, key=lambda group: (groups[group], youngest[group], group))
     return max((peer for peer in left if peer.group == crowd), key=lambda peer: (peer.since, peer.id)).id
 
