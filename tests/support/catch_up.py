@@ -23,7 +23,7 @@ from facechain.node.wire import messages as wire
 from facechain.node.wire.handshake import PROTOCOL_VERSIONS
 
 from .dispatch import hand_to_machines
-from .gossip import FAR_FUTURE_MS
+from .gossip import FAR_FUTURE_MS, chain_with
 
 TICK_SECONDS = 0.25
 US: PeerId = 99
@@ -63,9 +63,7 @@ class CatchUp:
         """Peers that were dropped or punished: when, and why."""
         self.height = len(blocks)
         self._random = random.Random(seed)
-        served = ChainState.open(MemoryStore.open(), genesis)
-        for block in blocks:
-            served.accept_block(block, now_ms=FAR_FUTURE_MS)
+        served = chain_with(genesis, blocks)
         pool = {statement.leaf: statement for statement in waiting}
         known = pool | {item.leaf: item for block in blocks for item in block.body.statements}
         self.chain = ChainState.open(MemoryStore.open(), genesis)

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import random
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from functools import partial
+from functools import lru_cache, partial
 
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.block import Block
@@ -36,6 +36,20 @@ from .chain import seed as seed_of
 from .dispatch import hand_to_machines
 
 FAR_FUTURE_MS = GENESIS_TIME_MS * 2
+
+
+def chain_with(genesis: Genesis, blocks: Iterable[Block]) -> ChainState:
+    """Return the chain of a node that has accepted `blocks` and was restarted. It has a store of its own."""
+    return ChainState.open(_store_with(genesis, tuple(blocks)).reopen(), genesis)
+
+
+@lru_cache(maxsize=1)
+def _store_with(genesis: Genesis, blocks: tuple[Block, ...]) -> MemoryStore:
+    store = MemoryStore.open()
+    chain = ChainState.open(store, genesis)
+    for block in blocks:
+        chain.accept_block(block, now_ms=FAR_FUTURE_MS)
+    return store
 
 
 @dataclass
@@ -87,7 +101,10 @@ class Gossip:
         real_pools: bool = False,
         presync: PresyncLimits | None = None,
         version: int = PROTOCOL_VERSIONS[1],
+        chains: Sequence[Sequence[Block]] = (),
     ) -> None:
+        """`chains` are the blocks that the first nodes start with. The other nodes start empty."""
+        self._chains = dict(enumerate(chains))
         self._version = version
         self._presync = presync or PresyncLimits()
         self.now = 0.0
@@ -97,8 +114,12 @@ class Gossip:
         make = self._real_node if real_pools else self._node
         self.nodes = [make(number, genesis, limits) for number in range(count)]
 
+    def _chain(self, number: int, genesis: Genesis) -> ChainState:
+        blocks = self._chains.get(number)
+        return chain_with(genesis, blocks) if blocks else ChainState.open(MemoryStore.open(), genesis)
+
     def _real_node(self, number: int, genesis: Genesis, limits: SyncLimits) -> SimulatedNode:
-        chain = ChainState.open(MemoryStore.open(), genesis)
+        chain = self._chain(number, genesis)
         mempool = DurableMempool.open(chain.store, chain.params, chain.network_id, partial(open_tip, chain))
         intake = StatementIntake(chain, mempool)
 
@@ -110,8 +131,8 @@ class Gossip:
         return SimulatedNode(number, chain, sync, relay, intake=intake, mempool=mempool)
 
     def _node(self, number: int, genesis: Genesis, limits: SyncLimits) -> SimulatedNode:
-        chain = ChainState.open(MemoryStore.open(), genesis)
-        pool: dict[bytes, Statement] = {}
+        chain = self._chain(number, genesis)
+        pool = {item.leaf: item for block in self._chains.get(number, ()) for item in block.body.statements}
         sync = Synchronizer(chain, pool.get, limits, self._rules(genesis, number))
         return SimulatedNode(number, chain, sync, Relay(pool.get, counts=sync.counts), pool)
 

@@ -37,6 +37,11 @@ def mine(builder: ChainBuilder, count: int, statements: int) -> list[Block]:
     ]
 
 
+@pytest.fixture(scope="module")
+def blocks() -> list[Block]:
+    return mine(ChainBuilder(make_genesis()), 24, 30)
+
+
 def held(node: SimulatedNode) -> tuple[int, int]:
     """Return the bytes of bodies that are, or will be, held while they are put together, and how many are asked for."""
     sync = node.sync
@@ -50,14 +55,14 @@ def held(node: SimulatedNode) -> tuple[int, int]:
 @pytest.mark.slow
 @pytest.mark.usefixtures("small_chunks")
 @pytest.mark.parametrize("seed", range(4))
-def test_many_peers_are_asked_for_no_more_than_there_is_room_for(builder: ChainBuilder, seed: int) -> None:
-    blocks = mine(builder, 24, 30)
+def test_many_peers_are_asked_for_no_more_than_there_is_room_for(
+    builder: ChainBuilder, blocks: list[Block], seed: int
+) -> None:
     size = blocks[0].body.byte_count()
     assert 3 * CHUNK < size < LIMIT
-    net = Gossip(builder.genesis, 7, seed=seed, limits=SyncLimits(in_flight_bytes=LIMIT))
+    net = Gossip(builder.genesis, 7, seed=seed, limits=SyncLimits(in_flight_bytes=LIMIT), chains=[blocks] * 6)
     late = net.nodes[6]
     for number in range(6):
-        net.give(number, *blocks)
         net.connect(6, number)
     most = 0
     for _ in range(20_000):

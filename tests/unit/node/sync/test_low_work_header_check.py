@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import cache
 from typing import Any
 
 import pytest
@@ -40,6 +41,7 @@ def builder() -> ChainBuilder:
     return ChainBuilder(make_genesis(retarget=Retarget.FIXED, fixed_digits=1, pow_limit_bits=EASY_BITS))
 
 
+@cache
 def line(genesis: Genesis, root: SealedHeader, count: int, *, late_ms: int = 0) -> list[SealedHeader]:
     """Return a chain of headers on top of block 0 that keep every rule of headers; nobody needs their bodies."""
     tree = BlockTree(root, genesis.params)
@@ -313,9 +315,8 @@ def test_a_node_with_a_minimum_of_work_catches_up_through_both_passes(
     monkeypatch.setattr(header_sync, "MAX_HEADERS", MESSAGE)
     blocks = builder.mine_many(150)
     enough = builder.node(blocks[140]).chainwork
-    net = Gossip(builder.genesis, 3, seed=number, limits=SyncLimits(minimum_chainwork=enough), presync=LIMITS)
-    for source in (0, 1):
-        net.give(source, *blocks)
+    limits = SyncLimits(minimum_chainwork=enough)
+    net = Gossip(builder.genesis, 3, seed=number, limits=limits, presync=LIMITS, chains=[blocks] * 2)
     late = net.nodes[2]
     net.connect(2, 0)
     net.run()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
+
 import pytest
 
 from facechain.consensus.block import Block
@@ -12,29 +14,27 @@ from facechain.node.wire.messages import GetBody, Message
 from support.catch_up import CatchUp
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
 
+GENESIS = make_genesis()
 SLOW = (8.0, 15.0)
 PROMPT = (0.0, 0.25)
 ALL_DAY = 86_400.0
 
 
-@pytest.fixture
-def builder() -> ChainBuilder:
-    return ChainBuilder(make_genesis())
-
-
-def busy(builder: ChainBuilder, count: int, statements: int) -> list[Block]:
+@lru_cache(maxsize=1)
+def busy(count: int, statements: int) -> tuple[Block, ...]:
+    builder = ChainBuilder(GENESIS)
     notes = [Cancel(note=f"{item}".ljust(100, "x")) for item in range(statements)]
-    return [builder.mine([builder.statement(SUBMITTER, note) for note in notes]) for _ in range(count)]
+    return tuple(builder.mine([builder.statement(SUBMITTER, note) for note in notes]) for _ in range(count))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("chunk_bytes", [1_200, 2_400, 1_000_000])
 @pytest.mark.parametrize("seed", range(3))
 def test_a_slow_peer_brings_bodies_of_any_number_of_chunks(
-    builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch, chunk_bytes: int, seed: int
+    monkeypatch: pytest.MonkeyPatch, chunk_bytes: int, seed: int
 ) -> None:
     monkeypatch.setattr("facechain.node.wire.reply_packing.CHUNK_BYTES", chunk_bytes)
-    node = CatchUp(builder.genesis, busy(builder, 12, 12), [SLOW], seed=seed)
+    node = CatchUp(GENESIS, busy(12, 12), [SLOW], seed=seed)
     node.run(ALL_DAY)
     assert node.is_done
     assert not node.ended
@@ -42,17 +42,17 @@ def test_a_slow_peer_brings_bodies_of_any_number_of_chunks(
 
 @pytest.mark.slow
 def test_a_slow_peer_may_take_longer_over_a_large_body_and_others_bring_the_rest(
-    builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("facechain.node.wire.reply_packing.CHUNK_BYTES", 1_200)
     limits = SyncLimits(body_bytes_per_second=10, in_flight_bytes=1)
-    blocks = busy(builder, 4, 60)
-    alone = CatchUp(builder.genesis, blocks, [SLOW], limits=limits)
+    blocks = busy(4, 60)
+    alone = CatchUp(GENESIS, blocks, [SLOW], limits=limits)
     alone.run(ALL_DAY)
     assert alone.is_done
     assert not alone.ended
     assert alone.now > len(blocks) * limits.body_timeout_max
-    node = CatchUp(builder.genesis, blocks, [SLOW, PROMPT], limits=limits)
+    node = CatchUp(GENESIS, blocks, [SLOW, PROMPT], limits=limits)
     node.run(limits.body_timeout_max + 30.0)
     assert node.is_done
 
@@ -60,14 +60,15 @@ def test_a_slow_peer_may_take_longer_over_a_large_body_and_others_bring_the_rest
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_a_slow_peer_brings_headers_and_waiting_statements_between_bodies(
-    builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch, seed: int
+    monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:
     monkeypatch.setattr("facechain.node.wire.reply_packing.CHUNK_BYTES", 1_200)
     monkeypatch.setattr("facechain.node.sync.header_sync.MAX_HEADERS", 6)
-    blocks = busy(builder, 20, 6)
+    blocks = busy(20, 6)
+    builder = ChainBuilder(GENESIS)
     waiting = [builder.statement(SUBMITTER, Cancel(note=f"{item}"), sequence=item) for item in range(200)]
     limits = RelayLimits(request_size=8)
-    node = CatchUp(builder.genesis, blocks, [SLOW], seed=seed, relay_limits=limits, waiting=waiting)
+    node = CatchUp(GENESIS, blocks, [SLOW], seed=seed, relay_limits=limits, waiting=waiting)
     node.run(ALL_DAY)
     assert node.is_done
     assert not node.ended
@@ -76,13 +77,11 @@ def test_a_slow_peer_brings_headers_and_waiting_statements_between_bodies(
 @pytest.mark.slow
 @pytest.mark.parametrize("window", [12, 256])
 @pytest.mark.parametrize("seed", range(3))
-def test_slow_peers_beside_a_prompt_one_are_kept_and_hold_nobody_up(
-    builder: ChainBuilder, window: int, seed: int
-) -> None:
+def test_slow_peers_beside_a_prompt_one_are_kept_and_hold_nobody_up(window: int, seed: int) -> None:
     limits = SyncLimits(window_blocks=window)
-    blocks = busy(builder, 100, 1)
-    alone = CatchUp(builder.genesis, blocks, [PROMPT], seed=seed, limits=limits)
-    node = CatchUp(builder.genesis, blocks, [SLOW, PROMPT, SLOW], seed=seed, limits=limits)
+    blocks = busy(100, 1)
+    alone = CatchUp(GENESIS, blocks, [PROMPT], seed=seed, limits=limits)
+    node = CatchUp(GENESIS, blocks, [SLOW, PROMPT, SLOW], seed=seed, limits=limits)
     for item in (alone, node):
         item.run(ALL_DAY)
         assert item.is_done
@@ -91,9 +90,9 @@ def test_slow_peers_beside_a_prompt_one_are_kept_and_hold_nobody_up(
 
 
 @pytest.mark.slow
-def test_a_peer_that_brings_no_body_is_dropped_and_holds_nobody_up(builder: ChainBuilder) -> None:
+def test_a_peer_that_brings_no_body_is_dropped_and_holds_nobody_up() -> None:
     limits = SyncLimits(window_blocks=12)
-    node = CatchUp(builder.genesis, busy(builder, 1_000, 1), [PROMPT, PROMPT], limits=limits)
+    node = CatchUp(GENESIS, busy(1_000, 1), [PROMPT, PROMPT], limits=limits)
     node.peers[1].is_answered = lambda question: not isinstance(question, GetBody)
     node.run(ALL_DAY)
     assert node.is_done
@@ -101,13 +100,13 @@ def test_a_peer_that_brings_no_body_is_dropped_and_holds_nobody_up(builder: Chai
 
 
 @pytest.mark.slow
-def test_a_body_that_is_left_out_gains_no_time_from_the_answers_for_others(builder: ChainBuilder) -> None:
-    blocks = busy(builder, 200, 1)
+def test_a_body_that_is_left_out_gains_no_time_from_the_answers_for_others() -> None:
+    blocks = busy(200, 1)
 
     def is_answered(question: Message) -> bool:
         return not (isinstance(question, GetBody) and question.block_hash == blocks[0].hash)
 
-    node = CatchUp(builder.genesis, blocks, [SLOW])
+    node = CatchUp(GENESIS, blocks, [SLOW])
     node.peers[1].is_answered = is_answered
     node.run(1.0)
     owed = node.sync._peers[1].in_flight

@@ -176,9 +176,7 @@ def test_what_a_stalled_peer_owed_is_asked_of_prompt_ones(builder: ChainBuilder)
 @pytest.mark.parametrize("seed", range(4))
 def test_a_node_catches_up_while_blocks_are_mined_there_and_here(builder: ChainBuilder, seed: int) -> None:
     blocks = busy(builder, 60)
-    net = Gossip(builder.genesis, 3, seed=seed)
-    for number in (0, 1):
-        net.give(number, *blocks)
+    net = Gossip(builder.genesis, 3, seed=seed, chains=[blocks] * 2)
     net.connect(0, 1)
     net.run()
     late = net.nodes[2]

@@ -23,9 +23,7 @@ def builder() -> ChainBuilder:
 @pytest.mark.parametrize("seed", range(5))
 def test_catches_up_headers_first_from_several_peers(builder: ChainBuilder, seed: int) -> None:
     blocks = builder.mine_notes(60)
-    net = Gossip(builder.genesis, 4, seed=seed)
-    for number in (0, 1, 2):
-        net.give(number, *blocks)
+    net = Gossip(builder.genesis, 4, seed=seed, chains=[blocks] * 3)
     for number in (0, 1, 2):
         net.connect(3, number)
     net.run()
