@@ -74,7 +74,7 @@ def test_bad_ranges_are_refused_as_by_the_plain_search(best) -> None:
 def test_code_that_finds_something_else_is_not_used(monkeypatch) -> None:
     monkeypatch.setattr(CompiledSearch, "words", lambda _self, _prefix: (0,) * 14)
     with pytest.raises(SearchSelfTestFailed, match="failed its self-test: it found nonce"):
-        CompiledSearch(vector_form(4))
+        CompiledSearch()
 
 
 @pytest.mark.parametrize(
