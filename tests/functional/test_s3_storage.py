@@ -4,6 +4,7 @@ import asyncio
 import json
 import secrets
 import shutil
+from functools import cache
 
 import aiohttp
 import pytest
@@ -38,9 +39,13 @@ ONE, TWO, THREE = (make_picture(number) for number in range(3))
 
 @pytest.fixture(scope="module")
 def running(tmp_path_factory):
+    from botocore.loaders import create_loader
+
     with s3_server(tmp_path_factory.mktemp("s3")) as relay, pytest.MonkeyPatch.context() as patch:
         for name, value in environment(relay.url).items():
             patch.setenv(name, value)
+        # Each client would otherwise parse the same megabytes of service descriptions.
+        patch.setattr("botocore.session.create_loader", cache(create_loader))
         yield relay
 
 

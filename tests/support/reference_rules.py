@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 import struct
 from collections.abc import Mapping, Sequence
-from functools import cache
+from functools import cache, lru_cache
 
 from nacl.bindings import crypto_sign_open
 from nacl.exceptions import BadSignatureError
@@ -113,7 +113,7 @@ def valid_key(key: bytes) -> bool:
 
 @cache
 def prime_order(key: bytes) -> bool:
-    """[L]A is the neutral point, in affine coordinates."""
+    """[L]A is the neutral point, in projective coordinates."""
     if not valid_key(key):
         return False
     y = int.from_bytes(key, "little") & (2**255 - 1)
@@ -122,20 +122,22 @@ def prime_order(key: bytes) -> bool:
     if (x * x - square) % P:
         x = x * pow(2, (P - 1) // 4, P) % P
     # The sign of x does not change the order.
-    total, double, factor = (0, 1), (x, y), L
+    total, double, factor = (0, 1, 1), (x, y, 1), L
     while factor:
         total = _added(total, double) if factor & 1 else total
         double, factor = _added(double, double), factor >> 1
-    return total == (0, 1)
+    return total[0] == 0 and total[1] == total[2]
 
 
-def _added(one: tuple[int, int], other: tuple[int, int]) -> tuple[int, int]:
-    (x1, y1), (x2, y2) = one, other
-    product = D * x1 * x2 * y1 * y2 % P
-    x = (x1 * y2 + x2 * y1) * pow(1 + product, -1, P) % P
-    return x, (y1 * y2 + x1 * x2) * pow(1 - product, -1, P) % P
+def _added(one: tuple[int, int, int], other: tuple[int, int, int]) -> tuple[int, int, int]:
+    """The sum of two points. (x, y, z) stands for (x / z, y / z), which saves the divisions."""
+    (x1, y1, z1), (x2, y2, z2) = one, other
+    z, product = z1 * z2 % P, D * x1 * x2 * y1 * y2 % P
+    plus, minus = z * z + product, z * z - product
+    return z * (x1 * y2 + x2 * y1) * minus % P, z * (y1 * y2 + x1 * x2) * plus % P, plus * minus % P
 
 
+@lru_cache(maxsize=1_024)
 def verify(key: bytes, signature: bytes, message: bytes) -> bool:
     if len(signature) != 64 or not canonical_point(key) or not canonical_point(signature[:32]):
         return False

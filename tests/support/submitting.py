@@ -1,5 +1,6 @@
 """What the tests of submit and audit share: commands in this process against a node's real API."""
 
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -49,7 +50,9 @@ def rendered(path: Path, count: int = 4, generator: Path | None = None) -> Path:
     return batch_of(path, faces_of(generator, count), model=open_generator(generator)[0].digest)
 
 
+@cache
 def faces_of(generator: Path | None, count: int, *, first_way: bool = False) -> Pixels:
+    """Return a generator's first faces. Callers share the array, and must not change it."""
     from facechain.gan.device import open_device  # here, since most users of this module need no torch
     from facechain.gan.faces.generation import Renderer
     from facechain.gan.faces.load_generator import open_generator

@@ -9,6 +9,7 @@ import hashlib
 import ssl
 from collections.abc import AsyncIterator, Callable
 from enum import IntEnum
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -85,6 +86,7 @@ def values(field: FieldType) -> st.SearchStrategy[Any]:  # noqa: PLR0911 - one c
             raise TypeError(f"no strategy for {field}")
 
 
+@cache
 def dataclass_values(cls: type[Any]) -> st.SearchStrategy[Any]:
     """Return a strategy for the values of an annotated dataclass."""
     if cls is BodyChunk:

@@ -37,9 +37,12 @@ HASH = b"\x01" * 32
 
 
 def refused(session: Session, frame: bytes, now: float = 0.0) -> str:
-    with pytest.raises(PeerFault) as fault:
+    """Return why a frame is refused. `pytest.raises` is too slow for a whole minute's worth of frames."""
+    try:
         session.incoming(frame, now)
-    return fault.value.reason
+    except PeerFault as fault:
+        return fault.reason
+    pytest.fail(f"the frame {frame!r} was accepted")
 
 
 def test_a_bucket_gives_its_size_at_once_and_then_its_rate() -> None:
