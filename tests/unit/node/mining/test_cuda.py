@@ -24,8 +24,7 @@ def test_it_compiles_for_a_card_to_unsigned_words_of_32_bits(
     monkeypatch.setenv("TRITON_CACHE_DIR", str(tmp_path))
     monkeypatch.setenv("TRITON_HOME", str(tmp_path))
     source = triton.compiler.ASTSource(_find, {"words": "*u32", "count": "i32", "found": "*i32"})
-    # The compiler repeats the code for each lane of a thread: twice with 16 warps, eight times by default.
-    built = triton.compile(source, target=GPUTarget("cuda", 80, 32), options={"num_warps": 16}).asm
+    built = triton.compile(source, target=GPUTarget("cuda", 80, 32)).asm
     assert built["cubin"][1:4] == b"ELF"
     assert [wrong for wrong in ("xi64", "shrsi") if wrong in built["ttir"]] == []
 
