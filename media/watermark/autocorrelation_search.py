@@ -127,17 +127,17 @@ def _autocorrelation(window: LumaPlane) -> LumaPlane:
     shape = tuple(cv2.getOptimalDFTSize(length + PERIODS[1] + 30) for length in window.shape)
     padded = np.zeros(shape, np.float32)
     padded[: window.shape[0], : window.shape[1]] = window
-    spectrum = cv2.dft(padded, flags=cv2.DFT_COMPLEX_OUTPUT)
+    spectrum = cv2.dft(padded, flags=cv2.DFT_COMPLEX_OUTPUT, nonzeroRows=len(window))
     power = spectrum[..., 0] ** 2 + spectrum[..., 1] ** 2
     power = np.minimum(power / (blurred(power, 8) + 1e-6), POWER_MAX)
     power = (power - blurred(power, 8)) * _band(shape)
     lags = np.arange(-LAG_MAX, LAG_MAX + 1)
-    correlation = np.asarray(cv2.dft(power, flags=cv2.DFT_COMPLEX_OUTPUT)[..., 0], np.float32)
+    correlation = np.array(cv2.dft(power, flags=cv2.DFT_COMPLEX_OUTPUT)[..., 0], np.float32)
     correlation /= float(np.sqrt(np.mean(correlation[PERIODS[0] : PERIODS[1], : PERIODS[0]] ** 2))) + 1e-6
     down, across = (
         ((1 - np.abs(lags) / length).clip(0) ** 0.5).astype(np.float32) for length in window.shape
     )
-    around = correlation.take(lags, axis=0, mode="wrap").take(lags, axis=1, mode="wrap")
+    around = correlation.take(lags % shape[0], axis=0).take(lags % shape[1], axis=1)
     weighted: LumaPlane = around * down[:, None] * across
     return weighted
 
@@ -172,11 +172,10 @@ def _distorted_grids(correlation: LumaPlane) -> Grids:
     rows, columns = np.nonzero((near == cv2.dilate(near, np.ones((5, 5)))) & (near > 0))
     steps = (columns - PERIODS[1]) + 1j * (rows - PERIODS[1])
     steps = steps[np.argsort(-near[rows, columns] * (np.abs(steps) >= PERIODS[0]))[:PEAKS]]
-    first, second = (axis.ravel() for axis in np.meshgrid(steps, steps))
+    first, second = (axis.ravel() for axis in np.meshgrid(steps[steps.real >= np.abs(steps.imag)], steps))
     with np.errstate(all="ignore"):
         distortion = np.log(second / first / 1j)
     fits = (np.abs(distortion.real) <= math.log(STRETCH_MAX)) & (np.abs(distortion.imag) <= SHEAR_MAX)
-    fits &= first.real >= np.abs(first.imag)
     grids = np.stack([first.real, second.real, first.imag, second.imag], axis=1)[fits]
     return np.asarray(grids.reshape(-1, 2, 2), np.float32)
 

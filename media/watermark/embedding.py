@@ -24,7 +24,7 @@ from ..pixels.scaling import reduced
 from .error_correction import encode, nearest_words, word_of
 from .high_pass import LumaPlane, faint_detail, fold, grey_of, jpeg_working_copy, unfold, working_copy
 from .old_watermark_removal import cancelling_change
-from .reading import local_amplitudes, pilot_correlation, read_unmoved
+from .reading import local_amplitudes, pilot_correlation, read_unmoved, read_working_copy
 from .strength import WatermarkStrength
 from .visibility import busy_share, hidden_amplitude, limited
 from .wave_pattern import DATA, SMALL_SIDE, SMALL_TILE, TILE, WAVES, Carriers, carriers_of, signs_of
@@ -163,11 +163,11 @@ def _marked(pixels: Pixels, code: bytes, strength: WatermarkStrength, replaces: 
     check_size(pixels.width, pixels.height)
     if replaces is not None:
         pixels = without_watermark(pixels, replaces)
-    grey = grey_of(pixels)
-    _check_unmarked(grey)
-    light = working_copy(grey)
+    light = working_copy(grey_of(pixels))
+    detail = faint_detail(light)
+    _check_unmarked(light, detail)
     tile = SMALL_TILE if pixels.width * pixels.height < SMALL_SIDE**2 else TILE
-    carriers = _closest_carriers(fold(faint_detail(light), tile), code)
+    carriers = _closest_carriers(fold(detail, tile), code)
     waves = unfold(carriers * WAVE_GAINS, tile, light.shape)
     waves /= waves.std()
     small, base, trials = reduced(pixels, TRIAL_PIXELS_MAX), BASE_GAINS[strength], list(TRIALS)
@@ -188,8 +188,8 @@ def _marked(pixels: Pixels, code: bytes, strength: WatermarkStrength, replaces: 
         amplitude *= 1 + (GAIN_STEP - 1) * share
 
 
-def _check_unmarked(grey: Image.Image) -> None:
-    earlier = read_unmoved(grey)
+def _check_unmarked(light: LumaPlane, detail: LumaPlane) -> None:
+    earlier = read_working_copy(light, detail)
     if earlier is not None:
         error = AlreadyWatermarkedError(
             f"the image already has a watermark ({earlier.code.hex()}), and a second one would make both unreadable",

@@ -97,25 +97,28 @@ def nearest_words(soft: NDArray[np.float32], wanted: Word | None = None) -> Word
             gains[wanted == bit, :, 1 - bit :: 2] = -np.inf
     best = np.zeros((rows, _STATES), np.float32)
     had_one = np.empty((2 * BITS, rows, _STATES), np.bool_)
+    reached = np.empty((rows, 2 * _STATES), np.float32)
+    without, with_one = reached[:, :_STATES], reached[:, _STATES:]
     for step in range(2 * BITS):
-        reached = gains[step % BITS] + best.repeat(2, axis=1)
-        without, with_one = reached[:, :_STATES], reached[:, _STATES:]
+        reached[:, ::2] = reached[:, 1::2] = best
+        reached += gains[step % BITS]
         np.greater(with_one, without, out=had_one[step])
         best = np.maximum(with_one, without)
     return _trace_back(best.argmax(1), had_one)
 
 
-def _trace_back(state: NDArray[np.intp], had_one: NDArray[np.bool_]) -> Word:
+def _trace_back(last_states: NDArray[np.intp], had_one: NDArray[np.bool_]) -> Word:
     """Recover the decoded watermark bits from the choices that the Viterbi algorithm recorded, working backwards.
 
     The algorithm went through the bits twice. They are taken from the middle of that run, where they are most
     reliable.
     """
-    every = np.arange(len(state))
-    bits = np.empty((len(state), 2 * BITS), np.int8)
-    for step in range(2 * BITS - 1, -1, -1):
-        bits[:, step] = state & 1
-        state = (state + _STATES * had_one[step, every, state]) >> 1
+    bits = np.empty((len(last_states), 2 * BITS), np.int8)
+    for row, last_state in enumerate(last_states):
+        state = int(last_state)
+        for step in range(2 * BITS - 1, -1, -1):
+            bits[row, step] = state & 1
+            state = (state + _STATES * had_one.item(step, row, state)) >> 1
     half = BITS // 2
     return np.roll(bits[:, half : half + BITS], half, axis=1)
 

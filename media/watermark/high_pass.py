@@ -75,12 +75,16 @@ def faint_detail(light: LumaPlane) -> LumaPlane:
     Neighbouring pixels are compared in four directions, and large differences count less than small ones.
     The watermark can therefore be measured even along an edge, where the image itself hardly changes.
     """
-    detail = np.zeros_like(light)
+    # These arrays are reused, because a node's allocator maps fresh memory for each new one.
+    detail, difference, size, scratch = (np.zeros(light.shape, np.float32) for _ in range(4))
     for kernel in (*SLOPES, *CURVATURES):
-        difference = np.asarray(cv2.filter2D(light, -1, kernel), np.float32)
-        size = np.sqrt(difference * difference + np.float32(NOISE))
-        size *= np.sqrt(size)
-        detail += cv2.filter2D(difference / size, -1, kernel[::-1, ::-1])
+        cv2.filter2D(light, cv2.CV_32F, kernel, dst=difference)
+        np.square(difference, out=size)
+        size += np.float32(NOISE)
+        np.sqrt(size, out=size)
+        size *= np.sqrt(size, out=scratch)
+        difference /= size
+        detail += cv2.filter2D(difference, -1, kernel[::-1, ::-1], dst=scratch)
     return detail
 
 

@@ -121,7 +121,12 @@ def read_whole(pixels: Pixels) -> DecodedWatermark | None:
 def read_unmoved(grey: Image) -> DecodedWatermark | None:
     """Return the watermark of a grey Pillow image that was not cropped or rotated, or None if none is found."""
     light = working_copy(grey)
-    return read_upright(faint_detail(light)) or read_upright(normalized_detail(light)[0])
+    return read_working_copy(light, faint_detail(light))
+
+
+def read_working_copy(light: LumaPlane, detail: LumaPlane) -> DecodedWatermark | None:
+    """Do the work of `read_unmoved` for a caller that already has the image's working copy and its `faint_detail`."""
+    return read_upright(detail) or read_upright(normalized_detail(light)[0])
 
 
 def read_upright(detail: LumaPlane) -> DecodedWatermark | None:

@@ -45,6 +45,8 @@ def _texture(light: LumaPlane) -> LumaPlane:
 
 def limited(amplitude: LumaPlane, rms_max: float) -> LumaPlane:
     """Cut off the highest values of a watermark's local amplitude until its root mean square is at most `rms_max`."""
+    if cv2.norm(amplitude, cv2.NORM_L2SQR) < rms_max**2 * amplitude.size:
+        return amplitude.copy()
     squares = np.sort(amplitude, axis=None).astype(np.float64) ** 2
     totals = squares.cumsum() + squares * np.arange(len(squares) - 1, -1, -1)  # if cut off at each value
     within = int(np.searchsorted(totals, rms_max**2 * len(squares), side="right"))
