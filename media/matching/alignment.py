@@ -204,10 +204,12 @@ def _as_a_crop(views: list[tuple[Array, Placement]], reference: Array) -> Iterat
         if min(across, down) >= 8:
             scores = cv2.matchTemplate(wanted, _detail(view, across, down), cv2.TM_CCOEFF_NORMED)
             _, score, _, (left, top) = cv2.minMaxLoc(scores)
-            to_view = np.diag([1 / across, 1 / down, 1]) @ [[width, 0, -left], [0, height, -top], [0, 0, 1]]
-            found.append((score, placement @ to_view))
+            if score >= CORRELATION_MIN:
+                found.append((score, placement, left, top, across, down))
     found.sort(key=lambda item: -item[0])
-    yield from (placement for score, placement in found[:2] if score >= CORRELATION_MIN)
+    for _, placement, left, top, across, down in found[:2]:
+        to_view = np.diag([1 / across, 1 / down, 1]) @ [[width, 0, -left], [0, height, -top], [0, 0, 1]]
+        yield placement @ to_view
 
 
 def _keypoints(luma: Array, count: int) -> tuple[Array, Array | None, Placement]:
@@ -270,22 +272,23 @@ def _step(overlay: AlignedImages, *, has_perspective: bool = False) -> Array:
     terms = np.stack([*motion, np.ones_like(x), reference, reference**2]).reshape(count + 3, -1)
     inner = cv2.erode(overlay.shared.astype(np.float32), np.ones((3, 3)), borderValue=(0,))
     # An edge that is slightly out of place has a large error too, and must keep its weight.
-    tolerated = 4 + np.minimum(*(_steepness(plane) for plane in (image, 128 * reference))) / 2
+    tolerated = 4 + np.minimum(_steepness(down, across), _steepness(*np.gradient(128 * reference))) / 2
     weights = inner
-    for _ in range(3):
+    for fits_left in (2, 1, 0):
         weighted = terms * weights.ravel()
         normal = (weighted @ terms.T).astype(np.float64)
         # Damped, since an image without structure along one axis does not fix the motion along it.
         normal += np.diag([1e-4 * normal[:6, :6].max() + 1] * count + [1e-3] * 3)
         solution = np.linalg.solve(normal, weighted @ image.ravel()).astype(np.float32)
+        if not fits_left:
+            break
         error = blurred((image - (solution @ terms).reshape(height, width)) ** 2 * inner, 1.5)
         weights = inner / (1 + error / (4 * np.median(error[overlay.shared]) + tolerated)) ** 2
     return np.append(solution[:count], np.zeros(9 - count)).reshape(3, 3)
 
 
-def _steepness(luma: Array) -> Array:
+def _steepness(down: Array, across: Array) -> Array:
     """Return how sharply the brightness changes around each pixel: the local mean of the squared gradient."""
-    down, across = np.gradient(luma)
     return blurred(down**2 + across**2, 1.5)
 
 

@@ -90,7 +90,8 @@ def find_differences(overlay: AlignedImages) -> Differences:
     expected = cv2.transform(recoloured, TO_LUMA_CHROMA)
     error, expected_contrast = image - expected, area.contrast(expected[..., 0])
     tolerated = CONTRAST_TOLERANCE**2 * np.minimum(contrast, expected_contrast)
-    chroma_error = (area.mean(error, WINDOW)[..., 1:] ** 2).sum(axis=2)
+    _, blue_error, red_error = cv2.split(area.mean(error, WINDOW))
+    chroma_error = blue_error**2 + red_error**2
     excess = np.maximum(
         area.mean(error[..., 0] ** 2, WINDOW) / (LUMA_TOLERANCE**2 + tolerated),
         chroma_error / (CHROMA_TOLERANCE**2 + tolerated),
@@ -132,13 +133,17 @@ class _Area:
 
     def __init__(self, mask: Array) -> None:
         self.mask = mask
-        self._weights = mask.astype(np.float32)
+        self._weights: Array = mask.astype(np.float32)
+        self._totals: dict[float, Array] = {}
 
     def mean(self, samples: Array, sigma: float) -> Array:
-        weights, total = self._weights, blurred(self._weights, sigma) + 1e-6
-        if samples.ndim == 3:
-            weights, total = weights[..., None], total[..., None]
-        found: Array = blurred(samples * weights, sigma) / total
+        if sigma not in self._totals:
+            self._totals[sigma] = blurred(self._weights, sigma) + 1e-6
+        weights, total = self._weights, self._totals[sigma]
+        if samples.ndim == 3:  # a copy for each channel is several times as fast as broadcasting
+            weights, total = (cv2.cvtColor(plane, cv2.COLOR_GRAY2RGB) for plane in (weights, total))
+        found = blurred(samples * weights, sigma)
+        found /= total
         return found
 
     def contrast(self, luma: Array) -> Array:
@@ -161,7 +166,7 @@ def _recoloured(reference: Array, image: Array, area: _Area, contrast: Array) ->
     luma = colours @ TO_LUMA_CHROMA[0]
     smoothed = tones[0] @ TO_LUMA_CHROMA[0]
     sharpness = [area.mean(luma, sigma) - smoothed for sigma in SHARPNESS_SIGMAS]
-    terms = np.dstack([*tones, *sharpness, np.ones_like(luma)])
+    terms = cv2.merge([*tones, *sharpness, np.ones_like(luma)])
     # Flat areas get less weight; otherwise a white page would dominate the text on it.
     votes = (area.mask * np.minimum(contrast + 0.5, 25)).ravel().cumsum(dtype=np.float64)
     chosen = np.searchsorted(votes, (np.arange(FITTED_PIXELS) + 0.5) * votes[-1] / FITTED_PIXELS)
@@ -185,6 +190,8 @@ def _regions(excess: Array) -> Array:
     `excess` is each pixel's difference divided by the tolerated difference. An area counts if any of its
     pixels exceeds 1, and extends over the connected pixels above 0.5. Small gaps are closed.
     """
+    if not (excess > 1).any():
+        return np.zeros(excess.shape, bool)
     _, labels = cv2.connectedComponents((excess > 0.5).astype(np.uint8))
     changed = np.isin(labels, np.unique(labels[excess > 1])).astype(np.uint8)
     gap = max(excess.shape) // 64 * 2 + 1
