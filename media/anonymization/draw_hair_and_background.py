@@ -16,7 +16,7 @@ from .crop_geometry_and_attributes import AGE, MALE, SIDE, SKIN, YAW, Crops, Flo
 HAIR_COLOURS: Final = np.array([(24, 21, 21), (44, 32, 27), (72, 51, 38), (112, 84, 58)])
 """RGB hair colours from black to light brown. The lighter the skin, the more of the lighter ones may be chosen."""
 GREY_HAIR: Final = np.array((150, 146, 142))
-_Y, _X = np.mgrid[:SIDE, :SIDE]
+_Y, _X = np.ogrid[:SIDE, :SIDE]
 
 
 def draw_backdrop(values: Floats, rng: np.random.Generator) -> Crops:

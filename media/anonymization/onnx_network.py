@@ -8,7 +8,8 @@ from contextlib import contextmanager
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
-from typing import ClassVar, Final
+from typing import Any, ClassVar, Final
+from weakref import WeakValueDictionary
 
 import numpy as np
 
@@ -20,6 +21,8 @@ PAINTER_FILE: Final = "painter.onnx"
 MAX_FILE_BYTES: Final = 64 * 2**20
 MODEL_HINT: Final = "name a folder that `facechain train-anonymizer` has finished"
 _FATAL_ONLY: Final = 4
+_SESSIONS: Final[WeakValueDictionary[tuple[bytes, int], Any]] = WeakValueDictionary()
+"""The networks that are in use, by file content and number of threads, so that none is loaded twice."""
 
 
 class OnnxNetwork:
@@ -36,16 +39,19 @@ class OnnxNetwork:
     """
 
     def __init__(self, content: bytes) -> None:
+        self._content, key = content, (content, self.threads)
+        self._session = _SESSIONS[key] = _SESSIONS.get(key) or self._load()
+
+    def _load(self) -> Any:
         runtime = _runtime_without_telemetry()
         options = runtime.SessionOptions()
         options.intra_op_num_threads = self.threads
         options.add_session_config_entry("session.intra_op.allow_spinning", "0")
         options.enable_mem_pattern = False  # it would store a plan for each size of input, without limit
         options.log_severity_level = _FATAL_ONLY
-        self._content = content
         with _builtin_errors():
-            self._session = runtime.InferenceSession(
-                content, options, providers=["CPUExecutionProvider"], enable_fallback=False
+            return runtime.InferenceSession(
+                self._content, options, providers=["CPUExecutionProvider"], enable_fallback=False
             )
 
     def __reduce__(self) -> tuple[object, ...]:

@@ -104,8 +104,9 @@ def find_outline(crop: Array, yaw: float) -> Array | None:
     colours = np.log(cv2.resize(crop, (side, side), interpolation=cv2.INTER_AREA) + np.float32(DARK_OFFSET))
     is_skin = skin_zone(points_of(side) + yaw / 2)
     colours -= np.median(colours[is_skin], axis=0)
-    brightness = colours.mean(axis=2)
-    tint = np.linalg.norm(colours - brightness[..., None], axis=2)
+    planes = np.stack(cv2.split(colours))  # NumPy is much faster on planes than on pixels of three values
+    brightness = planes.mean(axis=0)
+    tint = np.linalg.norm(planes - brightness, axis=0)
     if _has_blemish(colours, is_skin):
         return None
     typical = _TYPICAL - 0.8 * yaw * np.cos(ANGLES)
@@ -140,7 +141,7 @@ def _cheapest_path(costs: Array) -> Array:
     for row in np.vstack((costs, costs)):  # going round twice closes the path
         options = totals + jumps
         steps.append(options.argmin(axis=1))
-        totals = options.min(axis=1) + row
+        totals = options[columns, steps[-1]] + row
     path = [totals.argmin()]
     for step in steps[:0:-1]:
         path.append(step[path[-1]])
