@@ -8,6 +8,29 @@ import pytest
 from playwright.async_api import Browser, BrowserContext, async_playwright
 
 NAMES = ("chromium", "chromium-browser", "google-chrome")
+DISABLED_FEATURES = (
+    # Each of these starts a renderer for every new profile, which no test uses.
+    "SpareRendererForSitePerProcess",
+    "WebUIOmniboxAimPopup",
+    "WebUIOmniboxPopup",
+    # Chromium reads only the last such list, so this one repeats playwright's. These features disturb
+    # automation or contact Google.
+    "AimEnabled",
+    "AvoidCorsURLLoaderRestartOnRedirect",
+    "AvoidUnnecessaryBeforeUnloadCheckSync",
+    "DestroyProfileOnBrowserClose",
+    "HttpsFirstBalancedModeAutoEnable",
+    "HttpsUpgrades",
+    "LensOverlay",
+    "MediaRouter",
+    "NetworkTimeServiceQuerying",
+    "OptimizationHints",
+    "PaintHolding",
+    "PreconnectToSearch",
+    "SuppressFullscreenFromUnfocusedView",
+    "ThirdPartyStoragePartitioning",
+)
+ARGUMENTS = ("--no-sandbox", "--disable-gpu", f"--disable-features={','.join(DISABLED_FEATURES)}")
 
 
 def chromium_path() -> str:
@@ -27,9 +50,7 @@ async def launch() -> AsyncIterator[Browser]:
     path = chromium_path()
     async with (
         async_playwright() as playwright,
-        await playwright.chromium.launch(
-            executable_path=path, args=["--no-sandbox", "--disable-gpu"]
-        ) as browser,
+        await playwright.chromium.launch(executable_path=path, args=ARGUMENTS) as browser,
     ):
         yield browser
 
