@@ -3,7 +3,6 @@
 import json
 import signal
 import subprocess
-import sys
 import urllib.request
 
 from facechain.cli.main import run
@@ -12,6 +11,7 @@ from support.api_thread import ApiThread
 from support.commands import Capture, output
 from support.photographs import DETECTOR, file_of, scene
 from support.submitting import submit
+from support.warm_start import warm_facechain
 
 BOX = {"box": [5, 5, 25, 15], "action": "blur"}
 
@@ -51,7 +51,7 @@ def test_a_corrected_result_is_marked_and_registered_and_each_audit_states_its_r
 
 def test_the_command_serves_the_page_until_it_is_stopped_and_reports_the_review(tmp_path) -> None:
     (tmp_path / "crop.png").write_bytes(file_of(scene(64, 64)))
-    command = [sys.executable, "-m", "facechain", "anonymize", "crop.png", "--out", "out", "--aligned"]
+    command = [warm_facechain(), "anonymize", "crop.png", "--out", "out", "--aligned"]
     options = ["--review", "--json", "--data-dir", "data"]
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     with subprocess.Popen([*command, *options], cwd=tmp_path, text=True, **pipes) as process:

@@ -2,6 +2,7 @@
 
 import io
 import os
+from functools import reduce
 
 import cv2
 import numpy as np
@@ -33,7 +34,8 @@ def scene(width=400, height=300, *faces):
 
 def drawn_faces(image, *, confidence=0.95, nose=0.0):
     """A `Network` for the faces of `scene`, from 12 to 150 pixels high. `nose` moves that landmark sideways."""
-    is_face = (np.ptp(cv2.split(image), axis=0) > 100).astype(np.uint8)
+    planes = cv2.split(image)
+    is_face = (reduce(np.maximum, planes) - reduce(np.minimum, planes) > 100).view(np.uint8)
     rows = []
     for left, top, width, height, _ in cv2.connectedComponentsWithStats(is_face)[2][1:]:
         green = image[top : top + height, left : left + width, 1]
@@ -51,6 +53,8 @@ DETECTOR = FaceSearch(drawn_faces, name="drawn faces")
 
 def file_of(image, form="PNG", **options):
     file = io.BytesIO()
+    if form == "PNG":
+        options.setdefault("compress_level", 1)
     (image if isinstance(image, Image.Image) else Image.fromarray(image)).save(file, form, **options)
     return file.getvalue()
 

@@ -1,6 +1,7 @@
 """A smooth picture, a bit like a face that a generator made, of any size."""
 
 import io
+from functools import lru_cache
 
 import numpy as np
 from PIL import Image
@@ -8,6 +9,7 @@ from PIL import Image
 from facechain.media.pixels.pixel_hashing import Pixels, decode_image
 
 
+@lru_cache(maxsize=16)
 def make_portrait(width, height=None, *, seed=1):
     """Return soft colours with some fine detail."""
     size = (width, height or width)

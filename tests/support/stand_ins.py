@@ -41,10 +41,15 @@ def portrait(number, side=256):
     return cv2.resize(image, (side, side), interpolation=cv2.INTER_AREA)
 
 
+@cache
+def _portrait_file(number):
+    return file_of(portrait(number))
+
+
 def write_portraits(folder, count=20):
     folder.mkdir()
     for number in range(count):
-        (folder / f"{number}.png").write_bytes(file_of(portrait(number)))
+        (folder / f"{number}.png").write_bytes(_portrait_file(number))
     return folder
 
 

@@ -14,11 +14,12 @@ from facechain.media.anonymization.crop_geometry_and_attributes import CROP, SKI
 from facechain.media.anonymization.painter import (
     SHIPPED_MODEL,
     FacePainter,
+    shipped_painter,
 )
 from facechain.media.anonymization.skin_tone import measure_tone
 from facechain.media.errors import ConfigError
 
-MASK = FacePainter().model.mask[CROP]
+MASK = shipped_painter().model.mask[CROP]
 OLD_MODEL = Path(__file__).parents[3] / "released" / "4f1e3ac" / "anonymizer"
 USUAL = dict.fromkeys(VALUES, 0.0) | {"red": 200, "green": 150, "blue": 125}
 
@@ -138,7 +139,7 @@ def test_wrong_arrays_are_refused(painter, crops):
         painter.paint(crops, values_of(8, yaw=np.nan))
 
 
-@pytest.mark.parametrize("name", FacePainter().model.FILES)
+@pytest.mark.parametrize("name", shipped_painter().model.FILES)
 def test_a_damaged_or_missing_model_file_is_reported(tmp_path, name):
     folder = shutil.copytree(SHIPPED_MODEL, tmp_path / "model")
     for length in (20, 0):

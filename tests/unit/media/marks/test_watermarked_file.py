@@ -3,6 +3,7 @@
 import io
 import struct
 import zlib
+from functools import cache
 
 import numpy as np
 import pytest
@@ -22,6 +23,7 @@ from facechain.media.pixels.frames import read_frames
 from facechain.media.pixels.full_depth_frame import flatten
 from facechain.media.pixels.open_image import ORIENTATION, open_with_pillow
 from facechain.media.pixels.pixel_hashing import Pixels, decode_as_displayed, decode_image, is_lossy
+from facechain.media.watermark import interface
 from facechain.media.watermark.add_to_file import SAVING, add_watermark, watermark_file
 from facechain.media.watermark.interface import BUILT_IN_WATERMARKS
 from facechain.media.watermark.reading import read_in_file
@@ -42,6 +44,14 @@ FORMATS = [
     ("TIFF", {}),
     ("AVIF", {"speed": 9}),
 ]
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _embed_equal_pixels_once():
+    """Many of these files differ only in their format and metadata, and get the same watermark."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(interface, "embed", cache(interface.embed))
+        yield
 
 
 def opened(data):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import math
 from fractions import Fraction
+from functools import cache
 
 import numpy as np
 import pytest
@@ -26,12 +27,11 @@ FAR_BITS = 60
 def picture(number: int, *, height: int = 64, width: int = 64) -> np.ndarray:
     """Return smooth blobs of colour, other ones for every number."""
     draw = np.random.default_rng(number)
-    y, x = np.mgrid[0:height, 0:width] / max(height, width)
-    layers = np.zeros((height, width, 3))
-    for _ in range(120):
-        cy, cx, size = draw.uniform((0, 0, 0.01), (1, 1, 0.08)).tolist()
-        blob = np.exp(-((y - cy) ** 2 + (x - cx) ** 2) / (2 * size**2))
-        layers += blob[..., None] * draw.uniform(-120, 120, 3)
+    y, x = (np.arange(length)[:, None] / max(height, width) for length in (height, width))
+    blobs = draw.uniform((0, 0, 0.01, -120, -120, -120), (1, 1, 0.08, 120, 120, 120), (120, 6))
+    (cy, cx, size), colours = blobs[:, :3].T, blobs[:, 3:]
+    down, across = (np.exp(-(offset**2) / (2 * size**2)) for offset in (y - cy, x - cx))
+    layers = across @ (down[..., None] * colours)
     low, high = layers.min(), layers.max()
     found: np.ndarray = (20 + (layers - low) * 210 / (high - low)).astype(np.uint8)
     return found
@@ -47,6 +47,7 @@ def reference(samples: np.ndarray) -> bytes:
     height, width = samples.shape[:2]
     luma = [[299 * int(r) + 587 * int(g) + 114 * int(b) for r, g, b in row] for row in samples]
 
+    @cache
     def share(cell: int, sample: int, size: int) -> int:
         return max(0, min((cell + 1) * size, (sample + 1) * GRID) - max(cell * size, sample * GRID))
 
