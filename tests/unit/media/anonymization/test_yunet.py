@@ -20,7 +20,6 @@ from facechain.media.anonymization.detection.centerface import OUTPUTS, CenterFa
 from facechain.media.anonymization.detection.yunet import FILE, REPOSITORY
 from facechain.media.errors import ConfigError, MissingPackageError
 from support.photographs import YUNET, file_of, needs_yunet, scene
-from support.warm_start import warm_facechain
 
 
 class Hub(BaseHTTPRequestHandler):
@@ -53,7 +52,7 @@ def anonymize_with_hub(content, folder, out="out"):
         inherited = {key: value for key, value in os.environ.items() if not key.startswith("HF_")}
         hub = {"HF_ENDPOINT": f"http://127.0.0.1:{server.server_port}", "HF_HOME": str(folder / "hub")}
         done = subprocess.run(
-            [warm_facechain(), "anonymize", folder / "view.png", "--out", folder / out],
+            [sys.executable, "-m", "facechain", "anonymize", folder / "view.png", "--out", folder / out],
             env=inherited | hub | {"HF_HUB_DISABLE_TELEMETRY": "1", "no_proxy": "127.0.0.1"},
             capture_output=True,
             text=True,
