@@ -70,7 +70,7 @@ class RayEngine:
             while block not in finished:
                 (ready,), running = ray.wait(running)
                 running += islice(tasks, 1)
-                result = ray.get(ready)
+                result = _result_of(ready)
                 # Copies are writable, and free their place in Ray's object store.
                 finished[result.block] = deepcopy(result)
             yield finished.pop(block)
@@ -88,9 +88,19 @@ class RayEngine:
         while pending:
             (ready, *_), _ = ray.wait(list(pending))
             start = pending.pop(ready)
-            encoded[start] = ray.get(ready)
+            encoded[start] = _result_of(ready)
             on_done(len(encoded[start].files))
         return join_encoded([encoded[start] for start in starts])
+
+
+def _result_of(task: Any) -> Any:
+    """Return a Ray task's result, or raise its own error. Ray's wrapper has a whole traceback as its message."""
+    import ray
+
+    try:
+        return ray.get(task)
+    except ray.exceptions.RayTaskError as error:
+        raise error.cause from error
 
 
 class _RenderingWorker:
