@@ -12,7 +12,7 @@ from enum import StrEnum
 from typing import Final, Protocol, TypeVar
 
 from ..base.exit_codes import ExitCode
-from .declared_image_kind import REPLACED_FACES, claimed_as
+from .declared_image_kind import COVERED_FACES, REPLACED_FACES, claimed_as
 from .revocation import Cause, Reason, Severity
 
 KEY_DIGITS: Final = 16
@@ -84,6 +84,7 @@ class LocalRegistration:
     has_replaced_faces: bool = False
     is_composite: bool = False
     """Whether the image is registered as only partly AI-generated."""
+    has_covered_faces: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -117,6 +118,7 @@ def outcome_of(registrations: Sequence[LocalRegistration]) -> Outcome:
             is_reproduced=primary.is_reproduced,
             has_replaced_faces=primary.has_replaced_faces,
             is_composite=primary.is_composite,
+            has_covered_faces=primary.has_covered_faces,
         ),
         reasons=reasons,
     )
@@ -210,16 +212,21 @@ def registration_headline(
     is_recoded: bool = False,
     has_replaced_faces: bool = False,
     is_composite: bool = False,
+    has_covered_faces: bool = False,
 ) -> str:
     """Return the one-sentence audit headline for an image that is registered on a trusted chain."""
     against = objections(reasons)
     if result is not Result.VERIFIED:
-        claim = claimed_as(has_replaced_faces=has_replaced_faces, is_composite=is_composite)
+        claim = claimed_as(
+            has_replaced_faces=has_replaced_faces,
+            is_composite=is_composite,
+            has_covered_faces=has_covered_faces,
+        )
         return f"registered as {claim}, but {against}"
     reproduced = " and reproduced by an attesting auditor" if is_reproduced else ""
     recoded = "; same pixels, but the file was re-encoded" if is_recoded else ""
     claim = REPLACED_FACES if has_replaced_faces else f"claimed {'partly ' if is_composite else ''}synthetic"
-    what = f"{claim}{reproduced}: registered, verified{recoded}"
+    what = f"{COVERED_FACES if has_covered_faces else claim}{reproduced}: registered, verified{recoded}"
     return f"{what}; {against}" if against else what
 
 

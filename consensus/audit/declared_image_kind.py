@@ -1,4 +1,4 @@
-"""Reads what an author says its images are: wholly or partly AI-generated, or photographs with replaced faces.
+"""Reads what an author says its images are: wholly or partly AI-generated, or anonymised photographs.
 
 The author declares this in the statement that records the training of its model, and each batch of images
 refers to that statement. Nodes do not check the claim when they validate blocks.
@@ -11,6 +11,12 @@ from typing import Final
 
 REPLACED_FACES: Final = "photograph with replaced faces"
 REPLACED_FACES_DETAIL: Final = ("content", REPLACED_FACES)
+COVERED_FACES: Final = "photograph with covered faces"
+COVERED_FACES_DETAIL: Final = ("faces", "covered")
+"""Declares that the faces of anonymised photographs were only covered, so that nothing in them is generated.
+
+The stage also has `REPLACED_FACES_DETAIL`, without which earlier releases would call the images generated.
+"""
 COMPOSITE_DETAIL: Final = ("source_type", "composite")
 """The (key, value) pair in a model's training statement that declares its images only partly AI-generated."""
 STAND_INS: Final = "stand_ins"
@@ -35,11 +41,16 @@ def stand_in_details(digests: Iterable[str | None]) -> dict[str, str]:
 
 
 def has_replaced_faces(model_details: Iterable[tuple[str, str]]) -> bool:
-    """Return whether a model's images are declared to be photographs with replaced faces.
+    """Return whether a model's images are declared to be anonymised photographs. See also `has_covered_faces`.
 
     `model_details` are the (key, value) pairs of the statement that records the model's training.
     """
     return REPLACED_FACES_DETAIL in model_details
+
+
+def has_covered_faces(model_details: Iterable[tuple[str, str]]) -> bool:
+    """Return whether a stage declares photographs whose faces were only covered. Ask this before `has_replaced_faces`."""
+    return {REPLACED_FACES_DETAIL, COVERED_FACES_DETAIL} <= set(model_details)
 
 
 def is_composite(model_details: Iterable[tuple[str, str]]) -> bool:
@@ -50,8 +61,12 @@ def is_composite(model_details: Iterable[tuple[str, str]]) -> bool:
     return COMPOSITE_DETAIL in model_details
 
 
-def claimed_as(*, has_replaced_faces: bool, is_composite: bool = False) -> str:
+def claimed_as(
+    *, has_replaced_faces: bool, is_composite: bool = False, has_covered_faces: bool = False
+) -> str:
     """Return the phrase that completes "the image was registered as ..."."""
+    if has_covered_faces:
+        return f"a {COVERED_FACES}"
     if has_replaced_faces:
         return f"a {REPLACED_FACES}"
     return "partly AI-generated" if is_composite else "AI-generated"

@@ -18,7 +18,7 @@ from ..state import RoleEntry, StageEntry
 from ..statement import ABSENT, BatchHeader, Statement
 from ..validation import median_time_past
 from ..withhold_or_erase_requests import Erasure, Publication
-from .declared_image_kind import claimed_as, has_replaced_faces, is_composite
+from .declared_image_kind import claimed_as, has_covered_faces, has_replaced_faces, is_composite
 from .key_names import name_in
 from .proof_file_format import Evidence
 from .proof_part_checks import read_checkpoint
@@ -115,8 +115,13 @@ class Provenance:
 
     @property
     def has_replaced_faces(self) -> bool:
-        """Whether the author registered a photograph with replaced faces, and not a generated image."""
+        """Whether the author registered an anonymised photograph, and not a generated image."""
         return self.model is not None and has_replaced_faces(self.model.stage.details)
+
+    @property
+    def has_covered_faces(self) -> bool:
+        """Whether the faces of an anonymised photograph were only covered, so that nothing in it is generated."""
+        return self.model is not None and has_covered_faces(self.model.stage.details)
 
     @property
     def is_composite(self) -> bool:
@@ -126,7 +131,11 @@ class Provenance:
     @property
     def claimed_as(self) -> str:
         """The phrase that completes "the image was registered as ...", such as "AI-generated"."""
-        return claimed_as(has_replaced_faces=self.has_replaced_faces, is_composite=self.is_composite)
+        return claimed_as(
+            has_replaced_faces=self.has_replaced_faces,
+            is_composite=self.is_composite,
+            has_covered_faces=self.has_covered_faces,
+        )
 
     @property
     def publication(self) -> Publication:

@@ -407,4 +407,5 @@ def _headline(primary: JudgedClaim, reasons: Sequence[Reason]) -> str:
         is_recoded=primary.verdict.is_recoded,
         has_replaced_faces=primary.story.has_replaced_faces,
         is_composite=primary.story.is_composite,
+        has_covered_faces=primary.story.has_covered_faces,
     )

@@ -29,6 +29,7 @@ TERMS: Final[Mapping[str, str]] = MappingProxyType(
         "most typical image": "The image whose perceptual hash has most in common with the others of its cluster.",
         "mining": "Searching for the number that completes a block. It limits how fast blocks come; nobody is paid for it.",
         "perceptual hash": "A fingerprint of 256 bits that stays nearly the same when an image is resized or re-encoded.",
+        "photograph with covered faces": "A camera took this image, and the faces in it were hidden. Nothing in it is generated.",
         "photograph with replaced faces": "A camera took this image, and the faces in it were replaced with synthetic ones. "
         "Hair, bodies, clothes and the place are real.",
         "pixel hash": "A fingerprint of the image's pixels. Changing a single one gives another fingerprint.",

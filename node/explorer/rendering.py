@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 from ...consensus.audit.anonymization_review_claims import describe_review
 from ...media.marks.generator_model import VERSION_DETAIL, model_label
 from ...media.verdict.sentence_formatting import on_date, sentence, short, short_hashes
-from ..api.views.revocation_status import claims_composite, claims_replaced_faces
+from ..api.views.revocation_status import claims_composite, claims_covered_faces, claims_replaced_faces
 from .glossary import TERMS
 
 if TYPE_CHECKING:
@@ -88,7 +88,9 @@ def environment() -> Environment:
         lstrip_blocks=True,
     )
     made.filters.update(short=short, when=when, iso=iso, count=count, size=size, ago=ago)
-    made.tests.update(replaced_faces=claims_replaced_faces, composite=claims_composite)
+    made.tests.update(
+        replaced_faces=claims_replaced_faces, covered_faces=claims_covered_faces, composite=claims_composite
+    )
     made.filters.update(
         on_date=on_date, sentence=sentence, short_hashes=short_hashes, stage_label=stage_label, review=review
     )

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from ....consensus.audit.combine_registrations import LocalRegistration, Outcome, author_label, outcome_of
-from ....consensus.audit.declared_image_kind import has_replaced_faces, is_composite
+from ....consensus.audit.declared_image_kind import has_covered_faces, has_replaced_faces, is_composite
 from ....consensus.audit.revocation import Cause, Reason, Severity
 from .blocks import JsonObject
 
@@ -35,6 +35,7 @@ def revocation_status_view(
             author=_author(bytes.fromhex(claim["author"]), names or {}),
             has_replaced_faces=claims_replaced_faces(claim),
             is_composite=claims_composite(claim),
+            has_covered_faces=claims_covered_faces(claim),
         )
         for claim in claims
         if not claim["pruned"]
@@ -50,6 +51,12 @@ def claims_replaced_faces(claim: JsonObject) -> bool:
     """
     model = claim.get("model")
     return isinstance(model, dict) and has_replaced_faces(model.get("details", {}).items())
+
+
+def claims_covered_faces(claim: JsonObject) -> bool:
+    """Return whether the JSON of a registration describes a photograph whose faces were only covered."""
+    model = claim.get("model")
+    return isinstance(model, dict) and has_covered_faces(model.get("details", {}).items())
 
 
 def claims_composite(claim: JsonObject) -> bool:
