@@ -1,0 +1,34 @@
+"""Reads what a registration says about the terms of use of its images, and about an origin that was only declared.
+
+Both are details of provenance stages. They are the author's claims, and no consensus rule checks them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+TERMS: Final = "terms"
+"""The detail of a training stage that states on which terms the model and its images may be used."""
+DECLARED_ORIGIN: Final = ("origin", "declared by the author; the images cannot be regenerated")
+"""The detail of a generation stage whose images another program made, so that facechain did not see them generated."""
+
+CELEBA_TERMS: Final = "non-commercial research only, because the model learned from CelebA"
+CELEBA_GENERATORS: Final = frozenset(
+    {
+        "b8a26e3c44552a8b0f5ba3bc9a0c75fea8d3968cf7a7d6764457a2260df55b4c",
+        "bc13e50c2033d6d0a1784e8d531302edddf6f40889b4a87df78e4851a41691a6",
+        "ff95f518f8939bc71763b60e6f2d77f630d14d13dca2f822b85014765b2177ad",
+    }
+)
+"""The SHA-256 of each released version of the generator `celeba-32`. Up to 0.4.0, their stages stated no terms."""
+
+
+def model_terms(weights: str | None, details: Mapping[str, str]) -> str | None:
+    """Return the terms of use of a model's images, or None if they are unknown.
+
+    `weights` is the hash that the training stage names, in hex, and `details` are that stage's. If it states no
+    terms, those of `celeba-32` apply to that generator and to any whose training started from it.
+    """
+    is_from_celeba = not CELEBA_GENERATORS.isdisjoint({weights, details.get("start_sha256")})
+    return details.get(TERMS) or (CELEBA_TERMS if is_from_celeba else None)
