@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from PIL.Image import Image
 
-from ...consensus.audit.declared_image_kind import REPLACED_FACES, STAND_INS
+from ...consensus.audit.declared_image_kind import COVERED_FACES, REPLACED_FACES, STAND_INS
 from ...consensus.base.hashing import sha256
 from ..pixels.perceptual_hashing import perceptual_hash
 from ..pixels.pixel_hashing import Pixels, pixel_hash
@@ -25,7 +25,7 @@ from ..watermark.registration_code import WATERMARK as WATERMARK  # noqa: PLC041
 from ..watermark.trustmark_payload import TRUSTMARK, binding_of
 from .generator_model import DISCLOSURE, Model
 from .iscc import describe_binding
-from .manifest_parser import FACES_REPLACED, FINGERPRINT, REGISTRATION
+from .manifest_parser import FACES_COVERED, FACES_REPLACED, FINGERPRINT, REGISTRATION
 from .source_type_writer import TRAINED
 
 SPEC_VERSION: Final = "2.4.0"
@@ -44,7 +44,7 @@ REPLACED_WATERMARK: Final = "replaced_watermark"
 OMITTED_WATERMARK: Final = "watermark_omitted"
 """The JSON key, in facechain's entry of a C2PA manifest, for the reason why a requested watermark was not added."""
 CONTENT: Final = "content"
-"""The JSON key by which a C2PA manifest from facechain says that the image is a photograph with replaced faces."""
+"""The JSON key by which a C2PA manifest from facechain says that the image is an anonymised photograph."""
 MODEL: Final = "model"
 MODEL_VERSION: Final = "model_version"
 GENERATOR: Final = "generator"
@@ -73,6 +73,8 @@ class Origin:
 
     Its manifest omits perceptual hashes, because the original photograph would match them.
     """
+    has_covered_faces: bool = False
+    """True, together with `has_replaced_faces`, if the faces were only covered and nothing was generated."""
     stand_ins: str | None = None
     """For a photograph whose faces were replaced with generated portraits: the hex digest of that set of portraits."""
 
@@ -100,7 +102,8 @@ def describe_registration(
     }
     names = {} if model is None else {MODEL: model.name, MODEL_VERSION: model.version}
     if origin.has_replaced_faces:
-        names |= {CONTENT: REPLACED_FACES, STAND_INS: origin.stand_ins}
+        content = COVERED_FACES if origin.has_covered_faces else REPLACED_FACES
+        names |= {CONTENT: content, STAND_INS: origin.stand_ins}
     texts = {name: value.hex() for name, value in values.items() if value is not None}
     return texts | {name: text for name, text in names.items() if text is not None}
 
@@ -145,7 +148,8 @@ def define_manifest(
             if STAND_INS in registration
             else ""
         )
-        actions.append({"action": FACES_REPLACED, "description": registration[CONTENT] + note})
+        action = FACES_COVERED if registration[CONTENT] == COVERED_FACES else FACES_REPLACED
+        actions.append({"action": action, "description": registration[CONTENT] + note})
     if WATERMARK in registration:  # "unbound", because its algorithm is not in C2PA's list
         actions.append({"action": "c2pa.watermarked.unbound"})
     if TRUSTMARKED in registration:

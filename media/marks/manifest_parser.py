@@ -56,6 +56,8 @@ NESTING_MAX: Final = 8
 STORE_LABEL: Final = "c2pa"
 ACTIONS: Final = "c2pa.actions"
 SOFT_BINDING: Final = "c2pa.soft-binding"
+FACES_COVERED: Final = "org.facechain.faces_covered"
+"""The C2PA action which says that a photograph's faces were covered, and that nothing in it was generated."""
 FACES_REPLACED: Final = "org.facechain.faces_replaced"
 """The name under which a C2PA manifest's list of edits says that facechain replaced a photograph's faces."""
 REGISTRATION: Final = "org.facechain.registration"

@@ -16,6 +16,7 @@ from typing import Any, Final, Self
 
 from PIL.Image import Image
 
+from ...consensus.audit.declared_image_kind import COVERED_FACES, REPLACED_FACES
 from ...consensus.base.hashing import sha256
 from ..errors import MarkError, WatermarkImpossibleError
 from ..formats.identification import AVIF, GIF, JPEG, PNG, TIFF, WEBP, Format, describe_bytes, format_of
@@ -48,7 +49,7 @@ from .marked_by_us_interface import OwnImages
 from .prompt_removal import PromptRemoval
 from .refuse_anonymized_images import anonymized_image_error
 from .signing import Signer
-from .source_type_writer import SourceType, choose_source, with_source
+from .source_type_writer import HUMAN_EDITS, SourceType, choose_source, with_source
 
 MARKABLE: Final = (PNG, JPEG, WEBP, TIFF, AVIF)
 SIGNING_ATTEMPTS: Final = 3
@@ -162,12 +163,14 @@ class Marker:
     def _mark_file(self, data: bytes, watermark: bytes | None, seed: bytes | None) -> MarkedImageData:
         image_format = _markable_format(data, has_watermark=watermark is not None)
         pixels = decode_image(data)
-        source = choose_source(data, self._options.source_type)
         existing_code = read_in_file(data, pixels, self._watermarks.read)
         earlier = read_store(data, self._context)
+        content = next(earlier.says(REGISTRATION), {}).get(CONTENT) if earlier else None
+        if content is not None and not self._origin.has_replaced_faces:
+            what = COVERED_FACES if content == COVERED_FACES else REPLACED_FACES
+            raise anonymized_image_error(f"it is already marked as a {what}")
+        source = self._source_type(data)
         if earlier:
-            if not self._origin.has_replaced_faces and CONTENT in next(earlier.says(REGISTRATION), {}):
-                raise anonymized_image_error("it is already marked as a photograph with replaced faces")
             unchanged = self._if_marked(data, pixels, earlier, existing_code, wanted=watermark)
             if unchanged is not None and self._satisfies_options(data, earlier, source):
                 return unchanged
@@ -217,7 +220,7 @@ class Marker:
         except WatermarkImpossibleError as error:
             return self._without_watermark(error, lambda marker: marker.mark_image(image, encoding))
         pixels = Pixels.from_pillow(shown, encoding.format.media_type)
-        data, source = written.data, choose_source(written.data, self._options.source_type)
+        data, source = written.data, self._source_type(written.data)
         written = written.then(lambda file: with_source(file, source))
         registration = self._describe(data, pixels, watermark, seed if watermark else None, replaced)
         definition = define_manifest(
@@ -250,6 +253,16 @@ class Marker:
         origin = replace(self._origin, model=model, has_replaced_faces=True, stand_ins=stand_ins)
         return self.using(origin, MarkOptions(source_type=SourceType.COMPOSITE))
 
+    def for_covered_faces(self) -> Marker:
+        """Return a marker with the same signer, for photographs whose faces were only covered. It names no model."""
+        origin = Origin(
+            network=self._origin.network,
+            author=self._origin.author,
+            has_replaced_faces=True,
+            has_covered_faces=True,
+        )
+        return self.using(origin, MarkOptions())
+
     def has_made(self, marked: bytes, data: bytes, watermark: bytes | None = None) -> bool:
         """Return whether the file `marked` is a copy of the image file `data` that this marker has already marked.
 
@@ -265,7 +278,7 @@ class Marker:
         return (
             store is not None
             and self._is_own_manifest(store, registration, is_marked=marked == data)
-            and self._satisfies_options(marked, store, choose_source(data, self._options.source_type))
+            and self._satisfies_options(marked, store, self._source_type(data))
         )
 
     def watermark_of(self, marked: bytes) -> bytes | None:
@@ -293,6 +306,11 @@ class Marker:
         except MarkError:
             return {}
         return {} if store is None else next(store.says(REGISTRATION), {})
+
+    def _source_type(self, data: bytes) -> str:
+        if self._origin.has_covered_faces:
+            return HUMAN_EDITS
+        return choose_source(data, self._options.source_type)
 
     def _chosen_watermarks(self) -> Watermarks:
         strength = self._options.watermark_strength

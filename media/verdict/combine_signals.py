@@ -37,6 +37,7 @@ RULES: Final[tuple[tuple[Finding, Callable[[SignalResult], bool]], ...]] = (
     (Finding.UNVOUCHED, lambda signal: signal.layer is Signal.LOOK),
     (Finding.MARKED, lambda _: True),
     (Finding.UNVOUCHED, lambda _: True),
+    (Finding.OTHERWISE, lambda signal: signal.layer is Signal.PIXELS),
     (Finding.OTHERWISE, lambda _: True),
     (Finding.CANNOT_TELL, lambda _: True),
     (Finding.NOT_FOUND, lambda _: True),

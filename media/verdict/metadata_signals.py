@@ -11,7 +11,7 @@ from typing import Final
 
 from ...consensus.audit.declared_image_kind import claimed_as
 from ..marks.facts.fact_types import Certificate, FileFacts, ManifestFacts, Origin, Presence, Step
-from ..marks.manifest_parser import FACES_REPLACED
+from ..marks.manifest_parser import FACES_COVERED, FACES_REPLACED
 from .results import Confidence, Finding, Signal, SignalResult
 from .sentence_formatting import join_with_and, on_date
 
@@ -24,6 +24,12 @@ SYNTHETIC: Final[Mapping[str, str]] = MappingProxyType(
     }
 )
 """The IPTC Digital Source Types that mean wholly or partly synthetic, each with its wording for users."""
+_NOT_SYNTHETIC: Final = {
+    "digitalCapture": "a photograph",
+    "humanEdits": "edited without a generator",
+    "digitalCreation": "made without a generator",
+    "screenCapture": "a screenshot",
+}
 
 _NONE: Final = "none; most platforms and every screenshot remove it"
 _WITHOUT_MANIFEST: Final = {
@@ -163,6 +169,8 @@ def _caveat(manifest: ManifestFacts) -> str:
 def _origin_words(manifest: ManifestFacts) -> str:
     if manifest.origin is Origin.CAMERA:
         return "a photograph"
+    if manifest.origin is Origin.OTHER and any(FACES_COVERED in step.actions for step in manifest.steps):
+        return claimed_as(has_replaced_faces=True, has_covered_faces=True)
     if manifest.origin is Origin.COMPOSITE:
         if any(FACES_REPLACED in step.actions for step in manifest.steps):
             return claimed_as(has_replaced_faces=True)
@@ -172,4 +180,5 @@ def _origin_words(manifest: ManifestFacts) -> str:
 
 
 def _other_words(sources: Sequence[str]) -> str:
-    return "a photograph" if "digitalCapture" in sources else f"of the source type {join_with_and(sources)}"
+    known = (words for name, words in _NOT_SYNTHETIC.items() if name in sources)
+    return next(known, f"of the source type {join_with_and(sources)}")

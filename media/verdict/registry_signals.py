@@ -52,6 +52,8 @@ def check_registry(lookup: Lookup) -> tuple[SignalResult, SignalResult]:
         return replace(pixels, headline=headline), visual
     if match is None:
         headline = _describe_exact(lookup, provenance)
+        if provenance.has_covered_faces and pixels.finding is Finding.MARKED:
+            pixels = replace(pixels, finding=Finding.OTHERWISE)
         return replace(pixels, headline=headline, note=headline), visual
     visual = _about_match(visual, lookup, match, provenance)
     if match.distance is None:

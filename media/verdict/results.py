@@ -59,7 +59,7 @@ class Finding(StrEnum):
     To show that, the caller needs something that it already trusts, such as the network's genesis file.
     """
     OTHERWISE = "says-otherwise"
-    """The file's metadata states an origin other than AI generation, such as a camera."""
+    """The file's metadata or its registration states an origin other than AI generation, such as a camera."""
     CANNOT_TELL = "cannot-tell"
     """Nothing was found, but not everything could be checked."""
     NOT_FOUND = "not-found"

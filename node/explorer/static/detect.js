@@ -105,7 +105,7 @@ async function lookUp(file) {
   return (await answer.json()).images.find((image) => image.claims > 0);
 }
 
-const REPLACED_FACES = "photograph with replaced faces";
+const ANONYMIZED = /photograph with (replaced|covered) faces/;
 
 for (const form of document.querySelectorAll("form[data-detect]")) {
   const input = form.querySelector("input[type=file]");
@@ -119,7 +119,8 @@ for (const form of document.querySelectorAll("form[data-detect]")) {
       const found = await lookUp(file);
       if (file !== input.files[0]) return;
       const generated = /^(claimed|registered as) partly /.test(found?.headline) ? "partly AI-generated" : "AI-generated";
-      const claim = found?.headline?.includes(REPLACED_FACES) ? `a ${REPLACED_FACES}` : generated;
+      const photograph = ANONYMIZED.exec(found?.headline ?? "")?.[0];
+      const claim = photograph ? `a ${photograph}` : generated;
       said.textContent = found
         ? `This exact image is registered here as ${claim}. Check it to see who says so. `
         : "This exact image is not registered here. It may still be an edited copy or carry a mark: check it to find out.";

@@ -177,3 +177,14 @@ def test_a_command_that_fails_is_named_with_its_words() -> None:
     ):
         with marker(command=command) as mark, pytest.raises(MarkError, match=words):
             mark(picture())
+
+
+def test_a_photograph_with_covered_faces_is_not_declared_generated() -> None:
+    with marker() as mark:
+        marked = mark.for_covered_faces()(picture())
+        with pytest.raises(MarkError, match="already marked as a photograph with covered faces"):
+            mark(marked)
+    manifest = read_marks(marked)["manifest"]
+    assert (manifest["sources"], manifest["fingerprints"]) == (["humanEdits"], [])
+    assert "org.facechain.faces_covered" in manifest["actions"]
+    assert b"rainedAlgorithmicMedia" not in marked

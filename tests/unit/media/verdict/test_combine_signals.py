@@ -73,6 +73,11 @@ CASES = {
     "pixels without a trust anchor overrule an unknown camera": Case(
         Finding.UNVOUCHED, exact_match(Result.UNVOUCHED), signed("valid", CAMERA)
     ),
+    "a registration as a photograph overrules the file's own statement": Case(
+        Finding.OTHERWISE,
+        replace(exact_match(Result.VERIFIED), finding=Finding.OTHERWISE),
+        signed("valid", CAMERA),
+    ),
     "another origin overrules a registry that was not asked": Case(
         Finding.OTHERWISE, unsigned(Finding.OTHERWISE), registry_skipped("no node answers")[0]
     ),
