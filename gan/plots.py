@@ -59,12 +59,40 @@ def size_histogram(sizes: NDArray[np.int64], path: Path) -> None:
     figure.savefig(path, format="png")
 
 
-def _figure(rows: int) -> tuple[Figure, list[Axes]]:
+def cluster_composition(
+    counts: Mapping[str, NDArray[np.int64]], categories: Mapping[str, Sequence[str]], path: Path
+) -> None:
+    """Write a chart to `path` with a stacked bar for each cluster, and a panel for each property such as age.
+
+    `counts` maps each property to the number of faces (clusters, values), and `categories` names its values.
+    """
+    from matplotlib import colormaps
+    from matplotlib.ticker import MaxNLocator
+
+    figure, panels = _figure(len(counts), row_inches=2.5)
+    figure.subplots_adjust(right=0.8, bottom=0.08, top=0.95, hspace=0.3)
+    for axes, (name, table) in zip(panels, counts.items(), strict=True):
+        # One outline per value, with a gap after each bar. A rectangle per bar is slow for many clusters.
+        edges = (np.arange(len(table))[:, None] + (-0.4, 0.4)).ravel()
+        tops = np.zeros((len(edges) - 1, table.shape[1]))
+        tops[::2] = table.cumsum(axis=1)
+        colours = colormaps["viridis"](np.linspace(0.05, 0.95, table.shape[1]))
+        for column, value in reversed(list(enumerate(categories[name]))):
+            axes.stairs(tops[:, column], edges, fill=True, color=colours[column], linewidth=0, label=value)
+        axes.set_title(f"estimated {name}", loc="left")
+        axes.set_ylabel("faces")
+        axes.xaxis.set_major_locator(MaxNLocator(integer=True))
+        axes.legend(loc="upper left", bbox_to_anchor=(1, 1), frameon=False)
+    panels[-1].set_xlabel("cluster")
+    figure.savefig(path, format="png")
+
+
+def _figure(rows: int, *, row_inches: float = 4) -> tuple[Figure, list[Axes]]:
     from matplotlib.backends.backend_agg import FigureCanvasAgg
     from matplotlib.figure import Figure
 
     # Matplotlib's own layouts draw everything twice to measure it, which takes as long as a short training.
-    figure = Figure(figsize=(8, 4 * rows), dpi=DPI)
+    figure = Figure(figsize=(8, row_inches * rows), dpi=DPI)
     figure.subplots_adjust(left=0.1, right=0.97, bottom=0.14 / rows, top=1 - 0.08 / rows, hspace=0.22)
     FigureCanvasAgg(figure)
     return figure, [figure.add_subplot(rows, 1, row + 1) for row in range(rows)]

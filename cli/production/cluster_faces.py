@@ -6,8 +6,11 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.generator_options import clustering_options, load_faces, show
+from ..common.clustering_options import clustering_options, fit_default_clusters
+from ..common.generator_options import report_ingest_statistics, show
 from ..common.options import examples, json_option, path_option
+from ..common.output import say
+from ..common.progress import progress_bar
 
 if TYPE_CHECKING:
     from ...gan.clusters.clustering import ClusteringOptions
@@ -16,6 +19,7 @@ if TYPE_CHECKING:
 @click.command(
     epilog=examples(
         "facechain cluster --images faces/ --out clusters/",
+        "facechain cluster --images faces/ --cluster-by face --clusters 8 --out clusters/",
         "facechain cluster --images faces.zip --clusters 25 --out clusters/ --json",
         "facechain cluster --images faces.npy --clusters 0 --umap --out clusters/",
     )
@@ -46,22 +50,26 @@ def cluster(
 ) -> None:
     """Sort faces into clusters by mini-batch k-means.
 
-    It clusters the leading principal components of the pixels (docs/producer.md says why). It writes the
-    model, a table of labels, charts, and the face nearest to each centroid, and prints how well the clusters
-    are separated.
+    It clusters by the pixels or by the face (docs/clusters.md compares them). It writes the model, a table of
+    labels, charts, and the face nearest to each centroid, and prints how well the clusters are separated.
     """
-    from ...gan.batch.provenance import clustering_record
-    from ...gan.clusters.clustering import cluster_images
     from ...gan.clusters.files import write_clustering, write_umap
     from ...gan.clusters.quality import measure_quality
-    from ...gan.data.datasets import ARRAY_SUFFIX, open_array
+    from ...gan.clusters.stage_record import clustering_record
+    from ...gan.clusters.stored_images import open_stored_images
     from ...gan.model.latents import parse_seed
     from ...gan.provenance_records import STAGE_FILE, extend, read_stages, write_stages
 
-    options = replace(clustering, components=components)
-    faces = open_array(images) if images.suffix == ARRAY_SUFFIX else load_faces(images, None)
-    result = cluster_images(faces.images, options=options, seed=parse_seed(seed))
-    digest = write_clustering(result, faces.names, faces.images, out)
+    with progress_bar(None, "decode") as advance:
+        stored = open_stored_images(images, advance=advance)
+    faces = stored.faces
+    report_ingest_statistics(faces.source, faces.census)
+    options = fit_default_clusters(replace(clustering, components=components), len(faces))
+    with progress_bar(len(faces), "cluster") as advance:
+        result = stored.cluster(options, seed=parse_seed(seed), advance=advance)
+    if result.without_face:
+        say(f"warning: no face was found in {result.without_face} of the {len(faces)} images")
+    digest = write_clustering(result, faces.names, stored.previews(result.medoids.tolist()), out)
     if umap:
         write_umap(result, out, seed=parse_seed(seed))
     before = read_stages(images / STAGE_FILE) if images.is_dir() else ()
@@ -74,6 +82,8 @@ def cluster(
             "images": len(faces),
             "withheld": len(faces) - int(result.sizes.sum()),
             "clusters": len(result.centroids),
+            "feature_space": result.feature_space,
+            **({"framing": result.framing, "without_face": result.without_face} if result.framing else {}),
             "smallest": int(result.sizes.min()),
             "largest": int(result.sizes.max()),
             "variance_kept": round(result.explained, 4),

@@ -5,16 +5,32 @@ The same data set always gives the same filter, so that all worker processes mak
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from pathlib import Path
 
 from threadpoolctl import threadpool_limits
 
 from ..data.datasets import FaceSet, open_dataset, split_by_identity
 from ..data.identities import PeopleRule, PeopleSource
-from .face_recognition_filter import FaceFilter
-from .release_filter import ReferenceFilter
+from ..errors import FilterError
+from .release_filter import ReferenceFilter, compared_side
 
-FILTERS = {"pixels": ReferenceFilter, "face": FaceFilter}
+FACE_SIDE_MAX = 256
+"""The largest size at which real faces are kept for the face recogniser, which sees 150 pixels of each."""
+
+
+def _face_filter(training: FaceSet, held_out: FaceSet, *, false_match_rate: float) -> ReferenceFilter:
+    from .face_recognition_filter import FaceFilter  # the other filter works without torch
+
+    return FaceFilter(training, held_out, false_match_rate=false_match_rate)
+
+
+FILTERS: dict[str, Callable[..., ReferenceFilter]] = {"pixels": ReferenceFilter, "face": _face_filter}
+
+
+def reference_resolution(side: int, kind: str = "pixels") -> int:
+    """Return the size at which to load the real faces, for a filter that checks images of `side` pixels."""
+    return compared_side(side) if kind == "pixels" else min(side, FACE_SIDE_MAX)
 
 
 def open_reference_filter(
@@ -25,12 +41,25 @@ def open_reference_filter(
     false_match_rate: float,
     kind: str = "pixels",
     people: PeopleRule = PeopleRule.TABLES_OR_GUESS,
+    digest: str | None = None,
 ) -> ReferenceFilter:
-    """Read the real faces at `path`, and build a filter that rejects generated images resembling the training ones."""
-    faces = open_dataset(path, resolution=resolution)
-    return calibrate_filter(
+    """Read the real faces at `path`, and build a filter that rejects generated images resembling the training ones.
+
+    `resolution` is the side of the generated images. `digest` is the `reference_digest` that the filter must have.
+
+    Raises:
+        FilterError: the images or their labels are not those from which `digest` was computed.
+    """
+    faces = open_dataset(path, resolution=reference_resolution(resolution, kind))
+    release_filter = calibrate_filter(
         faces, holdout_share=holdout_share, false_match_rate=false_match_rate, kind=kind, people=people
     )
+    if digest is not None and release_filter.reference_digest != digest:
+        raise FilterError(
+            f"the reference faces in {path} differ from those with which the release filter was set up",
+            hint="give every machine the same copy of the images and their labels",
+        )
+    return release_filter
 
 
 def calibrate_filter(

@@ -10,6 +10,7 @@ import numpy as np
 
 from ..data.aligned_crops import is_aligned
 from ..data.datasets import FaceSet, Pixels
+from ..data.face_framing import FaceFraming, recognise_framing
 from ..errors import FilterError
 from ..model.face_embedding import CELEBA_CROP, SHA256, WHOLE_IMAGE, FaceEmbedding, Framing
 from .release_filter import Floats, ReferenceFilter
@@ -62,15 +63,18 @@ class FaceFilter(ReferenceFilter):
 def choose_framing(faces: FaceSet) -> Framing:
     """Choose the face crop (`Framing`) with which dlib's embedding best distinguishes the people in `faces`.
 
-    That takes two people with two images each. Without them, only CelebA's framing can be recognised.
+    That takes two people with two images each. Without them, only the framings of CelebA and FairFace can be
+    recognised. FairFace was cropped by dlib, so the recogniser gets the whole of its images.
 
     Raises:
-        FilterError: fewer than two people have two images, and the faces do not have CelebA's framing.
+        FilterError: fewer than two people have two images, and the faces have neither framing.
     """
     people = faces.images_by_person().values()
     pairs = np.array([images[:2] for images in people if len(images) > 1][:FRAMING_PEOPLE])
     if len(pairs) < 2 and is_aligned(faces):
         return CELEBA_CROP
+    if len(pairs) < 2 and recognise_framing(faces.images) is FaceFraming.FAIRFACE:
+        return WHOLE_IMAGE
     if len(pairs) < 2:
         raise FilterError(
             f"fewer than two training people in {faces.source} have two images, so the face filter cannot be set up",

@@ -2,7 +2,7 @@
 
 This module defines the interface of such filters, and sets their threshold from faces that were not trained
 on. It also has a filter that compares pixels, which is built in memory from the training faces and never
-written to disk.
+written to disk. It compares large images by their thumbnails, so its cost does not depend on their size.
 
 That filter recognises copies and near copies of a photograph. It is a safety net, not a proof: at 32x32 it
 seldom recognises *another* photograph of the same person. The batch's provenance states the measured rate,
@@ -12,15 +12,21 @@ single image.
 
 from __future__ import annotations
 
+import hashlib
+import json
+import math
 from dataclasses import dataclass
 from typing import Protocol, Self
 
 import numpy as np
 from numpy.typing import NDArray
+from PIL import Image
 
 from ...consensus.audit.privacy_claims import UNNAMED
 from ..clusters.feature_space import pixel_rows
 from ..data.datasets import FaceSet, Pixels, people_of
+from ..data.decode_image import fit
+from ..data.thumbnails import FULL_SIZE_MAX, THUMBNAIL_SIDE
 from ..errors import FilterError
 
 FEATURES = "within-class-whitened-pca"
@@ -43,6 +49,7 @@ MAX_FALSE_MATCH_RATE = 1e-4
 MIN_IDENTITIES = 20
 MAX_CALIBRATION_PAIRS = 20_000_000
 BLOCK = 512
+RGB = 3
 
 Floats = NDArray[np.float32]
 
@@ -102,9 +109,12 @@ class PixelEmbedder:
         People with two or more images show how photographs of the same person vary. If there are none, all
         principal components get the same weight.
         """
-        flat = pixel_rows(faces.images).astype(np.float64)
-        mean = flat.mean(axis=0)
-        centred = flat - mean
+        side = compared_side(faces.resolution)
+        centred = np.empty((len(faces), side * side * RGB))
+        for start in range(0, len(faces), BLOCK):
+            centred[start : start + BLOCK] = pixel_rows(_at_side(faces.images[start : start + BLOCK], side))
+        mean = centred.mean(axis=0)
+        centred -= mean
         variances, directions = np.linalg.eigh(centred.T @ centred / len(centred))
         kept = min(COMPONENTS, len(faces) - 1, len(variances))
         if _count_people(faces) == len(faces):
@@ -115,10 +125,25 @@ class PixelEmbedder:
 
     def embed(self, images: Pixels) -> Floats:
         """Map N uint8 images (N, H, W, 3) to N feature vectors of length 1, one per row."""
-        points = (pixel_rows(images) - self.mean) @ self.matrix
+        centred = pixel_rows(_at_side(images, math.isqrt(len(self.mean) // RGB)))
+        centred -= self.mean
+        points = centred @ self.matrix
         lengths = np.linalg.norm(points, axis=1, keepdims=True)
         unit: Floats = (points / np.maximum(lengths, 1e-12)).astype(np.float32)
         return unit
+
+
+def compared_side(resolution: int) -> int:
+    """Return the side at which the pixel filter compares images of `resolution` pixels a side."""
+    return resolution if resolution <= FULL_SIZE_MAX else THUMBNAIL_SIDE
+
+
+def _at_side(images: Pixels, side: int) -> Pixels:
+    """Resize the central square of each image to `side`, exactly as the images of a data set are resized."""
+    if images.shape[1:3] == (side, side):
+        return images
+    resized = [fit(Image.fromarray(image), side) for image in images]
+    return np.array(resized, dtype=np.uint8).reshape(-1, side, side, RGB)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -164,6 +189,8 @@ class ReferenceFilter:
     ) -> None:
         check_calibration_faces(training, held_out, false_match_rate)
         self._embedder, self._references = self._enrol(training)
+        self.reference_digest = _reference_digest(training, held_out)
+        """A hash by which two processes can tell that they read the same faces. It is never published."""
         self._count = len(training)
         self._identities = len(set(training.identities) - {""})
         self._features = FEATURES if _count_people(training) < len(training) else PLAIN_FEATURES
@@ -258,6 +285,12 @@ def unnamed_caveat(training: FaceSet, held_out: FaceSet, consequence: str) -> di
         else "nobody is named"
     )
     return {UNNAMED: f"{which}, so {consequence}"}
+
+
+def _reference_digest(training: FaceSet, held_out: FaceSet) -> str:
+    """Hash the files of a data set, whom each shows, and on which side of the split it is."""
+    sides = [(faces.digest, faces.names, faces.identities) for faces in (training, held_out)]
+    return hashlib.sha256(json.dumps(sides).encode()).hexdigest()
 
 
 def _count_people(faces: FaceSet) -> int:

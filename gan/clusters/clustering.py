@@ -2,8 +2,8 @@
 
 A cluster that is too small is merged into another, or its images are withheld from release.
 
-Clusters reflect pose, lighting, background and hair, because they are computed from pixels (`feature_space`).
-They do not reflect identity.
+`image_features` decides what similar means: by pixels, clusters reflect lighting, background and hair, and by
+the face they reflect apparent age, sex, pose and expression. They never reflect identity.
 """
 
 from __future__ import annotations
@@ -17,7 +17,9 @@ from numpy.typing import NDArray
 from ..data.datasets import Pixels
 from ..errors import ConfigError, check_range
 from ..model.latents import derive_seed
-from .feature_space import Floats, principal_components, project
+from .face_attributes import FACTORS, FaceFeatures
+from .feature_space import Floats, allocate, fit_components, principal_components, project
+from .image_features import PIXEL_SPACE, FaceFraming, FeatureOptions, Features, Rows, open_features
 from .kmeans import KMeansBackend, choose_clusters, find_centroids, nearest_centroids
 
 DEFAULT_CLUSTERS = 125
@@ -25,7 +27,7 @@ MAX_CLUSTERS = 65_534
 DEFAULT_COMPONENTS = 64
 WITHHELD = -1
 """Label of an image that is in no cluster and must not be released."""
-FEATURE_SPACE = "pca-of-pixels"
+FEATURE_SPACE = PIXEL_SPACE
 
 
 class SmallClusters(StrEnum):
@@ -36,7 +38,7 @@ class SmallClusters(StrEnum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ClusteringOptions:
+class ClusteringOptions(FeatureOptions):
     clusters: int = DEFAULT_CLUSTERS
     """Number of clusters. With 0, `choose_clusters` picks it."""
     k_min_cluster_size: int = 1
@@ -75,10 +77,13 @@ class Clustering:
         labels: (N,) cluster of each image, 0..K-1, each cluster with at least one member; `WITHHELD` where
             its cluster was too small.
         centroids: (K, C) centre of each cluster, after the projection.
-        mean: (D,) subtracted from the pixels before the projection.
+        mean: (D,) subtracted from the features before the projection.
         basis: (C, D) principal components.
         points: (N, C) images after the projection.
         explained: share of the variance that the components keep.
+        feature_space: the name of the features.
+        framing: where the faces were found, if the images were clustered by the face.
+        attributes: (N, D) attributes of the faces in that case, NaN for an image without a face.
     """
 
     labels: NDArray[np.int64]
@@ -87,6 +92,9 @@ class Clustering:
     basis: Floats
     points: Floats
     explained: float
+    feature_space: str = PIXEL_SPACE
+    framing: FaceFraming | None = None
+    attributes: Floats | None = None
 
     @property
     def sizes(self) -> NDArray[np.int64]:
@@ -107,35 +115,68 @@ class Clustering:
 
     def without(self, gone: NDArray[np.bool_]) -> Clustering:
         """Return this clustering without the images where `gone` (N,) is true."""
-        return replace(self, labels=self.labels[~gone], points=self.points[~gone])
+        attributes = None if self.attributes is None else self.attributes[~gone]
+        return replace(self, labels=self.labels[~gone], points=self.points[~gone], attributes=attributes)
+
+    @property
+    def without_face(self) -> int:
+        """The number of images in which the detector found no face."""
+        return 0 if self.attributes is None else int(np.isnan(self.attributes[:, 0]).sum())
 
     def encode(self) -> bytes:
         """Serialise the clustering model as safetensors: the PCA mean, the PCA basis and the centroids.
 
-        The batch's provenance on the ledger records the SHA-256 of these bytes.
+        The metadata names the features, unless they are the images' own pixels. The batch's provenance on the
+        ledger records the SHA-256 of these bytes.
         """
         from safetensors.numpy import save
 
         tensors = {"mean": self.mean, "basis": self.basis, "centroids": self.centroids}
-        return save({name: np.ascontiguousarray(value) for name, value in tensors.items()})
+        # A single key, because safetensors writes several in an order that differs from run to run.
+        metadata = None if self.feature_space == PIXEL_SPACE else {"feature_space": self.feature_space}
+        return save({name: np.ascontiguousarray(value) for name, value in tensors.items()}, metadata)
 
 
 def cluster_images(images: Pixels, *, options: ClusteringOptions, seed: bytes) -> Clustering:
     """Cluster (N, H, W, 3) uint8 images. The same images, options and seed give the same result.
 
-    `images` may be memory-mapped from a file. It is read in chunks, and only each image's principal
-    components stay in memory.
+    `images` may be memory-mapped from a file. It is read in chunks, and never copied whole.
 
     Raises:
         ConfigError: there are fewer images than clusters, or the chosen clustering library is not installed.
     """
     options.check_count(len(images))
+    features = open_features(options, sample=images)
+    rows: Rows = images
+    if features.space != PIXEL_SPACE:
+        first = features(images[:1])
+        rows = allocate((len(images), *first.shape[1:]), first.dtype)
+        for number in range(len(images)):
+            rows[number] = features(images[number : number + 1])[0]
+    return cluster_features(rows, features, options=options, seed=seed)
+
+
+def cluster_features(
+    rows: Rows, features: Features, *, options: ClusteringOptions, seed: bytes
+) -> Clustering:
+    """Cluster images by the `rows` that `features` returned for them. The result is that of `cluster_images`.
+
+    Raises:
+        ConfigError: there are fewer images than clusters, no image shows a face, or the chosen clustering
+            library is not installed.
+    """
+    options.check_count(len(rows))
+    framing = features.framing if isinstance(features, FaceFeatures) else None
     from threadpoolctl import threadpool_limits
 
     random_state = derive_seed(seed, "facechain/clustering")
     with threadpool_limits(limits=1):  # sums split by thread would differ in the last bits
-        mean, basis, explained = principal_components(images, options.components)
-        points = project(images, mean, basis)
+        if framing is None:
+            mean, basis, explained = principal_components(rows, options.components)
+            points = project(rows, mean, basis)
+        else:
+            mean, basis, explained = _attribute_components(rows, options.components)
+            points = np.nan_to_num(rows - mean) @ basis.T  # an image without a face counts as the mean face
         count = options.clusters or choose_clusters(points, random_state=random_state)
         centroids = find_centroids(points, count, backend=options.backend, random_state=random_state)
         labels = nearest_centroids(points, centroids)
@@ -147,8 +188,25 @@ def cluster_images(images: Pixels, *, options: ClusteringOptions, seed: bytes) -
             hint="lower --k-min-cluster-size or --clusters",
         )
     return Clustering(
-        labels=labels, centroids=centroids, mean=mean, basis=basis, points=points, explained=explained
+        labels=labels,
+        centroids=centroids,
+        mean=mean,
+        basis=basis,
+        points=points,
+        explained=explained,
+        feature_space=features.space,
+        framing=framing,
+        attributes=None if framing is None else rows,
     )
+
+
+def _attribute_components(attributes: Floats, components: int) -> tuple[Floats, Floats, float]:
+    """Fit PCA to the weighted attributes of faces. The mean and the basis apply to the unweighted ones."""
+    faces = attributes[~np.isnan(attributes[:, 0])]
+    if not len(faces):
+        raise ConfigError("the detector found no face in any image", hint="use --cluster-by pixels")
+    mean, basis, explained = fit_components(faces * FACTORS, components)
+    return mean / FACTORS, basis * FACTORS, explained
 
 
 def merge_small(

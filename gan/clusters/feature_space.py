@@ -1,23 +1,25 @@
-"""Project faces onto the leading principal components of their pixels, the space in which they are clustered.
+"""Project faces onto the leading principal components of their features, the space in which they are clustered.
 
 The components are fitted to the images being clustered, or to a sample if there are many. This needs no
-downloaded weights and no real face. Euclidean distance in this space is pixel distance without the components
-that are mostly noise.
+downloaded weights and no real face. For pixels, Euclidean distance in this space is pixel distance without the
+components that are mostly noise.
 """
 
 from __future__ import annotations
 
+import math
 import tempfile
+from typing import Any
 
 import numpy as np
-from numpy.typing import NDArray
+from numpy.typing import DTypeLike, NDArray
 
 from ..data.datasets import Pixels
 
 FIT_SAMPLE = 20_000
 CHUNK_IMAGES = 8_192
 POINTS_IN_MEMORY_BYTES = 256 * 2**20
-"""Size limit for keeping the images' PCA coordinates in memory. Larger arrays go to a temporary file."""
+"""Size limit for keeping the images' features or PCA coordinates in memory. Larger arrays go to a temporary file."""
 
 MIN_ROWS_PER_COMPONENT = 4
 """PCA uses SciPy's partial eigensolver only if its matrix has at least this many rows per wanted component.
@@ -30,7 +32,7 @@ Floats = NDArray[np.float32]
 
 def project(images: Pixels, mean: Floats, basis: Floats) -> Floats:
     """Project images onto the principal components, reading them in chunks. The result has shape (N, C)."""
-    points = _allocate_points(len(images), len(basis))
+    points: Floats = allocate((len(images), len(basis)), np.float32)
     for start in range(0, len(images), CHUNK_IMAGES):
         centred = pixel_rows(images[start : start + CHUNK_IMAGES])
         centred -= mean
@@ -47,17 +49,22 @@ def pixel_rows(images: Pixels) -> Floats:
     return flat
 
 
-def _allocate_points(count: int, components: int) -> Floats:
-    if count * components * 4 <= POINTS_IN_MEMORY_BYTES:
-        return np.empty((count, components), dtype=np.float32)
+def allocate(shape: tuple[int, ...], dtype: DTypeLike) -> NDArray[Any]:
+    """Return an uninitialised array, which is backed by a temporary file if it is large."""
+    if math.prod(shape) * np.dtype(dtype).itemsize <= POINTS_IN_MEMORY_BYTES:
+        return np.empty(shape, dtype=dtype)
     with tempfile.TemporaryFile() as file:  # the mapping keeps the nameless file alive
-        return np.memmap(file, dtype=np.float32, mode="w+", shape=(count, components))
+        return np.memmap(file, dtype=dtype, mode="w+", shape=shape)
 
 
 def principal_components(images: Pixels, components: int) -> tuple[Floats, Floats, float]:
     """Fit PCA to at most `FIT_SAMPLE` images. Return mean (D,), basis (C, D) and the share of variance explained."""
     step = max(1, -(-len(images) // FIT_SAMPLE))
-    centred = pixel_rows(images[::step])
+    return fit_components(pixel_rows(images[::step]), components)
+
+
+def fit_components(centred: Floats, components: int) -> tuple[Floats, Floats, float]:
+    """Fit PCA to rows (N, D), which are centred in place. The result is that of `principal_components`."""
     mean = centred.mean(axis=0, dtype=np.float64).astype(np.float32)
     centred -= mean
     kept = min(components, *centred.shape)

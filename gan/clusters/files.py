@@ -2,21 +2,28 @@
 
 from __future__ import annotations
 
+import csv
 import hashlib
+import io
 import warnings
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Protocol
 
 import numpy as np
+from PIL import Image
 
 from ...media.files.atomic_write import write_atomically
+from ...media.files.spreadsheet_cells import without_formula
 from ...media.system.install_hints import install_hint
 from ..data.datasets import Pixels
+from ..data.decode_image import fit
 from ..errors import MissingPackageError
-from ..faces.contact_sheets import captioned_sheet
+from ..faces.contact_sheets import FACE_SIDE, captioned_sheet
 from ..model.latents import derive_seed
-from ..plots import cluster_scatter, size_histogram
+from ..plots import cluster_composition, cluster_scatter, size_histogram
 from .clustering import WITHHELD, Clustering
+from .descriptions import CATEGORIES, describe_clusters
 from .feature_space import Floats
 
 CLUSTERS_FILE = "clusters.safetensors"
@@ -25,38 +32,67 @@ SCATTER_FILE = "clusters-pca.png"
 UMAP_FILE = "clusters-umap.png"
 HISTOGRAM_FILE = "cluster-sizes.png"
 MEDOIDS_FILE = "cluster-medoids.png"
+DESCRIPTIONS_FILE = "cluster-descriptions.csv"
+COMPOSITION_FILE = "cluster-descriptions.png"
 WITHHELD_NAME = "withheld"
 SCATTER_POINTS_MAX = 20_000
 UMAP_NEIGHBOURS = 15
 MEDOID_COLUMNS = 16
 
 
-def write_clustering(clustering: Clustering, names: Sequence[str], images: Pixels, folder: Path) -> bytes:
+class NumberedImages(Protocol):
+    """Images that can be looked up by their number, such as an array or a reader of files."""
+
+    def __getitem__(self, number: int, /) -> Pixels: ...
+
+
+def write_clustering(
+    clustering: Clustering, names: Sequence[str], images: NumberedImages, folder: Path
+) -> bytes:
     """Write a k-means clustering into `folder`, and return the SHA-256 of its model file.
 
     The other files are a table of each image's cluster, charts, and the most central image of each cluster.
+    Only those are looked up in `images`. Clusters by the face also get a table and a chart that describe them.
     """
     folder.mkdir(parents=True, exist_ok=True)
     model = clustering.encode()
-    labels = ["" if label == WITHHELD else str(label) for label in clustering.labels.tolist()]
-    rows = "".join(f"{name},{label or WITHHELD_NAME}\n" for name, label in zip(names, labels, strict=True))
     write_atomically(folder / CLUSTERS_FILE, lambda path: path.write_bytes(model))
-    write_atomically(folder / LABELS_FILE, lambda path: path.write_text("file,cluster\n" + rows))
+    write_atomically(folder / LABELS_FILE, lambda path: path.write_bytes(_label_table(clustering, names)))
     shown = _plotted_slice(clustering)
     planar = np.asarray(clustering.points[shown, :2])
     if planar.shape[1] < 2:
         planar = np.pad(planar, ((0, 0), (0, 1)))
     cluster_scatter(planar, clustering.labels[shown], folder / SCATTER_FILE)
     size_histogram(clustering.sizes, folder / HISTOGRAM_FILE)
-    medoids = clustering.medoids
+    captions = [f"{number}: {size}" for number, size in enumerate(clustering.sizes.tolist())]
+    if descriptions := describe_clusters(clustering):
+        write_atomically(folder / DESCRIPTIONS_FILE, lambda path: path.write_text(descriptions.table()))
+        cluster_composition(descriptions.counts, CATEGORIES, folder / COMPOSITION_FILE)
+    else:  # those of an earlier run would describe other clusters
+        for name in (DESCRIPTIONS_FILE, COMPOSITION_FILE):
+            (folder / name).unlink(missing_ok=True)
     sheet = captioned_sheet(
-        images[medoids],
-        [f"{number}: {size}" for number, size in enumerate(clustering.sizes.tolist())],
-        columns=min(MEDOID_COLUMNS, len(medoids)),
+        [_shrunk(images[number]) for number in clustering.medoids.tolist()],
+        captions,
+        columns=min(MEDOID_COLUMNS, len(captions)),
         title="the face nearest to each centroid; cluster: faces",
     )
     write_atomically(folder / MEDOIDS_FILE, lambda path: path.write_bytes(sheet))
     return hashlib.sha256(model).digest()
+
+
+def _label_table(clustering: Clustering, names: Sequence[str]) -> bytes:
+    labels = [WITHHELD_NAME if label == WITHHELD else label for label in clustering.labels.tolist()]
+    text = io.StringIO()
+    csv.writer(text, lineterminator="\n").writerows(
+        [("file", "cluster"), *zip(map(without_formula, names), labels, strict=True)]
+    )
+    return text.getvalue().encode(errors="surrogateescape")
+
+
+def _shrunk(image: Pixels) -> Pixels:
+    """Shrink a large image to its size on the sheet, so that the images of all clusters fit into memory."""
+    return fit(Image.fromarray(image), FACE_SIDE) if max(image.shape[:2]) > FACE_SIDE else image
 
 
 def write_umap(clustering: Clustering, folder: Path, *, seed: bytes) -> None:

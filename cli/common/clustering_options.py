@@ -1,0 +1,107 @@
+"""The options for sorting faces into clusters, which `produce` and `cluster` share."""
+
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+from click.core import ParameterSource
+
+from .options import add_options, bundle_options, file_option
+from .output import say
+
+if TYPE_CHECKING:
+    from ...gan.clusters.clustering import ClusteringOptions
+
+
+def clustering_options(command: Callable[..., object]) -> Callable[..., object]:
+    """Add the options for sorting faces into clusters. The command receives them as `clustering: ClusteringOptions`."""
+    return add_options(
+        bundle_options("clustering", _clustering)(command),
+        click.option(
+            "--clusters",
+            type=click.IntRange(0),
+            default=125,
+            help="Number of clusters. With 0, the number is chosen from the data. The default is lowered if "
+            "there are fewer images.",
+        ),
+        click.option(
+            "--cluster-by",
+            type=click.Choice(("pixels", "face")),
+            default=None,
+            help="'pixels' groups by light, background and hair; 'face' by apparent age, sex, pose and "
+            "expression. [default: face for the generator portraits, else pixels]",
+        ),
+        click.option(
+            "--framing",
+            type=click.Choice(("celeba", "fairface", "detect")),
+            default=None,
+            help="Where --cluster-by face finds the faces: at the place that they have in one of these data "
+            "sets, or with the detector. [default: recognised from the images]",
+        ),
+        file_option(
+            "--detector",
+            exists=True,
+            default=None,
+            help="The file of the face detector YuNet, for faces that are not aligned. [default: downloaded "
+            "once from huggingface.co]",
+        ),
+        click.option(
+            "--k-min-cluster-size",
+            type=click.IntRange(1),
+            default=1,
+            help="Minimum number of images in a cluster. This does not give k-anonymity.",
+        ),
+        click.option(
+            "--small-clusters",
+            type=click.Choice(("merge", "withhold")),
+            default="merge",
+            help="Whether a cluster that is too small is merged with the nearest one, or its images are withheld.",
+        ),
+        click.option(
+            "--cluster-backend",
+            type=click.Choice(("sklearn", "faiss")),
+            default="sklearn",
+            help="faiss needs the extra 'faiss'.",
+        ),
+    )
+
+
+def _clustering(
+    *,
+    clusters: int,
+    cluster_by: str | None,
+    framing: str | None,
+    detector: Path | None,
+    k_min_cluster_size: int,
+    small_clusters: str,
+    cluster_backend: str,
+) -> "ClusteringOptions":
+    from ...gan.clusters.clustering import ClusteringOptions, SmallClusters
+    from ...gan.clusters.image_features import ClusterBy, FaceFraming
+    from ...gan.clusters.kmeans import KMeansBackend
+
+    return ClusteringOptions(
+        clusters=clusters,
+        by=None if cluster_by is None else ClusterBy(cluster_by),
+        framing=None if framing is None else FaceFraming(framing),
+        detector=detector,
+        k_min_cluster_size=k_min_cluster_size,
+        small=SmallClusters(small_clusters),
+        backend=KMeansBackend(cluster_backend),
+    )
+
+
+def fit_default_clusters(options: "ClusteringOptions", count: int) -> "ClusteringOptions":
+    """Lower the number of clusters and say so, if the user gave none and the default exceeds `count` images."""
+    from ...gan.clusters.kmeans import LEAST_POINTS_PER_CLUSTER
+
+    source = click.get_current_context().get_parameter_source("clusters")
+    if source is not ParameterSource.DEFAULT or count >= options.clusters:
+        return options
+    clusters = max(1, count // LEAST_POINTS_PER_CLUSTER)
+    say(
+        f"using --clusters {clusters}, because the default of {options.clusters} is more than the number of images"
+    )
+    return replace(options, clusters=clusters)

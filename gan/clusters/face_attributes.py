@@ -1,0 +1,87 @@
+"""Estimate the apparent age, sex, pose and expression of faces with the anonymiser's probe, without PyTorch.
+
+The probe also estimates the skin's colour and the direction of the light. Both are left out here, so clusters
+are neither formed nor described by them.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+import numpy as np
+
+from ...media.anonymization.alignment import Placement
+from ...media.anonymization.crop_geometry_and_attributes import (
+    FACE,
+    MARGIN,
+    PADDED_SIDE,
+    VALUES,
+    read_estimates,
+    scaled,
+    to_planes,
+)
+from ...media.anonymization.detection.candidates import FaceCandidate
+from ...media.anonymization.detection.yunet import open_detector
+from ...media.anonymization.onnx_network import PROBE_FILE, OnnxNetwork, read_model_file
+from ...media.anonymization.painter import SHIPPED_MODEL
+from ..data.datasets import Pixels
+from ..data.face_framing import FaceFraming, fixed_placement
+from .feature_space import Floats
+
+WEIGHTS: Final = {"male": 2.0, "older": 1.0, "yaw": 1.5, "pitch": 0.5, "smile": 0.5, "glasses": 0.5}
+"""The attributes in the order of their columns, and how much each counts in the distance between two faces.
+
+The three by which clusters are described count most, so that a description fits most faces of its cluster.
+"""
+MALE, AGE, YAW = map(tuple(WEIGHTS).index, ("male", "older", "yaw"))
+_PROBE_COLUMNS: Final = [VALUES.index(name) for name in WEIGHTS]
+_ZERO, _ONE = scaled(np.array([[0], [1]], dtype=np.float32))[:, _PROBE_COLUMNS]
+FACTORS: Final[Floats] = (_ONE - _ZERO) * np.array(list(WEIGHTS.values()), dtype=np.float32)
+"""What each column is multiplied by before distances are taken: its weight, divided by its usual spread."""
+
+SEARCH_SIDES: Final = (96, 320)
+"""The sizes at which the detector sees an image. The second, for small faces, is tried if the first shows none."""
+SEARCH_MARGIN: Final = 16
+"""Border in pixels around the image that the detector sees. Without it, a face that fills the image is missed."""
+CONFIDENCE_MIN: Final = 0.6
+
+
+class FaceFeatures:
+    """Describes each image by the attributes of its main face.
+
+    Args:
+        framing: where the faces are in their images.
+        detector: YuNet's file, for the framing `DETECT`. By default it is downloaded once.
+    """
+
+    space = "pca-of-face-attributes-1"
+
+    def __init__(self, framing: FaceFraming, detector: Path | None = None) -> None:
+        self.framing = framing
+        self._probe = OnnxNetwork(read_model_file(SHIPPED_MODEL / PROBE_FILE))
+        self._detector = open_detector(detector).network if framing is FaceFraming.DETECT else None
+
+    def __call__(self, images: Pixels) -> Floats:
+        """Return the attributes (N, 6) of images (N, H, W, 3). The row of an image without a face is NaN."""
+        rows = np.full((len(images), len(WEIGHTS)), np.nan, dtype=np.float32)
+        for row, image in zip(rows, images, strict=True):
+            if (placement := self._locate(image)) is not None:
+                face = placement.padded(MARGIN).cut(image, PADDED_SIDE)[FACE]
+                row[:] = read_estimates(self._probe(faces=to_planes(face[None])))[0, _PROBE_COLUMNS]
+        return rows
+
+    def _locate(self, image: Pixels) -> Placement | None:
+        if self._detector is None:
+            return fixed_placement(self.framing, image)
+        height, width = image.shape[:2]
+        longer = max(height, width)
+        whole = Placement(origin=complex(width - longer, height - longer) / 2, step=1)
+        for side in SEARCH_SIDES:
+            view = whole.enlarged(side / longer)
+            border = ((SEARCH_MARGIN,), (SEARCH_MARGIN,), (0,))
+            rows = self._detector(np.pad(view.cut(image, side), border))
+            found = (FaceCandidate.of(row, view.padded(SEARCH_MARGIN)) for row in rows)
+            if faces := [face for face in found if face.confidence >= CONFIDENCE_MIN]:
+                return max(faces, key=lambda face: face.height * face.confidence).placement()
+        return None

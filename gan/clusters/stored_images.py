@@ -1,0 +1,86 @@
+"""Cluster the images of a folder, a zip archive or a NumPy file, with only one large image in memory at a time."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import numpy as np
+from PIL import Image
+
+from ..data.datasets import ARRAY_SUFFIX, FaceSet, Pixels, open_array, open_dataset
+from ..data.decode_image import decode_image
+from ..data.face_framing import SAMPLE_IMAGES
+from ..data.ingest_statistics import IngestStatistics
+from ..data.list_files import list_files
+from ..data.thumbnails import thumbnail
+from ..errors import DatasetError
+from .clustering import Clustering, ClusteringOptions, cluster_features, cluster_images
+from .face_attributes import FaceFeatures
+from .image_features import ClusterBy, open_features
+
+PREVIEW_SIDE = 256
+"""Images that are kept to recognise the framing or to be shown are shrunk to at most this many pixels a side."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StoredImages:
+    """The images at `path`. `faces` lists them, and has thumbnails in place of the large images of files."""
+
+    path: Path
+    faces: FaceSet
+
+    def cluster(
+        self, options: ClusteringOptions, *, seed: bytes, advance: Callable[[int], object] = lambda _: None
+    ) -> Clustering:
+        """Cluster the images. `advance` is called with 1 for each file whose face has been described."""
+        if self.path.suffix == ARRAY_SUFFIX:
+            return cluster_images(self.faces.images, options=options, seed=seed)
+        count = len(self.faces)
+        options.check_count(count)
+        sample = range(0, count, -(-count // SAMPLE_IMAGES)) if options.by is ClusterBy.FACE else [0]
+        features = open_features(options, sample=list(self.previews(sample).values()))
+        if not isinstance(features, FaceFeatures):
+            return cluster_features(self.faces.images, features, options=options, seed=seed)
+        rows = []
+        for _, image in self._read(range(count)):
+            rows.append(features(image[None]))
+            advance(1)
+        return cluster_features(np.concatenate(rows), features, options=options, seed=seed)
+
+    def previews(self, numbers: Iterable[int]) -> dict[int, Pixels]:
+        """Return the images with these numbers, at no more than `PREVIEW_SIDE` pixels a side."""
+        previews = {}
+        for number, pixels in self._read(numbers):
+            image = Image.fromarray(pixels)
+            image.thumbnail((PREVIEW_SIDE, PREVIEW_SIDE))
+            previews[number] = np.asarray(image)
+        return previews
+
+    def _read(self, numbers: Iterable[int]) -> Iterator[tuple[int, Pixels]]:
+        """Yield the images with these numbers at their full size, in ascending order."""
+        files = list_files(self.path, IngestStatistics())
+        for number in sorted(numbers):
+            if self.path.suffix == ARRAY_SUFFIX:
+                yield number, self.faces.images[number]
+                continue
+            name = self.faces.names[number]
+            file = next((file for file in files if file.name == name), None)
+            if file is None:
+                raise DatasetError(f"{name} was removed from {self.path} while its images were clustered")
+            yield number, decode_image(file.path, file.read(), None)
+
+
+def open_stored_images(path: Path, *, advance: Callable[[int], object] = lambda _: None) -> StoredImages:
+    """List the images at `path`, without duplicate files. `advance` is called with 1 for each decoded file.
+
+    Raises:
+        DatasetError: the path is missing, has no image, or images cannot be decoded.
+    """
+    if path.suffix == ARRAY_SUFFIX:
+        return StoredImages(path=path, faces=open_array(path))
+    faces = open_dataset(
+        path, resolution=None, progress=lambda _: advance(1), cut=lambda image, _: thumbnail(image)
+    )
+    return StoredImages(path=path, faces=faces)

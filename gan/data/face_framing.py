@@ -1,0 +1,64 @@
+"""Say where the face is in images that all have the same framing, and recognise the framing of a set of images.
+
+Images with a known framing need no face detector, because the aligned crop is at the same place in each.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from enum import StrEnum
+from typing import Final
+
+from ...media.anonymization.alignment import Placement
+from ...media.anonymization.crop_geometry_and_attributes import SIDE
+from ...media.anonymization.detection.crop_alignment_check import fits_framing
+from ...media.anonymization.detection.whole_image_as_face import CELEBA_SIZE, aligned_placement
+from .decode_image import Pixels
+
+SAMPLE_IMAGES: Final = 64
+"""Most images that are examined to recognise a framing."""
+FACE_CENTRE: Final = 31.5 + 42j
+"""The point of an aligned crop that lies in the middle of the eyes, the nose and the mouth."""
+FAIRFACE_CENTRE: Final = 0.5 + 0.493j
+FAIRFACE_CROP_WIDTH: Final = 1.46
+"""Where `FACE_CENTRE` lies in an image of FairFace, and how wide the aligned crop is, in widths of the image.
+
+They are the medians over the 958 faces that YuNet finds in FairFace's first 1,000 training images.
+"""
+
+
+class FaceFraming(StrEnum):
+    """How the faces are placed in their images."""
+
+    CELEBA = "celeba"
+    """The head with some background, as CelebA and `facechain crop` have it."""
+    FAIRFACE = "fairface"
+    """The face from the brows to the chin, as FairFace and the generator `portraits` have it."""
+    DETECT = "detect"
+    """Anywhere in the image, so that a detector has to find it."""
+
+
+def fixed_placement(framing: FaceFraming, image: Pixels) -> Placement:
+    """Return where the aligned crop lies in an image with CelebA's or FairFace's framing."""
+    height, width = image.shape[:2]
+    if framing is FaceFraming.CELEBA and (width, height) == CELEBA_SIZE:
+        return aligned_placement(width, height)
+    side = min(width, height)
+    square = Placement(origin=complex(width - side, height - side) / 2, step=1)
+    if framing is FaceFraming.CELEBA:
+        return aligned_placement(side, side).within(square)
+    step = FAIRFACE_CROP_WIDTH * side / SIDE
+    origin = FAIRFACE_CENTRE * side - (0.5 + 0.5j) - step * FACE_CENTRE
+    return Placement(origin=origin, step=step).within(square)
+
+
+def recognise_framing(images: Sequence[Pixels] | Pixels) -> FaceFraming:
+    """Return the fixed framing that fits the most images, or `DETECT` if none fits half of them."""
+    sample = images[:: max(1, math.ceil(len(images) / SAMPLE_IMAGES))]
+    fitting = {
+        framing: sum(fits_framing(fixed_placement(framing, image).cut(image, SIDE)) for image in sample)
+        for framing in (FaceFraming.CELEBA, FaceFraming.FAIRFACE)
+    }
+    best = max(fitting, key=fitting.__getitem__)
+    return best if 2 * fitting[best] >= len(sample) else FaceFraming.DETECT
