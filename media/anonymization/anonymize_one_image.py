@@ -179,6 +179,9 @@ def _search(rgb: Array, detector: Detector, projection: Projection | None) -> Fi
     if not isinstance(detector, FaceSearch | AlignedCrop):
         return Findings(faces=tuple(detector.find(rgb)))
     found = detector.search(rgb)
+    if isinstance(detector, FaceSearch) and getattr(detector.find, "__func__", None) is not FaceSearch.find:
+        # A subclass's `find` decides what is hidden. The search only adds its suggestions.
+        found = Findings(faces=tuple(detector.find(rgb))).merged(dataclasses.replace(found, faces=()))
     if isinstance(detector, FaceSearch) and (sphere := find_sphere(rgb, projection)):
         return search_panorama(rgb, sphere, detector, found)
     return found

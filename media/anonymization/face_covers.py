@@ -1,19 +1,20 @@
 """Hides a face under an oval with a soft rim, or everything in a rectangle, such as a number plate.
 
 An ordinary blur keeps a weakened copy of every detail, and can be partly undone. These covers cannot: the
-pixels are erased, and the cover is drawn from at most 25 rounded mean colours of them. A fill uses none.
+pixels are erased, and the cover is drawn from at most 25 rounded mean colours of them. A fill uses none: it
+hides a face under a plain grey oval, and continues the surrounding colours into a rectangle.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final
 
 import cv2
 import numpy as np
 
-from .alignment import Array, Box, clipped, within
+from .alignment import Array, Box, clipped, union, within
 
 FILL: Final = 96
 """The grey level (0 to 255) that hides a face when there are no surrounding pixels to take a colour from."""
@@ -24,10 +25,20 @@ COLOUR_STEP: Final = 8
 """The mean colours of a blur or mosaic are rounded to multiples of this many levels (of 255)."""
 OVAL_SIZE: Final = 1.15
 """Width and height of the oval that hides a face, as a multiple of those of the face's box."""
+FITTED_OVAL_SIZE: Final = 1.0
+"""The same for the fill of an aligned face. The box has a margin, so the oval still exceeds the face by a fifth."""
+DOUBTFUL_OVAL_SIZE: Final = 0.95
+"""The same for a doubtful detection."""
+SMALLER_OVAL_PIXELS_MIN: Final = 32
+"""A lower box always gets `OVAL_SIZE`: the detector is less exact there, and a larger cover harms little."""
 OVAL_EXPONENT: Final = 2.4
 """The exponent of the superellipse that hides a face. It is squarer than an ellipse (2), to include jaw and temples."""
 SOFT_RIM: Final = 0.2
 """Width of the soft edge around the oval that hides a face, as a fraction of the oval's radius."""
+NARROW_RIM: Final = 0.05
+"""The same for a fill and for the smaller ovals. A grey oval with a wide rim would look like fog."""
+SHADES: Final = (178, 118)
+"""The grey levels of a filled oval at its lightest and its darkest point."""
 
 _GRID: Final = 12
 _POINTS: Final = (np.arange(_GRID) + 1j * np.arange(_GRID)[:, None]).ravel()
@@ -42,7 +53,7 @@ class Cover(StrEnum):
     MOSAIC = "mosaic"
     """A few large tiles in the mean colours of the hidden area."""
     FILL = "fill"
-    """The surrounding colours, continued inwards. Nothing of the hidden area is used."""
+    """A grey oval over a face, and the surrounding colours in a rectangle. Nothing of the hidden area is used."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,13 +76,16 @@ class CoverArea:
     Where it is 1, the real pixel is erased.
     """
     colours: Array | None
-    """A tiny image of the hidden area's mean colours, from which a blur or mosaic is drawn; None for a fill."""
+    """A tiny image of the hidden area's mean colours, or of a grey oval's shades; None to continue the surroundings."""
 
     @classmethod
-    def of(cls, image: Array, box: Box, cover: Cover, *, is_oval: bool) -> CoverArea:
+    def of(cls, image: Array, box: Box, cover: Cover, *, is_oval: bool, size: float = OVAL_SIZE) -> CoverArea:
         """Prepare to hide the rectangle `box` of an RGB image, or with `is_oval` an oval around the face in that box."""
         box = clipped(box, image)
-        outer, weight = _oval(box, image) if is_oval else _rectangle(box, image, cover)
+        size = size if box[3] - box[1] >= SMALLER_OVAL_PIXELS_MIN else OVAL_SIZE
+        rim = NARROW_RIM if size < OVAL_SIZE or cover is Cover.FILL else SOFT_RIM
+        fill = _shades() if is_oval else None
+        outer, weight = _oval(box, image, size, rim) if is_oval else _rectangle(box, image, cover)
         left, top, width, height = cv2.boundingRect((weight == 1).astype(np.uint8))
         left, top = left + outer[0], top + outer[1]
         return cls(
@@ -80,8 +94,17 @@ class CoverArea:
             box=(left, top, left + width, top + height),
             outer=outer,
             weight=weight,
-            colours=None if cover is Cover.FILL else _mean_colours(within(image, outer)),
+            colours=fill if cover is Cover.FILL else _mean_colours(within(image, outer)),
         )
+
+    def including(self, box: Box, mask: Array) -> CoverArea:
+        """Return a cover that is also opaque wherever `mask`, which lies at `box` in the image, is True."""
+        outer = union(self.outer, box)
+        weight = np.zeros((outer[3] - outer[1], outer[2] - outer[0]), np.float32)
+        for (left, top, right, bottom), opacity in ((self.outer, self.weight), (box, mask)):
+            part = weight[top - outer[1] : bottom - outer[1], left - outer[0] : right - outer[0]]
+            np.maximum(part, opacity, out=part)
+        return replace(self, box=union(self.box, box), outer=outer, weight=weight)
 
     def erase(self, image: Array, kept: Array) -> None:
         """Set the pixels that are to be hidden to 0, both in `image` and in `kept`, the mask of untouched pixels."""
@@ -97,21 +120,21 @@ class CoverArea:
         part[:] = cv2.blendLinear(new, part, self.weight, 1 - self.weight)
 
 
-def _oval(box: Box, image: Array) -> tuple[Box, Array]:
+def _oval(box: Box, image: Array, size: float, rim: float) -> tuple[Box, Array]:
     """Return the rectangle around the oval that hides the face in `box`, and the oval's opacity in it.
 
     A face whose box touches an edge of the image continues beyond it, so the oval does not narrow there.
     """
     spans, powers = [], []
     for low, high, length in zip(box[:2], box[2:], image.shape[1::-1], strict=True):
-        middle, radius = (low + high - 1) / 2, OVAL_SIZE * (high - low) / 2
-        reach = radius * (1 + SOFT_RIM) + 1
+        middle, radius = (low + high - 1) / 2, size * (high - low) / 2
+        reach = radius * (1 + rim) + 1
         spans.append((max(round(middle - reach), 0), min(round(middle + reach) + 1, length)))
         offsets = (np.arange(*spans[-1], dtype=np.float32) - middle) / radius
         offsets = np.clip(offsets, 0 if low == 0 else -2, 0 if high == length else 2)
         powers.append(np.abs(offsets) ** OVAL_EXPONENT)
     distance = (powers[0] + powers[1][:, None]) ** (1 / OVAL_EXPONENT)
-    fade = np.clip((distance - 1) / SOFT_RIM, 0, 1)
+    fade = np.clip((distance - 1) / rim, 0, 1)
     (left, right), (top, bottom) = spans
     return (left, top, right, bottom), (1 - fade * fade * (3 - 2 * fade)).astype(np.float32)
 
@@ -127,6 +150,13 @@ def _rectangle(box: Box, image: Array, cover: Cover) -> tuple[Box, Array]:
     weight = np.zeros(within(image, outer).shape[:2], np.float32)
     weight[top - outer[1] : bottom - outer[1], left - outer[0] : right - outer[0]] = 1
     return outer, weight
+
+
+def _shades() -> Array:
+    """Return a tiny grey image that is lit from above like a head. It is the same for every face."""
+    distance = np.abs(_POINTS / (_GRID - 1) - (0.5 + 0.35j)).reshape(_GRID, _GRID, 1)
+    grey = np.interp(distance**2, (0, 0.4), SHADES)
+    return np.asarray(np.rint(grey).repeat(3, axis=2), np.uint8)
 
 
 def _mean_colours(part: Array) -> Array:

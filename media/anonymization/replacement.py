@@ -21,17 +21,17 @@ from typing import TYPE_CHECKING, Final
 import cv2
 import numpy as np
 
-from .alignment import Array, Box, Placement, clipped, union, within
+from .alignment import Array, Box, Placement, clipped, within
 from .background_fill import filler
 from .cover_reasons import FillReason
-from .crop_geometry_and_attributes import CROP, DETAIL, MARGIN, PADDED_SIDE, SIDE, SKIN, enlarged
+from .crop_geometry_and_attributes import CROP, DETAIL, MARGIN, PADDED_SIDE, SIDE, SKIN, enlarged, padded
 from .detection import Face
+from .face_covers import DOUBTFUL_OVAL_SIZE, FITTED_OVAL_SIZE, OVAL_SIZE, Cover, CoverArea
 from .face_covers import FILL as FILL  # noqa: PLC0414 - released under this path
-from .face_covers import Cover, CoverArea
 from .new_face_checks import Network, find_flaw, looks_blurred
+from .painter import FacePainter
 
 if TYPE_CHECKING:
-    from .painter import FacePainter
     from .stand_ins.portraits import StandIns
 
 RIM: Final = 0.75
@@ -115,13 +115,15 @@ class _Patch:
 
     @classmethod
     def of(cls, face: Face, placement: Placement, mask: Array, image: Array, cover: Cover) -> _Patch:
-        padded = placement.padded(MARGIN)
-        box = padded.bounds(PADDED_SIDE, image)
+        wide = placement.padded(MARGIN)
+        box = wide.bounds(PADDED_SIDE, image)
         outside = (~mask).astype(np.uint8)
-        distance = padded.spread(cv2.distanceTransform(outside, cv2.DIST_L2, cv2.DIST_MASK_PRECISE), box)
+        distance = wide.spread(cv2.distanceTransform(outside, cv2.DIST_L2, cv2.DIST_MASK_PRECISE), box)
         weight = np.clip(1 - (distance - RIM) / FEATHER, 0, 1)
-        fallback = CoverArea.of(image, union(face.box, _erased_box(box, weight)), cover, is_oval=True)
-        return cls(aligned=placement, placement=padded, box=box, weight=weight, fallback=fallback)
+        left, top, right, bottom = erased = _erased_box(box, weight)
+        is_erased = weight[top - box[1] : bottom - box[1], left - box[0] : right - box[0]] == 1
+        fallback = _cover_area(image, face, cover).including(erased, is_erased)
+        return cls(aligned=placement, placement=wide, box=box, weight=weight, fallback=fallback)
 
     def erase(self, image: Array, kept: Array) -> None:
         """Set the real face's pixels to 0, both in `image` and in `kept`, the mask of untouched pixels."""
@@ -145,7 +147,7 @@ class _FaceMaker:
         """Return a copy whose image shows what the new faces in `patches` may take their surroundings from.
 
         The real faces in `spared`, which the result keeps, are erased so that they cannot shape new ones. The
-        `areas` that get a cover are filled with the colours around them. Left erased, they would count as
+        `areas` that get a cover are filled in. Left erased, they would count as
         skin, and a new face would seem to float on its neighbour's cover.
         """
         if not (patches and (spared or areas)):
@@ -154,7 +156,8 @@ class _FaceMaker:
         for box in spared:
             within(image, box)[:] = within(kept, box)[:] = 0
         for area in areas:
-            replace(area, cover=Cover.FILL, colours=None, weight=np.floor(area.weight)).draw(image, kept)
+            colours = area.colours if area.cover is Cover.FILL else None  # a blur's are those of a real face
+            replace(area, cover=Cover.FILL, colours=colours, weight=np.floor(area.weight)).draw(image, kept)
             within(kept, area.outer)[area.weight == 1] = 255
         for patch in patches:
             patch.erase(image, kept)
@@ -172,10 +175,19 @@ class _FaceMaker:
         if values is None:
             values = self.painter.describe(plain[None, *CROP], blind=True)[0]
         crop = _in_colours_of(plain, filled_with(values[SKIN]))
+        if getattr(self.painter.paint, "__func__", None) is not FacePainter.paint:
+            return self.paint_as_subclass(crop, values, rng), False
         if (stand_in := self.from_stand_in(patch, crop, values, rng)) is not None:
             return stand_in, True
         new = self.paint(patch, crop, values, rng)
         return new if isinstance(new, FillReason) else (new, False)
+
+    def paint_as_subclass(self, surroundings: Array, values: Array, rng: np.random.Generator) -> Array:
+        """Return a crop with whatever the painter's own `paint` draws. It may be no face, so it is not checked."""
+        new = padded(self.painter.paint(surroundings[None, *CROP].copy(), values[None], rng=rng))[0]
+        mask = self.painter.model.mask.copy()
+        mask[CROP] = True
+        return np.where(mask[..., None], new, surroundings)
 
     def from_stand_in(
         self, patch: _Patch, surroundings: Array, values: Array, rng: np.random.Generator
@@ -330,7 +342,9 @@ def _draw(
 
 def _cover_area(image: Array, target: Face | Box, cover: Cover) -> CoverArea:
     if isinstance(target, Face):
-        return CoverArea.of(image, target.box, cover, is_oval=not target.is_distorted)
+        size = FITTED_OVAL_SIZE if target.placement and cover is Cover.FILL else OVAL_SIZE
+        size = DOUBTFUL_OVAL_SIZE if target.is_doubtful else size
+        return CoverArea.of(image, target.box, cover, is_oval=not target.is_distorted, size=size)
     return CoverArea.of(image, target, cover, is_oval=False)
 
 

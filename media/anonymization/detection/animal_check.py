@@ -1,13 +1,12 @@
-"""Checks whether a doubtful detection is a person, before a face is painted there or a large area is covered.
+"""Checks whether a doubtful detection is a person, before a face is painted there.
 
 The face detector gives a dog's head about the same confidence as a person who is half hidden or seen from the
-side. Fur and scales, however, are rarely both smooth and skin-coloured. Every doubt counts for a person.
+side. Fur and scales, however, are rarely both smooth and skin-coloured. A detection that fails is covered.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from enum import Enum, auto
 from statistics import fmean
 from typing import Final
 
@@ -18,12 +17,6 @@ from ..alignment import Array
 from ..crop_geometry_and_attributes import SIDE
 from .candidates import CERTAIN_CONFIDENCE, FaceCandidate
 
-WEAK: Final = ((0.75, 0.7), (0.85, 0.5))
-"""Confidence limits below which a detected face may be dismissed as an animal.
-
-In each pair, the first limit is for the original detection, and the second for the best result of running
-the detector again on crops of it. A detection must stay below both limits of one pair.
-"""
 CLOSE_UP: Final = 0.8
 CLOSE_UP_BONUS: Final = 0.1
 """Added to the confidence of a close-up, which the detector underrates.
@@ -39,8 +32,6 @@ That protects faces that are blurred, masked or painted.
 """
 SKIN_TO_PAINT: Final = 0.25
 """A doubtful face counts as human if at least this fraction of its pixels is smooth and skin-coloured."""
-SKIN_TO_COVER: Final = 0.12
-"""A weak detection is taken for an animal or an object if less than this fraction of it is smooth and skin-coloured."""
 ROUGHNESS_MAX: Final = 0.012
 """A pixel of an aligned face crop is smooth if the fine detail around it is below this fraction of its brightness."""
 DARK: Final = 80
@@ -53,33 +44,22 @@ Such a crop is black and white, or lit in one colour.
 _FOREHEAD_TO_CHIN: Final = (slice(22, 56), slice(18, 46))
 
 
-class FaceOwner(Enum):
-    """What a detected face probably belongs to: a person, an animal or object, or something unknown."""
-
-    PERSON = auto()
-    UNKNOWN = auto()
-    """Possibly a person: it must be covered, but gets no new face."""
-    ANIMAL = auto()
-    """Probably an animal or an object."""
+def underrated_by(image: Array, candidate: FaceCandidate) -> float:
+    """Return what must be added to the confidence of a detection in `image` because it is a close-up."""
+    return CLOSE_UP_BONUS if candidate.height > CLOSE_UP * min(image.shape[:2]) else 0
 
 
-def judge_subject(image: Array, candidate: FaceCandidate, second_opinions: Iterable[float]) -> FaceOwner:
-    """Decide whether a face that was detected in an RGB image belongs to a person or an animal.
+def is_person(image: Array, candidate: FaceCandidate, second_opinions: Iterable[float]) -> bool:
+    """Return whether a face that was detected in an RGB image surely belongs to a person, and not to an animal.
 
     `second_opinions` are the detector's confidences for that face in zoomed crops. They are read only if needed.
     """
-    is_close_up = candidate.height > CLOSE_UP * min(image.shape[:2])
-    confidence = candidate.confidence + CLOSE_UP_BONUS * is_close_up
-    if confidence >= CERTAIN_CONFIDENCE:
-        return FaceOwner.PERSON
+    if candidate.confidence + underrated_by(image, candidate) >= CERTAIN_CONFIDENCE:
+        return True
     smooth, skin = _surface(candidate.placement().cut(image, SIDE))
     if smooth >= PLAIN or (smooth if skin is None else skin) >= SKIN_TO_PAINT:
-        return FaceOwner.PERSON
-    opinions = list(second_opinions)
-    if fmean(opinions) >= STEADY:
-        return FaceOwner.PERSON
-    is_weak = any(confidence < first and max(opinions) < again for first, again in WEAK)
-    return FaceOwner.ANIMAL if is_weak and skin is not None and skin < SKIN_TO_COVER else FaceOwner.UNKNOWN
+        return True
+    return fmean(second_opinions) >= STEADY
 
 
 def _surface(crop: Array) -> tuple[float, float | None]:

@@ -31,6 +31,8 @@ class Face:
     """How sure the detector is that this is a face, from 0 to 1."""
     is_distorted: bool = False
     """Whether a panorama's projection bends the face. No oval fits it then, so all of `box` is covered."""
+    is_doubtful: bool = False
+    """Whether this may be something else, such as a hand or an animal. Its cover is then kept small."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -14,6 +14,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from enum import StrEnum
 from itertools import product
+from statistics import fmean
 from typing import Final
 
 import cv2
@@ -22,7 +23,7 @@ from ..alignment import LANDMARKS, Array, Box, Placement, enclosing
 from ..cover_reasons import FillReason
 from ..crop_geometry_and_attributes import SIDE
 from ..new_face_checks import Network
-from .animal_check import FaceOwner, judge_subject
+from .animal_check import is_person, underrated_by
 from .candidates import (
     BOX_HEIGHT,
     CERTAIN_CONFIDENCE,
@@ -67,9 +68,15 @@ CROWD: Final = 4
 """An image with this many likely faces shows a crowd."""
 SECOND_ZOOMS: Final = (2 / 3, 1, 5 / 3)
 """The sizes, relative to an aligned crop, at which the detector looks again at a possible animal."""
-ANIMAL_WARNING: Final = (
-    "A possible face was taken for an animal or an object, and stays. Check that it is no person."
-)
+
+PAINT_CONFIDENCE: Final = 0.85
+"""The confidence from which a confirmed face is painted. Hands and patterns are confirmed too, but less surely."""
+PAINT_CONFIDENCE_IF_MIRRORED: Final = 0.8
+MIRRORED_CONFIDENCE: Final = 0.75
+"""A face with `PAINT_CONFIDENCE_IF_MIRRORED` is painted too, if its mirror image is detected with this confidence."""
+FAINT_CONFIDENCE: Final = 0.6
+FAINT_AGAIN: Final = 0.25
+"""A large detection below `FAINT_CONFIDENCE` is faint if zoomed crops give it less than this mean confidence."""
 
 CHECK_MARGIN: Final = 16
 """Margin in pixels around the aligned crop on which a doubtful detection is checked again."""
@@ -90,7 +97,7 @@ class Sensitivity(StrEnum):
 
     NORMAL = "normal"
     HIGH = "high"
-    """Also search an enlarged copy, and cover weaker detections and possible animals. Slower, and covers more non-faces."""
+    """Also search an enlarged copy, and cover weaker detections. Slower, and covers more non-faces."""
 
 
 class FaceSearch:
@@ -129,30 +136,23 @@ class FaceSearch:
         candidates += self._extra_candidates(image)
         candidates.sort(key=lambda item: (item.is_at_tile_edge, -item.confidence))
         height_min = ANIMAL_HEIGHT_AMONG_PEOPLE if is_upright or crowd >= CROWD else ANIMAL_HEIGHT
+        faint_height = math.inf
+        if any(item.confidence >= PAINT_CONFIDENCE for item in candidates):
+            faint_height = ANIMAL_HEIGHT_AMONG_PEOPLE if crowd >= CROWD else ANIMAL_HEIGHT
         cut_off = CandidateIndex(item for item in candidates if item.is_beyond_edge(image))
-        faces, set_aside, listed, animals = [], [], CandidateIndex(), CandidateIndex()
+        faces, listed = [], CandidateIndex()
         for candidate, is_confirmed in self._credible(image, candidates, listed):
-            if animals.has_same(candidate):
-                continue
-            subject = FaceOwner.PERSON
-            if candidate.height >= height_min:
-                subject = judge_subject(image, candidate, self._second_opinions(image, candidate))
-            face = _face(image, candidate, cut_off, is_confirmed=is_confirmed and subject is FaceOwner.PERSON)
-            if subject is FaceOwner.ANIMAL and self.sensitivity is Sensitivity.NORMAL:
-                animals.add(candidate)  # not `listed`, so that it hides no smaller face within it
-                set_aside.append(face)
-            else:
+            if is_confirmed or candidate.height < faint_height or not self._is_faint(image, candidate):
+                is_sure = is_confirmed and self._is_sure(image, candidate, height_min)
                 listed.add(candidate)
-                faces.append(face)
+                faces.append(_face(image, candidate, cut_off, is_confirmed=is_sure))
         weak = []
         for candidate in candidates:
-            if not (listed.explains(candidate) or animals.has_same(candidate)):
+            if not listed.explains(candidate):
                 listed.add(candidate)
                 weak.append(_face(image, candidate, cut_off, is_confirmed=False))
         return Findings(
-            faces=tuple(faces),
-            suggestions=tuple(sorted(set_aside + weak, key=lambda face: -face.confidence)),
-            warnings=(ANIMAL_WARNING,) if set_aside else (),
+            faces=tuple(faces), suggestions=tuple(sorted(weak, key=lambda face: -face.confidence))
         )
 
     def find_in_box(self, image: Array, box: Box) -> Face:
@@ -226,6 +226,41 @@ class FaceSearch:
                 threshold = COVER_CONFIDENCE_IF_SENSITIVE if candidate.height >= ANIMAL_HEIGHT else 0
             if candidate.may_be_face(threshold) and not listed.explains(candidate):
                 yield candidate, False
+
+    def _is_sure(self, image: Array, candidate: FaceCandidate, animal_height: int) -> bool:
+        """Return whether a confirmed detection is so surely a person's face that a new one may be painted there."""
+        confidence = candidate.confidence + underrated_by(image, candidate)
+        if confidence < PAINT_CONFIDENCE_IF_MIRRORED:
+            return False
+        if (
+            confidence < PAINT_CONFIDENCE
+            and self._mirrored_confidence(image, candidate) < MIRRORED_CONFIDENCE
+        ):
+            return False
+        return candidate.height < animal_height or is_person(
+            image, candidate, self._second_opinions(image, candidate)
+        )
+
+    def _is_faint(self, image: Array, candidate: FaceCandidate) -> bool:
+        """Return whether an unconfirmed detection is too weak for the large cover that it would need.
+
+        Beside a clear face, such detections are arms, hands and flags, so they are only suggested. Faces that
+        are cut off by the image's edge or half hidden in a crowd are weak too, and stay covered.
+        """
+        left, top, right, bottom = enclosing(box_corners(candidate.row, candidate.view), image)
+        return (
+            self.sensitivity is Sensitivity.NORMAL
+            and candidate.confidence < FAINT_CONFIDENCE
+            and min(left, top, image.shape[1] - right, image.shape[0] - bottom) > 0
+            and fmean(self._second_opinions(image, candidate)) < FAINT_AGAIN
+        )
+
+    def _mirrored_confidence(self, image: Array, candidate: FaceCandidate) -> float:
+        view, side = candidate.placement().padded(CHECK_MARGIN), SIDE + 2 * CHECK_MARGIN
+        rows = self.network(cv2.flip(view.cut(image, side), 1)).copy()
+        rows[:, 0] = side - 1 - rows[:, 0] - rows[:, 2]  # only the box is compared, so the landmarks stay
+        detections = (FaceCandidate.of(row, view) for row in rows)
+        return max((item.confidence for item in detections if candidate.is_same(item)), default=0)
 
     def _second_opinions(self, image: Array, candidate: FaceCandidate) -> Iterator[float]:
         for zoom in SECOND_ZOOMS:
@@ -302,7 +337,7 @@ def _face(image: Array, candidate: FaceCandidate, cut_off: CandidateIndex, *, is
     if candidate.is_beyond_edge(image) or any(map(candidate.is_same, rivals)):
         return replace(face, fill_reason=FillReason.CUT_OFF)
     if not is_confirmed:
-        return face
+        return replace(face, is_doubtful=True)
     if abs(placement.to_crop(candidate.landmarks())[2].real - LANDMARKS[2].real) > NOSE_OFFSET_MAX:
         return replace(face, fill_reason=FillReason.PROFILE, profile_placement=placement)
     return replace(face, placement=placement)

@@ -119,8 +119,8 @@ DARK_IN_GREEN_LIGHT = np.where(np.arange(400)[:, None] < 140, painted((50, 50, 3
 @pytest.mark.parametrize(
     "image, confidence, sensitivity, outcome",
     [
-        (FUR, 0.7, "normal", "suggested"),
-        (painted((40, 170, 180), 0.4), 0.7, "normal", "suggested"),
+        (FUR, 0.7, "normal", "covered"),
+        (painted((40, 170, 180), 0.4), 0.7, "normal", "covered"),
         (painted((40, 170, 180), 0), 0.7, "normal", "covered"),
         (FUR, 0.7, "high", "covered"),
         (FUR, 0.89, "normal", "covered"),
@@ -145,22 +145,43 @@ DARK_IN_GREEN_LIGHT = np.where(np.arange(400)[:, None] < 140, painted((50, 50, 3
         "likely skin",
     ],
 )
-def test_only_a_doubtful_detection_without_smooth_skin_is_taken_for_an_animal(
+def test_a_doubtful_detection_without_smooth_skin_is_covered_and_gets_no_face(
     image, confidence, sensitivity, outcome
 ):
     found = FaceSearch(sees_patch(confidence), name="", sensitivity=sensitivity).search(image)
     outcomes = ["replaced" if face.placement else "covered" for face in found.faces]
     assert outcomes + ["suggested"] * len(found.suggestions) == [outcome]
-    assert bool(found.warnings) == (outcome == "suggested")
 
 
-def test_an_animal_hides_no_smaller_face_within_it():
+@pytest.mark.parametrize(
+    "confidence, is_symmetric, is_painted",
+    [(0.75, True, False), (0.82, False, False), (0.82, True, True), (0.86, False, True)],
+)
+def test_a_weakly_confirmed_face_is_painted_only_if_its_mirror_image_is_a_face_too(
+    confidence, is_symmetric, is_painted
+):
     def network(image):
-        rows = sees_patch(0.7)(image)
-        return np.vstack((rows, rows * ([0.2] * 14 + [0.8]) + [116, 96, 0, 0, *[116, 96] * 5, 0]))
+        half = image.shape[1] // 2
+        is_mirrored = image[:, :half, 2].min() > image[:, half:, 2].min() + 20 and len(image) == 96
+        return drawn_faces(image, confidence=confidence)[: None if is_symmetric or not is_mirrored else 0]
 
-    found = FaceSearch(network, name="").search(FUR)
-    assert [face.box[3] - face.box[1] < 40 for face in (*found.faces, *found.suggestions)] == [True, False]
+    image = scene(200, 150, (100, 60, 36))
+    image[60:67, 114:127, 2] = 100
+    (face,) = FaceSearch(network, name="").find(image)
+    assert (face.placement is not None, face.is_doubtful) == (is_painted, not is_painted)
+
+
+@pytest.mark.parametrize(
+    "confidence, has_clear_face, covered", [(0.55, True, 0), (0.55, False, 1), (0.65, True, 1)]
+)
+def test_a_large_faint_detection_beside_a_clear_face_is_only_suggested(confidence, has_clear_face, covered):
+    def network(image):
+        rows = sees_patch(confidence)(image)
+        clear = rows * ([0.5] * 14 + [0]) + [220, 90, 0, 0, *[220, 90] * 5, 0.95]
+        return np.vstack((rows, clear)) if has_clear_face else rows
+
+    found = FaceSearch(network, name="").search(painted((210, 170, 150), 0))
+    assert (sum(face.is_doubtful for face in found.faces), len(found.suggestions)) == (covered, 1 - covered)
 
 
 def test_high_sensitivity_finds_tiny_and_weak_faces():

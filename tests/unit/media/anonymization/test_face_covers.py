@@ -36,16 +36,26 @@ def test_a_cover_keeps_no_detail_of_the_face(cover):
     assert np.array_equal(covered(image, FACE, cover), covered(other, FACE, cover))
 
 
-def test_a_fill_is_a_soft_oval_in_the_surrounding_colours_and_uses_nothing_of_the_face():
-    image = np.full((200, 300, 3), (20, 120, 220), np.uint8)
-    image[::2] = (40, 140, 240)
-    image[60:140, 100:160] = (255, 0, 0)
-    result = covered(image, FACE, Cover.FILL)
-    assert np.abs(result[60:140, 100:160] - np.array([30, 130, 230])).max() <= 3
-    stripes = np.abs(np.diff(result[100:102, 130:200, 0].astype(int), axis=0))[0]
-    assert (stripes[0], stripes[-1]) == (0, 20)
-    assert len(set(stripes)) > 4
+@pytest.mark.parametrize("ground", [(250, 250, 250), (150, 150, 150), (20, 120, 220)])
+def test_a_fill_is_a_grey_oval_that_differs_from_any_background_and_uses_nothing_of_the_face(ground):
+    image = np.full((200, 300, 3), ground, np.uint8)
+    other = image.copy()
+    other[64:136, 104:156] = (255, 0, 0)
+    result = covered(other, FACE, Cover.FILL)
+    assert np.array_equal(result, covered(image, FACE, Cover.FILL))
+    assert np.ptp(result[64:136, 104:156], axis=2).max() == 0
+    assert np.abs(result[64:136, 104:156] - np.array(ground)).mean() > 10
     assert np.array_equal(result[:48, :92], image[:48, :92])
+
+
+@pytest.mark.parametrize("cover", Cover)
+def test_a_doubtful_detection_gets_a_smaller_cover(cover):
+    image = np.random.default_rng(0).integers(0, 256, (200, 300, 3), np.uint8)
+    sure, doubtful = (
+        (covered(image, face, cover) != image).any(axis=2) for face in (FACE, replace(FACE, is_doubtful=True))
+    )
+    assert doubtful[70:130, 108:152].all()
+    assert doubtful.sum() < 0.75 * sure.sum()
 
 
 @pytest.mark.parametrize("cover", [Cover.BLUR, Cover.MOSAIC])
@@ -58,8 +68,8 @@ def test_blur_and_mosaic_have_the_colours_of_the_face(cover):
 def test_the_oval_does_not_narrow_where_the_edge_cuts_the_face():
     image = np.full((100, 100, 3), 50, np.uint8)
     image[:30, :40] = 255
-    assert (covered(image, Face(box=(0, 0, 46, 38), placement=None), Cover.FILL) == 50).all()
-    assert (covered(image, Face(box=(0, 0, 100, 100), placement=None), Cover.FILL) == FILL).all()
+    assert (covered(image, Face(box=(0, 0, 46, 38), placement=None), Cover.FILL) < 200).all()
+    assert (covered(image, (0, 0, 100, 100), Cover.FILL) == FILL).all()
 
 
 @pytest.mark.parametrize("cover", Cover)

@@ -116,7 +116,7 @@ def test_aligned_crops_and_detectors_without_a_check_are_always_replaced():
 
 
 def test_output_json_record_and_contact_sheet_say_why(tmp_path, capsys, monkeypatch):
-    detector = FaceSearch(partial(drawn_faces, confidence=0.75), name="drawn faces", checks_results=True)
+    detector = FaceSearch(drawn_faces, name="drawn faces", checks_results=True)
     monkeypatch.setattr(anonymization, "open_detector", lambda *_, **__: detector, raising=False)
     monkeypatch.setattr(FacePainter, "describe", lambda *_: np.float32([[0, 0, 0, *TAN, 0, 0, 0, 0]]))
     (tmp_path / "party.png").write_bytes(file_of(scene(240, 180, (90, 50, 60))))

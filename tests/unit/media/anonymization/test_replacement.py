@@ -104,4 +104,4 @@ def test_a_new_face_spreads_no_skin_colour_over_a_neighbouring_cover():
     faces = [face(80 + 60j, 1.5), Face(box=(60, 20, 220, 220), placement=None)]
     result, covered, _ = replaced(image, faces, painter, steer=True)
     left, top, right, bottom = next(item.box for item in covered if item.is_replaced)
-    assert np.abs(result[(top + bottom) // 2, [left - 1, right]] - image[0, 0].astype(int)).max() < 20
+    assert np.ptp(result[(top + bottom) // 2, [left - 1, right]], axis=1).max() < 20
