@@ -53,10 +53,12 @@ class CsvRow:
     Attributes:
         line: number of the row's last line in the file, from 1.
         cells: the stripped values, by lower-case column name.
+        surplus: the cells after the last column that has a name.
     """
 
     line: int
     cells: Mapping[str, str]
+    surplus: tuple[str, ...] = ()
 
     def value(self, names: Sequence[str]) -> str:
         """Return the cell in the first of these columns that exists, or "" if none does."""
@@ -82,6 +84,24 @@ def read_table(file: File, is_header: IsHeader) -> Iterator[CsvRow] | None:
         sample = opened.read(SAMPLE_BYTES)
     form = _detect_dialect(sample, is_header)
     return None if form is None else _rows(file, form)
+
+
+def split_cell_lines(rows: Sequence[CsvRow], columns: Sequence[str]) -> list[int]:
+    """Return the lines in which an unquoted delimiter, as in `Lee, Ann`, may have split a cell of these `columns`.
+
+    Such a row has a value beyond the last column. Or it is longer than other rows, and the rest of the split
+    cell has moved into a later column, which other rows leave empty.
+    """
+    usual = min((len(row.surplus) for row in rows), default=0)
+    optional = {
+        name for row in rows if len(row.surplus) == usual for name, cell in row.cells.items() if not cell
+    }
+
+    def has_moved(row: CsvRow) -> bool:
+        last = next(name for name in reversed(list(row.cells)) if name)
+        return len(row.surplus) > usual and last in optional and last not in columns and bool(row.cells[last])
+
+    return [row.line for row in rows if row.surplus and (any(row.surplus) or has_moved(row))]
 
 
 def read_text(file: File, max_bytes: int) -> str:
@@ -158,10 +178,11 @@ def _rows(file: File, form: _Dialect) -> Iterator[CsvRow]:
             for _ in range(form.titles):
                 next(reader)
             columns = [_column(name) for name in next(reader)]
+            named = max((number for number, name in enumerate(columns, 1) if name), default=0)
             for cells in reader:
-                if any(map(_plain, cells)):
-                    values = map(_plain, cells)
-                    yield CsvRow(line=reader.line_num, cells=dict(zip(columns, values, strict=False)))
+                if any(values := tuple(map(_plain, cells))):
+                    by_column = dict(zip(columns, values, strict=False))
+                    yield CsvRow(line=reader.line_num, cells=by_column, surplus=values[named:])
         except UnicodeDecodeError as error:
             raise _unreadable(file, form.encoding) from error
         except csv.Error as error:

@@ -12,15 +12,16 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from enum import StrEnum
 from pathlib import PurePosixPath
 from typing import Final
 
-from .csv_tables import Columns, CsvRow, first_line, read_table, read_text
+from .csv_tables import Columns, CsvRow, first_line, read_table, read_text, split_cell_lines
 from .ingest_statistics import UNUSED_TABLE, IngestStatistics
 from .label_path_matching import FILE_COLUMNS, TableValues, match_each_alone, match_tables
 from .list_files import File
+from .placeholder_names import is_placeholder
 
 LABELS_NAME: Final = "labels.csv"
 OTHER_LABELS: Final = frozenset({"labels.tsv", "labels.txt", "labels.csv.csv", "labels.csv.txt"})
@@ -113,7 +114,7 @@ class IdentityResolver:
                     f"{file.path} names nobody: it needs the columns file and identity, but starts with {first_line(file)[:80]!r}"
                 )
                 return True
-            named = self._read(file, rows)
+            named = self._read(file, list(rows))
             rank = 0 if name.lower() in OTHER_LABELS else len(self._tables)  # later tables decide
             self._tables.insert(rank, TableValues(folder=file.path[: -len(name)], values=named))
         else:
@@ -121,14 +122,32 @@ class IdentityResolver:
         self._census.tables += 1
         return True
 
-    def _read(self, file: File, rows: Iterable[CsvRow]) -> dict[str, str]:
+    def _read(self, file: File, rows: Sequence[CsvRow]) -> dict[str, str]:
         identities: dict[str, str] = {}
-        disputed = []
+        disputed, placeholders = [], []
+        split = set(split_cell_lines(rows, PERSON_COLUMNS))
         for row in rows:
             image, who = row.value(FILE_COLUMNS), row.value(PERSON_COLUMNS)
+            if row.line in split:
+                who = ""
+            elif who and is_placeholder(who):
+                placeholders.append((row.line, who))
+                who = ""
             if image in identities and normalise_name(identities[image]) != normalise_name(who):
                 disputed.append(row.line)
             identities[image] = who
+        if split:
+            self._census.remarks.append(
+                f"{file.path} has more cells than columns in {len(split):,} of its rows, first in line "
+                f'{min(split)}: these rows name nobody. Put a name with a comma in quotes, as in "Lee, Ann", '
+                "and give every column a heading"
+            )
+        if placeholders:
+            line, word = placeholders[0]
+            self._census.remarks.append(
+                f"{file.path} has a placeholder instead of a name in {len(placeholders):,} of its rows, first "
+                f"{word[:40]!r} in line {line}: these rows name nobody"
+            )
         if disputed:
             self._census.remarks.append(
                 f"{file.path} assigns a different person to an already listed image in {len(disputed):,} of "
