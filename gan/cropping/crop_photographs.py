@@ -14,8 +14,8 @@ import io
 import re
 import unicodedata
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 
 import numpy as np
@@ -34,7 +34,7 @@ from ..data.ingest_statistics import IngestStatistics
 from ..data.list_files import File, list_files
 from ..data.person_folders import check_folders_are_people
 from ..errors import DatasetError
-from .duplicate_faces import Fingerprint, KnownFaces, hash_of
+from .duplicate_faces import Fingerprint, KnownFaces, hash_of, is_unchanged
 from .face_crops import CropOptions, DropReason, crop_faces
 from .output_folder import GROUP, SINGLE, CropFolder, PhotographEntry, StoredCrop
 
@@ -86,29 +86,31 @@ def crop_photographs(
     labelled = {
         name: "" if is_guess else who for name, who in zip(listed.names, listed.identities, strict=True)
     }
-    folder, failed, earlier = CropFolder(out, options), [], 0
+    folder, failed, is_cropped = CropFolder(out, options), [], {}
     with folder.opened():
         cropper = _Cropper(folder, detector, options)
         try:
-            for number, file in enumerate(filter(_is_image, _files(photos, out, IngestStatistics())), 1):
-                on_progress("crop", number, len(listed))
+            for number, file in enumerate(_photographs_to_take(photos, out, cropper), 1):
+                on_progress("crop", min(number, len(listed)), len(listed))
                 try:
-                    earlier += not cropper.take(file)
+                    is_cropped[file.path] = cropper.take(file)
                 except (ExplainedError, ImageRejected) as error:
                     failed.append(
                         RefusedFile(source=str(photos / file.path), error=error.with_traceback(None))
                     )
         finally:
-            people = folder.save_listings(_carried_over(folder.entries, labelled))
-    entries = folder.entries.values()
+            # A label is about the file as it is now, which may not be the file that an earlier run cropped.
+            current = {name: who for name, who in labelled.items() if name in cropper.checked}
+            people = folder.save_listings(_carried_over(folder.entries, current))
+    entries = [entry for entry in folder.entries.values() if entry.sha256 or entry.crops]
     return CropReport(
         photographs=len(entries),
-        from_earlier_run=earlier,
+        from_earlier_run=sum(not is_new for is_new in is_cropped.values()),
         without_face=tuple(entry.photograph for entry in entries if not (entry.crops or entry.dropped)),
         people=people,
         dropped=Counter(reason for entry in entries for reason in entry.dropped),
         failed=tuple(failed),
-        warnings=tuple(_warnings(folder, listed, people)),
+        warnings=tuple(_warnings(folder, listed, people, cropper.made_again)),
         census=listed.census,
         contact_sheet=out / SHEET_FILE,
     )
@@ -119,29 +121,49 @@ class _Cropper:
 
     def __init__(self, folder: CropFolder, detector: FaceSearch, options: CropOptions) -> None:
         self._folder, self._detector, self._options = folder, detector, options
-        self._known = self._recorded_faces()
+        self._index_faces()
+        self.checked: set[str] = set()
+        """The photographs whose entry is known to describe their present file."""
+        self.made_again: list[str] = []
+        """The new crops that show the same face as a deleted one."""
 
     def take(self, file: File) -> bool:
         """Crop the faces of one photograph and log it as finished. Return False if an earlier run already cropped it."""
+        self.checked.discard(file.path)
         data = file.read()
         digest = hashlib.sha256(data).hexdigest()
-        if (earlier := self._folder.entries.get(file.path)) is not None:
-            if earlier.sha256 == digest:
+        earlier = self._folder.entries.get(file.path)
+        is_new = earlier is None or earlier.sha256 != digest
+        if is_new:
+            is_new = self._update(file.path, read_bare(data).rgb, digest)
+        self.checked.add(file.path)
+        return is_new
+
+    def outdated(self) -> set[str]:
+        """Return the photographs that were skipped as copies of a photograph which then turned out to have changed."""
+        return {path for path in self.checked if not self._folder.entries[path].sha256}
+
+    def _update(self, path: str, photograph: Pixels, digest: str) -> bool:
+        """Log a new or changed file. Return False if only its metadata has changed, so that nothing was cropped."""
+        kept: tuple[StoredCrop, ...] = ()
+        if (earlier := self._folder.entries.get(path)) is not None:
+            if not is_unchanged(photograph, [crop.fingerprint for crop in earlier.crops]):
+                self._forget(earlier)
+            elif earlier.sha256:
+                self._folder.add(replace(earlier, sha256=digest))
                 return False
-            self._forget(earlier)
+            else:
+                kept = earlier.crops
         try:
-            self._folder.add(self._crop(file.path, data, digest))
+            self._folder.add(self._crop(path, photograph, digest, kept))
         except TargetExistsError:
-            self._known = self._recorded_faces()
+            self._index_faces()
             raise
         return True
 
-    def _recorded_faces(self) -> KnownFaces:
-        known = KnownFaces()
-        for entry in self._folder.entries.values():
-            for crop in entry.crops:
-                known.add(crop.name, crop.fingerprint)
-        return known
+    def _index_faces(self) -> None:
+        self._known = _indexed(crop for entry in self._folder.entries.values() for crop in entry.crops)
+        self._retired = _indexed(self._folder.retired)
 
     def _forget(self, earlier: PhotographEntry) -> None:
         for crop in earlier.crops:
@@ -150,21 +172,29 @@ class _Cropper:
                     f"{self._folder.path / crop.name} was made from another photograph of this name",
                     hint="delete it, rename the photograph, or choose another --out",
                 )
-        del self._folder.entries[earlier.photograph]
-        self._known = self._recorded_faces()
+        # This is logged first, so that no line refers to the old crops once their names are used again.
+        self._folder.add(replace(earlier, sha256="", crops=(), dropped=(), originals=()))
+        if earlier.crops:
+            self._index_faces()
 
-    def _crop(self, path: str, data: bytes, digest: str) -> PhotographEntry:
-        photograph = read_bare(data).rgb
+    def _crop(
+        self, path: str, photograph: Pixels, digest: str, kept: tuple[StoredCrop, ...]
+    ) -> PhotographEntry:
+        """Save the faces that have no crop yet. `kept` are the crops that this photograph has already."""
         faces = crop_faces(photograph, self._detector, self._options)
         photograph_hash = hash_of(photograph) if faces.crops else ""
         stem = f"{GROUP if faces.is_group else SINGLE}/{_ODD_CHARACTERS.sub('_', unicodedata.normalize('NFC', path))}"
-        crops, originals = [], []
+        crops, originals = list(kept), []
         for number, crop in enumerate(faces.crops, 1):
             fingerprint = Fingerprint.of(photograph, photograph_hash, crop.placement)
             if (original := self._known.find(photograph, fingerprint)) is not None:
-                originals.append(original)
+                if all(original != own.name for own in kept):
+                    originals.append(original)
                 continue
-            name = self._write(path, f"{stem}-{number}.png", crop.pixels)
+            deleted = self._retired.find(photograph, fingerprint)
+            name = self._write(path, f"{stem}-{number}.png", crop.pixels, same_face_as=deleted)
+            if deleted is not None:
+                self.made_again.append(name)
             self._known.add(name, fingerprint)
             crops.append(StoredCrop(name=name, fingerprint=fingerprint, is_padded=crop.is_padded))
         return PhotographEntry(
@@ -176,18 +206,37 @@ class _Cropper:
             originals=tuple(originals),
         )
 
-    def _write(self, path: str, name: str, pixels: Pixels) -> str:
+    def _write(self, path: str, name: str, pixels: Pixels, *, same_face_as: str | None) -> str:
         """Save a face from the photograph `path` as a PNG file, and return the file's name in the output folder.
 
-        An identical file, left by an interrupted run, is accepted instead of being written again.
+        An identical file, left by an interrupted run, is accepted instead of being written again. If a deleted
+        crop had the same file name, its row in `labels.csv` is kept only if it is the crop `same_face_as`.
         """
         file = io.BytesIO()
         Image.fromarray(pixels).save(file, "PNG")
         data = file.getvalue()
         image = FoundImage(name=path, given=Path(path), inside=name, read=lambda: data)
+        if same_face_as != image.output_name and any(
+            old.name == image.output_name for old in self._folder.retired
+        ):
+            self._folder.drop_label(image.output_name)
         if not self._folder.create(image, data):
             self._folder.read_existing(image, lambda existing: existing == data)
         return image.output_name
+
+
+def _indexed(crops: Iterable[StoredCrop]) -> KnownFaces:
+    known = KnownFaces()
+    for crop in crops:
+        known.add(crop.name, crop.fingerprint)
+    return known
+
+
+def _photographs_to_take(photos: Path, out: Path, cropper: _Cropper) -> Iterator[File]:
+    """Yield every photograph, and then once more those whose entries a later photograph has outdated."""
+    yield from filter(_is_image, _files(photos, out, IngestStatistics()))
+    if outdated := cropper.outdated():
+        yield from (file for file in _files(photos, out, IngestStatistics()) if file.path in outdated)
 
 
 def _files(photos: Path, out: Path, census: IngestStatistics) -> Iterator[File]:
@@ -248,8 +297,15 @@ def _carried_over(entries: Mapping[str, PhotographEntry], labelled: Mapping[str,
     return {name: next(iter(names[name].values())) if len(names[name]) == 1 else "" for name in crops}
 
 
-def _warnings(folder: CropFolder, listed: FaceSet, people: Mapping[str, str]) -> Iterator[str]:
+def _warnings(
+    folder: CropFolder, listed: FaceSet, people: Mapping[str, str], made_again: list[str]
+) -> Iterator[str]:
     crops, names = folder.crops(), set(listed.names)
+    if made_again:
+        yield (
+            f"because a photograph has changed, faces whose crops you had deleted were cropped again: "
+            f"{', '.join(made_again)}. Check their names, or delete them again if they must not be trained on"
+        )
     if listed.people_source is PeopleSource.GUESS and any(listed.identities):
         yield (
             "the folders look like people, but a guess is not carried over. If each folder is one person, run the "

@@ -7,7 +7,7 @@ at the places of the earlier crops, and compared there.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, Generic, TypeVar
 
@@ -20,6 +20,8 @@ from .face_crops import INNER_FACE, standard_crop
 
 DISTANCE_MAX: Final = 32
 """Two faces count as duplicates if their 256-bit perceptual hashes differ in at most this many bits."""
+UNCHANGED_DISTANCE_MAX: Final = 12
+"""A photograph counts as unchanged up to this many bits, which allow for another colour profile."""
 NEAREST_MAX: Final = 8
 """Maximum number of earlier crops, from the same position in similar photographs, that a face is compared with.
 
@@ -62,6 +64,23 @@ class Fingerprint:
 def hash_of(image: Array) -> str:
     """Return the perceptual hash of an RGB image, in hex."""
     return perceptual_hashes(np.ascontiguousarray(image)[None])[0].hex()
+
+
+def is_unchanged(photograph: Array, fingerprints: Sequence[Fingerprint]) -> bool:
+    """Return whether `photograph` is the one from which the faces with these fingerprints were cut.
+
+    It may be turned or mirrored, because a file's orientation is part of its metadata.
+    """
+
+    def is_near(one: str, other: str) -> bool:
+        return hamming(bytes.fromhex(one), bytes.fromhex(other)) <= UNCHANGED_DISTANCE_MAX
+
+    views = (np.rot90(side, turns) for side in (photograph, photograph[:, ::-1]) for turns in range(4))
+    return bool(fingerprints) and any(
+        is_near(hash_of(view), fingerprints[0].photograph)
+        and all(is_near(_face_hash(view, face.placement(view.shape[1])), face.face) for face in fingerprints)
+        for view in map(np.ascontiguousarray, views)
+    )
 
 
 class KnownFaces:

@@ -7,7 +7,8 @@ DIR/contact-sheet.html        all crops, for a person to check
 DIR/crops.jsonl               the options, and one line for each finished photograph
 
 A photograph gets its line after its crops are written. A stopped run therefore continues with the first
-photograph that has no line, and a crop that has a line but no file was deleted on purpose.
+photograph that has no line, and a crop that has a line but no file was deleted on purpose. A
+photograph that has changed gets further lines, of which the last counts.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ import io
 import json
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -28,9 +29,10 @@ from ...media.errors import TargetExistsError
 from ...media.files.atomic_write import write_file
 from ...media.files.result_folder import ResultFolder
 from ...media.files.spreadsheet_cells import without_formula
-from ..data.csv_tables import read_table
+from ..data.csv_tables import read_table, split_cell_lines
 from ..data.identities import LABELS_NAME
 from ..data.list_files import one_file
+from ..data.placeholder_names import is_placeholder
 from .duplicate_faces import Fingerprint
 from .face_crops import CropOptions
 
@@ -67,6 +69,7 @@ class PhotographEntry:
 
     photograph: str
     sha256: str
+    """The hash of the photograph's file, or "" if the photograph has to be cropped again."""
     is_group: bool
     crops: tuple[StoredCrop, ...]
     dropped: tuple[str, ...]
@@ -92,6 +95,8 @@ class CropFolder(ResultFolder):
         self._header = {"format": FORMAT, **asdict(options)}
         self.entries: dict[str, PhotographEntry] = {}
         """The photographs whose faces have been cropped, keyed by their path in the source folder or archive."""
+        self.retired: list[StoredCrop] = []
+        """The deleted crops of photographs that have changed since. Their names may now belong to other faces."""
 
     @contextmanager
     def opened(self) -> Iterator[None]:
@@ -114,7 +119,24 @@ class CropFolder(ResultFolder):
         """Log that a photograph is finished, so that a later run skips it. Its cropped faces must be saved already."""
         with (self.path / RECORD_FILE).open("a", encoding="ascii") as record:
             record.write(json.dumps(asdict(entry)) + "\n")
+        self._remember(entry)
+
+    def _remember(self, entry: PhotographEntry) -> None:
+        """Make `entry` the current one of its photograph. Copies that relied on a crop which it lacks become unfinished."""
+        earlier = self.entries.get(entry.photograph)
+        retired = [crop for crop in earlier.crops if crop not in entry.crops] if earlier else []
+        self.retired += retired
+        if names := {crop.name for crop in retired}:
+            for copy in [copy for copy in self.entries.values() if not names.isdisjoint(copy.originals)]:
+                originals = tuple(name for name in copy.originals if name not in names)
+                self.entries[copy.photograph] = replace(copy, sha256="", originals=originals)
         self.entries[entry.photograph] = entry
+
+    def drop_label(self, name: str) -> None:
+        """Remove a crop's row from `labels.csv`, before its file name is given to another face."""
+        rows = self._label_rows()
+        if rows.pop(name, None):
+            self._write_labels(list(rows.values()))
 
     def crops(self) -> list[StoredCrop]:
         """Return the saved face crops whose files the user has not deleted, sorted by name."""
@@ -138,20 +160,26 @@ class CropFolder(ResultFolder):
             rows.append(row)
         self._write_labels(rows)
         sections: dict[str, list[bytes]] = {"With a name": [], "Without a name": []}
-        for row in rows:
-            title = "With a name" if row["identity"] else "Without a name"
-            sections[title].append(figure(row["file"], None, remark=row["identity"]))
+        named = {row["file"]: "" if is_placeholder(row["identity"]) else row["identity"] for row in rows}
+        for name, who in named.items():
+            sections["With a name" if who else "Without a name"].append(figure(name, None, remark=who))
         write_file(self.path / SHEET_FILE, sheet_page(_INSTRUCTIONS, sections))
-        return {row["file"]: row["identity"] for row in rows}
+        return named
 
     def _label_rows(self) -> dict[str, dict[str, str]]:
         if not self.has(LABELS_NAME):
             return {}
-        rows = read_table(one_file(self.path / LABELS_NAME), lambda columns: columns >= set(COLUMNS[:2]))
-        if rows is None:
+        table = read_table(one_file(self.path / LABELS_NAME), lambda columns: columns >= set(COLUMNS[:2]))
+        if table is None:
             raise TargetExistsError(
                 f"{self.path / LABELS_NAME} has lost its columns file and identity",
                 hint="restore them, or delete the table to have it written again",
+            )
+        rows = list(table)
+        if split := split_cell_lines(rows, COLUMNS[1:2]):  # writing the table again would hide the mistake
+            raise TargetExistsError(
+                f"{self.path / LABELS_NAME} line {split[0]} has more cells than the table has columns",
+                hint='put a name with a comma in quotes, as in "Lee, Ann", and give every column a heading',
             )
         return {row.value(["file"]): dict(row.cells) for row in rows}
 
@@ -178,7 +206,9 @@ class CropFolder(ResultFolder):
                         f"{self.path} contains crops that were made with other options ({earlier})",
                         hint="use the same options, or choose another --out",
                     )
-                self.entries = {entry.photograph: entry for entry in map(PhotographEntry.from_json, entries)}
+                self.entries, self.retired = {}, []
+                for fields in entries:
+                    self._remember(PhotographEntry.from_json(fields))
             except (ValueError, KeyError, TypeError) as error:
                 raise TargetExistsError(f"{path} is damaged", hint="choose another --out") from error
             record.truncate(record.tell() - len(unfinished))

@@ -199,7 +199,95 @@ def test_changed_and_removed_photographs_are_reported(photos, out, crop):
     assert "another photograph of this name" in str(report.failed[0].error)
     assert "single/b.png-1.png" in report.warnings[0]
     (out / "single/a.png-1.png").unlink()
-    assert list(crop().people) == ["single/a.png-1.png", "single/b.png-1.png"]
+    report = crop()
+    assert list(report.people) == ["single/a.png-1.png", "single/b.png-1.png"]
+    assert "cropped again: single/a.png-1.png" in report.warnings[0]
+
+
+def with_metadata(image, change):
+    exif = Image.Exif()
+    exif[0x010E if change == "description" else 0x0112] = "holiday" if change == "description" else change
+    return file_of(Image.fromarray(image), "PNG", exif=exif)
+
+
+@pytest.mark.parametrize("change", ["description", 2, 3, 6])
+def test_new_metadata_or_orientation_brings_no_deleted_crop_back_and_is_no_error(photos, out, crop, change):
+    images = {"a.png": photograph(1), "b.png": photograph(2), "pair.png": pair(3)}
+    save(photos, images)
+    crop()
+    for name in ("single/a.png-1.png", "group/pair.png-2.png"):
+        (out / name).unlink()
+    save(photos, {name: with_metadata(image, change) for name, image in images.items()})
+    for report in (crop(), crop()):
+        assert list(report.people) == ["group/pair.png-1.png", "single/b.png-1.png"]
+        assert (report.failed, report.warnings, report.from_earlier_run) == ((), (), 3)
+
+
+@pytest.mark.parametrize("copy", ["a copy.png", "z copy.png"])
+def test_a_replaced_photograph_does_not_take_the_name_of_its_former_copy(photos, out, crop, copy):
+    save(photos, {"img.png": photograph(1)})
+    crop()
+    save(photos, {copy: photograph(1), "labels.csv": f"file,identity\n{copy},Ann\n".encode()})
+    assert crop().people == {"single/img.png-1.png": "Ann"}
+    save(photos, {"img.png": photograph(2)})
+    (out / "single/img.png-1.png").unlink()
+    report = crop()
+    assert report.people == {"single/img.png-1.png": "", f"single/{copy}-1.png": "Ann"} == crop().people
+    assert f"cropped again: single/{copy}-1.png." in report.warnings[0]
+
+
+def test_a_wrong_name_in_a_folder_of_an_earlier_release_is_corrected(photos, out, crop):
+    save(
+        photos, {"a.png": photograph(1), "b.png": photograph(1), "labels.csv": b"file,identity\nb.png,Ann\n"}
+    )
+    crop()
+    save(photos, {"a.png": photograph(2)})
+    (out / "single/a.png-1.png").unlink()
+    crop()
+    header, old, copy, _, new, *_ = (out / "crops.jsonl").read_text().splitlines(keepends=True)
+    (out / "crops.jsonl").write_text(header + old + copy + new)
+    (out / "labels.csv").write_text("file,identity,carried_over\nsingle/a.png-1.png,Ann,Ann\n")
+    (out / "single/b.png-1.png").unlink()
+    assert crop().people == {"single/a.png-1.png": "", "single/b.png-1.png": "Ann"}
+
+
+def test_a_name_that_was_set_by_hand_stays_only_with_its_face(photos, out, crop):
+    save(photos, {"a.png": photograph(1), "b.png": photograph(2)})
+    crop()
+    (out / "labels.csv").write_text("file,identity\nsingle/a.png-1.png,Ann\nsingle/b.png-1.png,Bob\n")
+    save(photos, {"a.png": photograph(3), "b.png": photograph(2)[:, 4:]})
+    shutil.rmtree(out / "single")
+    assert crop().people == {"single/a.png-1.png": "", "single/b.png-1.png": "Bob"}
+
+
+def test_an_old_crop_does_not_get_the_name_of_the_photograph_that_replaced_it(photos, crop):
+    save(photos, {"a.png": photograph(1), "labels.csv": b"file,identity\na.png,Ann\n"})
+    crop()
+    save(photos, {"a.png": photograph(2), "labels.csv": b"file,identity\na.png,Bob\n"})
+    report = crop()
+    assert (len(report.failed), report.people) == (1, {"single/a.png-1.png": "Ann"})
+
+
+def test_a_group_gets_the_face_that_it_shared_with_a_replaced_photograph(photos, out, crop):
+    group = pair(1)
+    alone = group.copy()
+    alone[:, 85:] = scene(160, 140)[:, 85:]
+    save(photos, {"a.png": alone, "pair.png": group})
+    assert list(crop().people) == ["group/pair.png-2.png", "single/a.png-1.png"]
+    save(photos, {"a.png": photograph(2)})
+    (out / "single/a.png-1.png").unlink()
+    report = crop()
+    assert list(report.people) == ["group/pair.png-1.png", "group/pair.png-2.png", "single/a.png-1.png"]
+    assert (report.failed, report.dropped) == ((), {})
+
+
+def test_an_unquoted_comma_in_a_corrected_name_is_refused(photos, out, crop):
+    save(photos, {"a.png": photograph(1), "b.png": photograph(2)})
+    crop()
+    table = out / "labels.csv"
+    table.write_text(table.read_text().replace("b.png-1.png,,", "b.png-1.png,Lee, Ann,"))
+    with pytest.raises(TargetExistsError, match="line 3 has more cells"):
+        crop()
 
 
 def test_a_photograph_that_is_moved_to_its_person_keeps_its_crop_and_names_it(photos, crop):
