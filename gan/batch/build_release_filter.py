@@ -12,7 +12,6 @@ from threadpoolctl import threadpool_limits
 
 from ..data.datasets import FaceSet, open_dataset, split_by_identity
 from ..data.identities import PeopleRule, PeopleSource
-from ..errors import FilterError
 from .release_filter import ReferenceFilter, compared_side
 
 FACE_SIDE_MAX = 256
@@ -41,25 +40,15 @@ def open_reference_filter(
     false_match_rate: float,
     kind: str = "pixels",
     people: PeopleRule = PeopleRule.TABLES_OR_GUESS,
-    digest: str | None = None,
 ) -> ReferenceFilter:
     """Read the real faces at `path`, and build a filter that rejects generated images resembling the training ones.
 
-    `resolution` is the side of the generated images. `digest` is the `reference_digest` that the filter must have.
-
-    Raises:
-        FilterError: the images or their labels are not those from which `digest` was computed.
+    `resolution` is the side of the generated images.
     """
     faces = open_dataset(path, resolution=reference_resolution(resolution, kind))
-    release_filter = calibrate_filter(
+    return calibrate_filter(
         faces, holdout_share=holdout_share, false_match_rate=false_match_rate, kind=kind, people=people
     )
-    if digest is not None and release_filter.reference_digest != digest:
-        raise FilterError(
-            f"the reference faces in {path} differ from those with which the release filter was set up",
-            hint="give every machine the same copy of the images and their labels",
-        )
-    return release_filter
 
 
 def calibrate_filter(
