@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 import numpy as np
-from PIL import Image, ImageDraw, ImageFont
+from PIL import Image, ImageDraw, ImageFont, ImageOps
 
 from ..data.datasets import Pixels
 from ..errors import ConfigError
@@ -80,8 +80,8 @@ def captioned_sheet(
     for number, (pixels, caption) in enumerate(zip(images, captions, strict=True)):
         row, column = divmod(number, columns)
         left, upper = MARGIN + column * cell_width, top + MARGIN + row * cell_height
-        enlarged = Image.fromarray(pixels).resize((FACE_SIDE, FACE_SIDE), Image.Resampling.NEAREST)
-        sheet.paste(enlarged, (left, upper))
+        method = Image.Resampling.LANCZOS if max(pixels.shape[:2]) > FACE_SIDE else Image.Resampling.NEAREST
+        sheet.paste(ImageOps.contain(Image.fromarray(pixels), (FACE_SIDE, FACE_SIDE), method), (left, upper))
         draw.multiline_text((left, upper + FACE_SIDE + 1), caption, fill=INK, font=font, spacing=1)
     return encode_png(np.asarray(sheet, dtype=np.uint8))
 

@@ -4,6 +4,8 @@ Floating-point results depend on how many images are computed together. The gene
 computes a fixed group of *m* images (a micro-batch), even if only one of them is wanted. Image *i* is row *i
 mod m* of micro-batch *i div m*. To keep results repeatable, each micro-batch runs in float32 on one thread.
 Several micro-batches run in parallel.
+
+PyTorch is imported only for a generator that needs it, and not for one in an ONNX file.
 """
 
 from __future__ import annotations
@@ -13,26 +15,37 @@ import io
 import itertools
 import time
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
-import torch
 from PIL import Image
 
 from ...consensus.latent_vectors import MAX_INDEX
 from ...media.files.atomic_write import write_atomically
 from ...media.system.resources import usable_cores
 from ..data.datasets import HALF_RANGE, Pixels
-from ..device import Device, torch_threads
 from ..errors import ConfigError, check_range
 from ..json_files import canonical_json
-from ..model.checkpoints import LoadedGenerator
 from ..model.latents import latent_batch
-from ..model.matrix_convolutions import use_fast_cpu_layers
+from .metadata_table import FILE_NAME, requested_columns, write_metadata
+from .onnx_generator import Floats, OnnxGenerator, OnnxRenderer
+from .portrait_options import PortraitOptions, portrait_codes
+
+if TYPE_CHECKING:
+    import torch
+
+    from ..device import Device
+    from ..model.checkpoints import LoadedGenerator
+
+AnyGenerator: TypeAlias = "LoadedGenerator | OnnxGenerator"
+JobT = TypeVar("JobT")
 
 DEFAULT_MICRO_BATCH = 64
+DEFAULT_MICRO_BATCH_PIXELS = DEFAULT_MICRO_BATCH * 128 * 128
+"""Most pixels of a micro-batch whose size the user did not choose, because a generator's memory grows with them."""
 MAX_MICRO_BATCH = 4096
 GENERATION_THREADS = 1
 """Number of CPU threads for one call of the generator.
@@ -71,34 +84,44 @@ class Renderer:
     Args:
         loaded: the generator.
         seed: 32 bytes that, with an image's index, determine its latent vector.
-        device: where to compute. float32 is used even if the device is set to bfloat16.
+        device: where to compute: `auto`, `cpu`, `cuda` or an open device. bfloat16 is never used.
         micro_batch: the number of images per generator call. It must be recorded, because it can affect the
             pixels.
         workers: the number of parallel generator calls; by default one per processor, and one on a GPU.
-        first_way: compute CPU convolutions as facechain 0.1.0 did, to reproduce its images. That is a third
-            slower, and a few images in a hundred differ by a grey level.
+        first_way: compute as earlier releases did, to reproduce their images (see `TorchRenderer`).
+        portraits: the people and attributes to draw. Only a portrait generator takes these options.
     """
 
     def __init__(
         self,
-        loaded: LoadedGenerator,
+        loaded: AnyGenerator,
         *,
         seed: bytes,
-        device: Device,
+        device: Device | str,
         micro_batch: int = DEFAULT_MICRO_BATCH,
         workers: int | None = None,
         first_way: bool = False,
+        portraits: PortraitOptions | None = None,
     ) -> None:
         check_range("the micro-batch size", micro_batch, 1, MAX_MICRO_BATCH)
         self.seed = seed
         self.micro_batch = micro_batch
-        self._device = device
-        self._dimension = loaded.config.generator.latent_dimension
-        self._module = loaded.module.to(device.torch_device)
-        on_cpu = device.torch_device.type == "cpu"
-        if on_cpu and not first_way:
-            use_fast_cpu_layers(self._module)
-        self._workers = workers or (usable_cores() if on_cpu else 1)
+        self.portraits = portrait_options_for(loaded, portraits)
+        self._dimension = loaded.latent_dimension
+        self._generate: Callable[[Floats], Pixels]
+        self.facts: Mapping[str, str]
+        """The kind of device that computes, and the version of the library, as a generation stage records them."""
+        if isinstance(loaded, OnnxGenerator):
+            kind = device if isinstance(device, str) else device.torch_device.type
+            self._generate = onnx = OnnxRenderer(loaded, kind, micro_batch=micro_batch)
+            self.facts, self._is_one_by_one = onnx.facts, onnx.is_one_by_one
+        else:
+            from .torch_renderer import TorchRenderer
+
+            network = TorchRenderer(loaded, device, threads=GENERATION_THREADS, first_way=first_way)
+            self._generate = lambda latents: quantize(network(latents))
+            self.facts, self._is_one_by_one = network.facts, False
+        self._workers = workers or (usable_cores() if self.facts["device"] == "cpu" else 1)
 
     def render(self, indices: Sequence[int]) -> Iterator[tuple[int, Pixels]]:
         """Generate the images with these indices, which must ascend. Yield each index with its uint8 image (H, W, 3)."""
@@ -111,21 +134,29 @@ class Renderer:
             (block, list(members))
             for block, members in itertools.groupby(indices, lambda index: index // self.micro_batch)
         ]
-        rendered = self.render_micro_batches([block for block, _ in wanted])
+        rendered = self._in_parallel(self._render_members, wanted)
         for (_, members), images in zip(wanted, rendered, strict=True):
-            for index in members:
-                yield index, images[index % self.micro_batch]
+            yield from zip(members, images, strict=True)
+
+    def _render_members(self, wanted: tuple[int, list[int]]) -> Pixels:
+        block, members = wanted
+        if self._is_one_by_one:
+            return self._generate(self._latents(members))
+        return self.render_micro_batch(block)[[index % self.micro_batch for index in members]]
 
     def render_micro_batches(self, blocks: Sequence[int]) -> Iterator[Pixels]:
         """Yield the generated images one micro-batch (the images of one generator call) at a time.
 
         `blocks` has the numbers of the wanted micro-batches. Worker threads render the next few in advance.
         """
+        return self._in_parallel(self.render_micro_batch, blocks)
+
+    def _in_parallel(self, render: Callable[[JobT], Pixels], jobs: Sequence[JobT]) -> Iterator[Pixels]:
         waiting: deque[Future[Pixels]] = deque()
         with ThreadPoolExecutor(self._workers, thread_name_prefix="render") as pool:
             try:
-                for block in blocks:
-                    waiting.append(pool.submit(self.render_micro_batch, block))
+                for job in jobs:
+                    waiting.append(pool.submit(render, job))
                     if len(waiting) > self._workers:
                         yield waiting.popleft().result()
                 while waiting:
@@ -140,15 +171,38 @@ class Renderer:
         has the shape (m, H, W, 3).
         """
         start = block * self.micro_batch
-        latents = latent_batch(self.seed, range(start, start + self.micro_batch), self._dimension)
-        with torch.inference_mode(), torch_threads(GENERATION_THREADS):
-            images = self._module(torch.from_numpy(latents).to(self._device.torch_device))
-            return quantize(images)
+        return self._generate(self._latents(range(start, start + self.micro_batch)))
+
+    def _latents(self, indices: Sequence[int]) -> Floats:
+        if self.portraits is None:
+            return latent_batch(self.seed, indices, self._dimension)
+        return portrait_codes(self.seed, indices, self.portraits)[0]
+
+
+def portrait_options_for(loaded: object, given: PortraitOptions | None) -> PortraitOptions | None:
+    """Return the options with which a generator draws people, or None if it is no portrait generator.
+
+    Raises:
+        ConfigError: options are given, but the source of the images cannot follow them.
+    """
+    if isinstance(loaded, OnnxGenerator) and loaded.is_portraits:
+        return given or PortraitOptions()
+    if given not in {None, PortraitOptions()}:
+        raise ConfigError(
+            "only a portrait generator can draw a chosen kind of person, or one person several times",
+            hint="use --generator portraits, or leave out --with and --per-person",
+        )
+    return None
+
+
+def default_micro_batch(width: int, height: int) -> int:
+    """Return the micro-batch for images of this size: `DEFAULT_MICRO_BATCH`, or less above 128 pixels a side."""
+    return max(1, min(DEFAULT_MICRO_BATCH, DEFAULT_MICRO_BATCH_PIXELS // (width * height)))
 
 
 def quantize(images: torch.Tensor) -> Pixels:
     """Convert images (N, 3, H, W) in [-1, 1] to uint8 (N, H, W, 3), rounding half to even."""
-    scaled = images.float().add(1.0).mul(HALF_RANGE).round().clamp(0, 255).to(torch.uint8)
+    scaled = images.float().add(1.0).mul(HALF_RANGE).round().clamp(0, 255).byte()
     result: Pixels = scaled.permute(0, 2, 3, 1).contiguous().cpu().numpy()
     return result
 
@@ -192,8 +246,8 @@ def write_images(
 ) -> WrittenImages:
     """Generate `count` images, starting at index `first`, and save them as PNG files in the folder `out`.
 
-    A list of the files' hashes and sizes (the manifest) is saved too. Raises `ConfigError` if `out` already
-    contains PNG files.
+    A list of the files' hashes and sizes (the manifest) is saved too, and for portraits a table of what each was
+    asked to show. Raises `ConfigError` if `out` already contains PNG files.
     """
     out.mkdir(parents=True, exist_ok=True)
     if any(out.glob("*.png")):
@@ -207,6 +261,15 @@ def write_images(
         on_image()
     manifest = manifest_bytes(objects)
     write_atomically(out / MANIFEST_FILE, lambda path: path.write_bytes(manifest))
+    if renderer.portraits is not None:
+        indices = range(first, first + count)
+        write_metadata(
+            out,
+            (
+                {FILE_NAME: image_name(i), **requested_columns(renderer.seed, i, renderer.portraits)}
+                for i in indices
+            ),
+        )
     return WrittenImages(
         count=count,
         first=first,

@@ -1,43 +1,160 @@
 """Load a face generator together with the records of how it was made, such as its data set and training run.
 
-The default is the pretrained generator that ships with the package.
+A generator is one of the two that ship with the package, a safetensors file that `facechain train` wrote, or an
+ONNX file. PyTorch is imported only for safetensors files. No pickle is ever loaded.
 """
 
 from __future__ import annotations
 
 import dataclasses
 import hashlib
+import json
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
-
-import torch
+from typing import TYPE_CHECKING, Final
 
 from ...consensus.enums_and_permissions import StageType
+from ...consensus.payloads import MAX_NAME_BYTES
 from ..errors import CheckpointError
-from ..model.checkpoints import GENERATOR_FILE, LoadedGenerator, load_generator, save_generator
-from ..provenance_records import STAGE_FILE, StageRecord, make_details, read_stages, write_stages
+from ..json_files import DOCUMENT_BYTES_MAX
+from ..provenance_records import STAGE_FILE, StageRecord, make_details, make_record, read_stages, write_stages
+from .onnx_generator import EXPORT_HINT, METADATA_KEY, ONNX_FILE, load_onnx_generator
+
+if TYPE_CHECKING:
+    from ..model.checkpoints import LoadedGenerator
+    from .generation import AnyGenerator
 
 ASSETS = Path(__file__).parents[1] / "assets"
 EARLIER = ASSETS / "earlier"
 """Folder with the generators of earlier releases, named by hash, so that their images can still be reproduced."""
 MAX_EMBEDDED_BYTES = 16 * 2**20
+SAFETENSORS_FILE: Final = "generator.safetensors"
+DEFAULT_GENERATOR: Final = "celeba-32"
+BUILT_IN: Final = {
+    DEFAULT_GENERATOR: ASSETS / SAFETENSORS_FILE,
+    "portraits": ASSETS / "portraits" / ONNX_FILE,
+}
+"""The file of each generator that ships with the package, by its name."""
+_PICKLE_STARTS: Final = (b"\x80", b"PK")
+"""The first bytes of a pickle, and of the zip archive in which `torch.save` wraps one."""
 
 
 def open_generator(checkpoint: Path | None) -> tuple[LoadedGenerator, tuple[StageRecord, ...]]:
-    """Load a generator, and the records of how it was made, from a file or the folder of a training run.
+    """Load a PyTorch generator, and the records of how it was made, from a file or the folder of a training run.
 
-    If `checkpoint` is None, the built-in generator is loaded.
+    If `checkpoint` is None, `celeba-32` is loaded.
     """
+    from ..model.checkpoints import load_generator
+
     path = ASSETS if checkpoint is None else checkpoint
     if path.is_dir():
-        path = path / GENERATOR_FILE
+        path = path / SAFETENSORS_FILE
     return load_generator(path), read_stages(path.with_name(STAGE_FILE))
 
 
+def open_any_generator(source: str | Path) -> tuple[AnyGenerator, tuple[StageRecord, ...]]:
+    """Load a generator of any kind, and the records of how it was made. `find_generator` explains `source`.
+
+    An ONNX file gets the records beside it only if they name its hash, and otherwise one that has its name.
+
+    Raises:
+        CheckpointError: there is no such generator, or its file cannot be used.
+    """
+    path = find_generator(source)
+    if not _is_onnx(path):
+        return open_generator(path)
+    loaded = load_onnx_generator(path)
+    stages = read_stages(path.with_name(STAGE_FILE))
+    if not _names(stages, loaded.digest):
+        printable = "".join(filter(str.isprintable, path.stem)).encode()[:MAX_NAME_BYTES]
+        name = printable.decode(errors="ignore").strip() or "unnamed"
+        stages = (
+            make_record(StageType.TRAINING, name, {"format": "onnx"}, source=None, artifact=loaded.digest),
+        )
+    return loaded, stages
+
+
+def find_generator(source: str | Path) -> Path:
+    """Return the file of a generator, given its built-in name, its file or the folder of its training run.
+
+    Text that is a built-in name means that generator, even if a file of that name exists.
+
+    Raises:
+        CheckpointError: there is no such generator.
+    """
+    if isinstance(source, str) and source in BUILT_IN:
+        return BUILT_IN[source]
+    path = Path(source)
+    if path.is_dir():
+        exported, trained = path / ONNX_FILE, path / SAFETENSORS_FILE
+        is_exported = exported.is_file() and (
+            not trained.is_file()
+            or _is_portrait_training_file(trained)
+            or _names(read_stages(path / STAGE_FILE), file_digest(exported))
+        )
+        if not (is_exported or trained.is_file()):
+            raise CheckpointError(
+                f"the folder {path} has neither {SAFETENSORS_FILE} nor {ONNX_FILE}",
+                hint="name the generator's file, or the folder of a training run",
+            )
+        return exported if is_exported else trained
+    if not path.is_file():
+        raise CheckpointError(
+            f"there is no generator {source}",
+            hint=f"name a file, the folder of a training run, or one of {', '.join(BUILT_IN)}",
+        )
+    return path
+
+
+def find_built_in(digest: bytes) -> Path | None:
+    """Return the file of the generator with this SHA-256, if this or an earlier release shipped it."""
+    current = (path for path in BUILT_IN.values() if path.is_file() and file_digest(path) == digest)
+    return next(EARLIER.glob(f"{digest.hex()}.*"), None) or next(current, None)
+
+
+def file_digest(path: Path) -> bytes:
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").digest()
+
+
 def earlier_generator(digest: bytes) -> LoadedGenerator | None:
-    """Load an earlier release's built-in generator by its SHA-256. Return None if none has that hash."""
+    """Load an earlier version of `celeba-32` by its SHA-256. Return None if none has that hash."""
     path = EARLIER / f"{digest.hex()}.safetensors"
-    return load_generator(path) if path.is_file() else None
+    return open_generator(path)[0] if path.is_file() else None
+
+
+def _names(stages: Sequence[StageRecord], digest: bytes) -> bool:
+    return any(record.stage_type is StageType.TRAINING and record.artifact == digest for record in stages)
+
+
+def _is_onnx(path: Path) -> bool:
+    """Return whether a generator's file is ONNX and not safetensors. Raise `CheckpointError` for other known kinds."""
+    with path.open("rb") as file:
+        start = file.read(10)
+    if _is_portrait_training_file(path):
+        raise CheckpointError(
+            f"{path} only serves to continue the training of a portrait generator",
+            hint=f"generate with {path.with_name(ONNX_FILE)}, which `facechain train` writes when it ends",
+        )
+    if start[8:] == b'{"':
+        return False
+    if start.startswith(_PICKLE_STARTS):
+        raise CheckpointError(
+            f"{path} is a pickle or a zip archive. facechain loads no pickles, because they can run any code",
+            hint=f"export the generator as ONNX: {EXPORT_HINT}",
+        )
+    return path.suffix.lower() != ".safetensors"
+
+
+def _is_portrait_training_file(path: Path) -> bool:
+    """Return whether the JSON header of a safetensors file describes a generator of the family `portrait`."""
+    with path.open("rb") as file, suppress(KeyError, TypeError, ValueError, RecursionError):
+        size_bytes = int.from_bytes(file.read(8), "little")
+        header = json.loads(file.read(size_bytes)) if size_bytes <= DOCUMENT_BYTES_MAX else {}
+        about = json.loads(header["__metadata__"][METADATA_KEY])
+        return bool(about["config"]["generator"]["family"] == "portrait")
+    return False
 
 
 def export_generator(source: Path, folder: Path, *, stages: Sequence[StageRecord]) -> bytes:
@@ -49,8 +166,12 @@ def export_generator(source: Path, folder: Path, *, stages: Sequence[StageRecord
     Raises:
         CheckpointError: the copy is larger than `MAX_EMBEDDED_BYTES`.
     """
+    import torch
+
+    from ..model.checkpoints import load_generator, save_generator
+
     loaded = load_generator(source)
-    target = folder / GENERATOR_FILE
+    target = folder / SAFETENSORS_FILE
     save_generator(target, loaded.module, loaded.config, images_seen=loaded.images_seen, dtype=torch.float16)
     data = target.read_bytes()
     if len(data) > MAX_EMBEDDED_BYTES:

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import numpy as np
 from PIL import Image
 
 from ...media.errors import MarkError
-from ...media.pixels.pixel_hashing import decode_image, pixel_hash
+from ...media.pixels.pixel_hashing import Pixels as DecodedImage
+from ...media.pixels.pixel_hashing import pixel_hash
 from ...media.watermark.embedding import check_size
 from ...media.watermark.embedding_v1 import embed_v1
 from ...media.watermark.interface import BuiltInWatermarks, embed_in
@@ -20,15 +22,82 @@ from ...media.watermark.registration_code import watermark_code
 from ...media.watermark.strength import WatermarkStrength
 from ...media.watermark.trustmark import LEAST_SIDE
 from ...media.watermark.trustmark_reader import TrustMarkReader
-from ..device import open_device
+from ..data.datasets import Pixels
 from ..errors import ConfigError
-from ..model.checkpoints import LoadedGenerator
-from .generation import Renderer, encode_png
-from .load_generator import earlier_generator, open_generator
+from .generation import Renderer, portrait_options_for
+from .load_generator import BUILT_IN, file_digest, find_built_in, find_generator, open_any_generator
+from .onnx_generator import OnnxGenerator
+from .portrait_options import PortraitOptions
+
+ROUNDING_LEVELS: Final = 1
+"""The largest difference of a value, in levels of 255, that is put down to another device's rounding."""
 
 
 class OtherModelError(ConfigError):
     """The generator file differs from the one with which the image was registered."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RegisteredImage:
+    """What the chain says about how an image was generated."""
+
+    pixel_hash: bytes
+    model: bytes
+    """The SHA-256 of the generator's file."""
+    seed: bytes
+    index: int
+    micro_batch: int
+    details: Mapping[str, str] = field(default_factory=dict)
+    """The details of the generation stage, with the kind of device and the options of a portrait generator."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Regeneration:
+    """How close an image that was generated again came to the registered one."""
+
+    is_exact: bool
+    difference_levels: int | None
+    """The largest difference of any value, or None if only the hash could be compared, and it differs."""
+    computed_by: Mapping[str, str]
+    """The kind of device and the version of the library that came closest."""
+
+    @property
+    def is_within_rounding(self) -> bool:
+        """Whether the pixels are the same, or differ only as another device's rounding makes them."""
+        return self.difference_levels is not None and self.difference_levels <= ROUNDING_LEVELS
+
+
+def regenerate(
+    image: RegisteredImage,
+    *,
+    pixels: Pixels | None = None,
+    generator: str | Path | None = None,
+    device: str = "auto",
+    trustmarks: TrustMarkReader | None = None,
+) -> Regeneration:
+    """Generate a registered image again, and compare it. A match with or without a watermark counts.
+
+    `pixels` (H, W, 3) allow to measure a difference, and are ignored unless they are the registered ones.
+    `generator` is a name or path; with None, the model is sought among the built-in ones. With `auto`, the kind of
+    device that the stage names is tried first, if this machine has one.
+
+    Raises:
+        OtherModelError: the generator's hash is not the registered one. The file is then not run.
+    """
+    if pixels is not None and _hash_of(pixels) != image.pixel_hash:
+        pixels = None
+    code, reader = watermark_code(image.seed, image.index), trustmarks or TrustMarkReader(None)
+    inexact = []
+    for renderer in _renderers(image, _registered_file(image.model, generator), device):
+        ((_, plain),) = renderer.render([image.index])
+        for found in itertools.chain([plain], _watermarked(plain, code, reader)):
+            if _hash_of(found) == image.pixel_hash:
+                return Regeneration(is_exact=True, difference_levels=0, computed_by=renderer.facts)
+            levels = None
+            if pixels is not None and pixels.shape == found.shape:
+                levels = int(np.abs(pixels.astype(np.int16) - found).max())
+            inexact.append(Regeneration(is_exact=False, difference_levels=levels, computed_by=renderer.facts))
+    return min(inexact, key=lambda result: result.difference_levels or 0)
 
 
 def reproduces(
@@ -42,40 +111,51 @@ def reproduces(
     device: str = "auto",
     trustmarks: TrustMarkReader | None = None,
 ) -> bool:
-    """Generate image `index` of a batch again, and return whether it has the pixel hash `registered`.
-
-    A match with or without a watermark counts. `model` is the SHA-256 of the generator. `checkpoint` is the
-    generator's file or training folder; if it is None, facechain's built-in generator is used.
-
-    Raises:
-        OtherModelError: the generator's hash is not `model`.
-    """
-    code, reader = watermark_code(seed, index), trustmarks or TrustMarkReader(None)
-    for first_way in (False, True):
-        renderer = Renderer(
-            _generator(model, checkpoint),
-            seed=seed,
-            device=open_device(device, bf16=False),
-            micro_batch=micro_batch,
-            first_way=first_way,
-        )
-        ((_, pixels),) = renderer.render([index])
-        for image in itertools.chain([pixels], _watermarked(pixels, code, reader)):
-            if pixel_hash(decode_image(encode_png(image))) == registered:
-                return True
-    return False
+    """Return whether `regenerate` gives exactly the pixel hash `registered`, for an image without options."""
+    image = RegisteredImage(
+        pixel_hash=registered, model=model, seed=seed, index=index, micro_batch=micro_batch
+    )
+    return regenerate(image, generator=checkpoint, device=device, trustmarks=trustmarks).is_exact
 
 
-def _generator(model: bytes, checkpoint: Path | None) -> LoadedGenerator:
-    loaded = earlier_generator(model) if checkpoint is None else None
-    if loaded is None:
-        loaded, _ = open_generator(checkpoint)
-    if loaded.digest != model:
+def _registered_file(model: bytes, generator: str | Path | None) -> Path:
+    path = find_built_in(model) if generator is None or generator in BUILT_IN else find_generator(generator)
+    if path is None or file_digest(path) != model:
         raise OtherModelError(
-            f"{checkpoint or 'the built-in generator'} is not the registered model",
+            f"{generator or 'the built-in generator'} is not the registered model",
             hint=f"use the generator with SHA-256 {model.hex()}",
         )
-    return loaded
+    return path
+
+
+def _renderers(image: RegisteredImage, path: Path, device: str) -> Iterator[Renderer]:
+    """Yield a renderer for each way in which the image may have been computed, the likeliest first."""
+    if device == "auto" and image.details.get("device") == "cpu":
+        device = "cpu"
+    for first_way in (False, True):
+        loaded, _ = open_any_generator(path)  # anew, because rendering changes a PyTorch module
+        portraits = None
+        if portrait_options_for(loaded, None) and image.details:
+            portraits = PortraitOptions.from_details(image.details)
+        renderer = Renderer(
+            loaded,
+            seed=image.seed,
+            device=device,
+            micro_batch=image.micro_batch,
+            first_way=first_way,
+            portraits=portraits,
+        )
+        yield renderer
+        if isinstance(loaded, OnnxGenerator):
+            break
+    if (
+        device == "auto" and renderer.facts["device"] != "cpu"
+    ):  # up to 0.4.0, Ray's CPUs were recorded as `cuda`
+        yield from _renderers(image, path, "cpu")
+
+
+def _hash_of(pixels: Pixels) -> bytes:
+    return pixel_hash(DecodedImage.from_array(pixels))
 
 
 def _watermarked(image: Any, code: bytes, reader: TrustMarkReader) -> Iterator[Any]:

@@ -18,6 +18,7 @@ from safetensors.torch import save_file
 from torch import Tensor
 
 from ...media.files.atomic_write import write_atomically
+from ..data.identities import PeopleRule
 from ..errors import CheckpointError, ConfigError
 from .config import TrainingConfig, from_json, to_json
 from .networks import make_generator
@@ -117,6 +118,23 @@ class LoadedGenerator:
     digest: bytes
     """The SHA-256 of the generator's file (32 bytes), which identifies its exact weights."""
     path: Path
+
+    @property
+    def width(self) -> int:
+        return self.config.generator.resolution
+
+    @property
+    def height(self) -> int:
+        return self.config.generator.resolution
+
+    @property
+    def latent_dimension(self) -> int:
+        return self.config.generator.latent_dimension
+
+    @property
+    def people(self) -> PeopleRule:
+        """How the training run decided who is in each image."""
+        return self.config.people
 
     @property
     def missing_images(self) -> int:

@@ -1,10 +1,11 @@
-"""Reads the files of a model folder, and runs its ONNX networks with ONNX Runtime."""
+"""Runs ONNX networks with ONNX Runtime, and reads the files of the anonymiser's model folder."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
-from contextlib import contextmanager
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, redirect_stdout
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
@@ -21,12 +22,16 @@ PAINTER_FILE: Final = "painter.onnx"
 MAX_FILE_BYTES: Final = 64 * 2**20
 MODEL_HINT: Final = "name a folder that `facechain train-anonymizer` has finished"
 _FATAL_ONLY: Final = 4
+_CPU: Final = "CPUExecutionProvider"
+_CUDA: Final = "CUDAExecutionProvider"
 _SESSIONS: Final[WeakValueDictionary[tuple[bytes, int], Any]] = WeakValueDictionary()
 """The networks that are in use, by file content and number of threads, so that none is loaded twice."""
 
 
 class OnnxNetwork:
-    """A callable ONNX neural network. It is thread-safe.
+    """A callable ONNX neural network on the CPU. It is thread-safe.
+
+    If `threads` is given, it replaces the class's number of threads for this network.
 
     Raises:
         ValueError: `content` is not a network that ONNX Runtime can run.
@@ -38,21 +43,54 @@ class OnnxNetwork:
     Raise it only in a process that never forks: a forked child would wait for the missing threads when it exits.
     """
 
-    def __init__(self, content: bytes) -> None:
-        self._content, key = content, (content, self.threads)
-        self._session = _SESSIONS[key] = _SESSIONS.get(key) or self._load()
+    def __init__(self, content: bytes, *, threads: int | None = None) -> None:
+        self._content, self._threads = content, threads or self.threads
+        key = (content, self._threads)
+        self._session = _SESSIONS[key] = _SESSIONS.get(key) or self._load([_CPU])
 
-    def _load(self) -> Any:
+    def _load(self, providers: list[object]) -> Any:
         runtime = _runtime_without_telemetry()
         options = runtime.SessionOptions()
-        options.intra_op_num_threads = self.threads
+        options.intra_op_num_threads = self._threads
+        options.add_session_config_entry("session.load_model_format", "ONNX")
         options.add_session_config_entry("session.intra_op.allow_spinning", "0")
         options.enable_mem_pattern = False  # it would store a plan for each size of input, without limit
         options.log_severity_level = _FATAL_ONLY
         with _builtin_errors():
             return runtime.InferenceSession(
-                self._content, options, providers=["CPUExecutionProvider"], enable_fallback=False
+                self._content, options, providers=providers, enable_fallback=False
             )
+
+    def on_cuda(self, settings: Mapping[str, str]) -> OnnxNetwork:
+        """Return a copy that runs on the first GPU, with these options of ONNX Runtime's CUDA provider.
+
+        Raises:
+            ValueError: ONNX Runtime cannot use a GPU. The message says why.
+        """
+        runtime = _runtime_without_telemetry()
+        if _CUDA not in runtime.get_available_providers():
+            raise ValueError("this build has no CUDA support")
+        with redirect_stdout(sys.stderr):  # it prints its failures to standard output
+            getattr(
+                runtime, "preload_dlls", lambda: None
+            )()  # from 1.21 on, finds the CUDA that pip installed
+            session = self._load([(_CUDA, dict(settings)), _CPU])
+        if _CUDA not in session.get_providers():
+            raise ValueError("it could not load the CUDA libraries")
+        moved = OnnxNetwork(self._content, threads=self._threads)
+        moved._session = session
+        return moved
+
+    @property
+    def inputs(self) -> Sequence[Any]:
+        """The inputs that a caller must give, each with a `name`, a `type` and a `shape`."""
+        return list(self._session.get_inputs())
+
+    @property
+    def metadata(self) -> Mapping[str, str]:
+        """The entries that the file's author added to it."""
+        with _builtin_errors():
+            return dict(self._session.get_modelmeta().custom_metadata_map)
 
     def __reduce__(self) -> tuple[object, ...]:
         return OnnxNetwork, (self._content,)
@@ -65,6 +103,11 @@ class OnnxNetwork:
         arrays = {name: np.ascontiguousarray(array, dtype=np.float32) for name, array in inputs.items()}
         with _builtin_errors():
             return list(self._session.run(None, arrays))
+
+
+def runtime_version() -> str:
+    """Return the version of ONNX Runtime."""
+    return str(_runtime_without_telemetry().__version__)
 
 
 def _runtime_without_telemetry() -> ModuleType:

@@ -1,0 +1,254 @@
+"""Loads and runs a generator in an ONNX file, without PyTorch.
+
+The file maps latent vectors (N, D) to RGB images (N, 3, H, W) in [-1, 1]. It may be facechain's own portrait
+generator, which says so in its metadata, or any other generator that was exported.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ...media.anonymization.onnx_network import OnnxNetwork, runtime_version
+from ..data.datasets import HALF_RANGE, Pixels
+from ..data.identities import PeopleRule
+from ..errors import CheckpointError, ConfigError, ProducerError, check_range
+from ..model import portrait_code
+from ..model.latents import latent_batch
+from .onnx_file import OnnxRefused, check_onnx
+from .portrait_options import PortraitOptions, portrait_codes
+
+ONNX_FILE: Final = "generator.onnx"
+MAX_ONNX_BYTES: Final = 2**29
+"""Size limit of the file. StyleGAN2 at 1024 pixels takes a quarter of it."""
+MAX_LATENT_DIMENSION: Final = 2**16
+MAX_FIXED_BATCH: Final = 4_096
+MAX_SIDE: Final = 4_096
+MAX_CALL_PIXELS: Final = 2**26
+"""Most pixels of one micro-batch, whose size a stranger's registration can dictate to an auditor."""
+METADATA_KEY: Final = "facechain"
+LEVELS_NOT_UNITS: Final = 32
+"""An image with a value above this, and none below zero, is taken to be in grey levels instead of [-1, 1]."""
+TRIAL_IMAGES: Final = 2
+"""How many portraits from a GPU are compared with the CPU's before that GPU is used."""
+EXPORT_HINT: Final = "see 'Use an ONNX file' in docs/producer.md"
+
+Floats = NDArray[np.float32]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OnnxGenerator:
+    """A generator in an ONNX file that was checked and has made one trial image."""
+
+    network: OnnxNetwork = field(repr=False)
+    """The network, ready to run on the CPU."""
+    digest: bytes
+    """The SHA-256 of the file."""
+    path: Path
+    width: int
+    height: int
+    is_portraits: bool
+    """Whether the input is a code of `portrait_code`, with a person and attributes, instead of random numbers."""
+    people: PeopleRule = PeopleRule.TABLES_OR_GUESS
+    """How the training run decided who is in each image. The release filter splits its faces in the same way."""
+
+    @property
+    def latent_dimension(self) -> int:
+        return int(self.network.inputs[0].shape[1])
+
+
+class OnnxRenderer:
+    """Turns latent vectors into pixels with ONNX Runtime. It is thread-safe.
+
+    `device` is `cpu`, `cuda`, or `auto` for a GPU if ONNX Runtime can use one.
+
+    Raises:
+        ConfigError: the micro-batch has too many pixels, or `cuda` was asked for and does not work.
+    """
+
+    def __init__(self, generator: OnnxGenerator, device: str, *, micro_batch: int) -> None:
+        most = MAX_CALL_PIXELS // (generator.width * generator.height)
+        check_range(
+            f"the micro-batch for images of {generator.width}x{generator.height}", micro_batch, 1, most
+        )
+        self._generator = generator
+        self._network, kind = generator.network, "cpu"
+        if device != "cpu":
+            try:
+                self._network, kind = _on_gpu(generator, micro_batch), "cuda"
+            except (ValueError, MemoryError, ProducerError) as error:
+                if device != "auto":
+                    raise ConfigError(
+                        f"ONNX Runtime cannot use a GPU: {error!s:.300}",
+                        hint="use --device cpu, or see docs/gpu.md for the package onnxruntime-gpu",
+                    ) from error
+        self.facts = {"device": kind, "onnxruntime": runtime_version()}
+        self.is_one_by_one = generator.is_portraits and kind == "cpu"
+        """Whether each image is computed alone. Portraits allow that, and one of them fits the processor's cache."""
+
+    def __call__(self, latents: Floats) -> Pixels:
+        """Return the uint8 images (N, H, W, 3) of the latent vectors (N, D), rounding half to even."""
+        generator = self._generator
+        images = _run(self._network, latents, generator.path, one_by_one=self.is_one_by_one)
+        if images.shape[2:] != (generator.height, generator.width):
+            raise CheckpointError(f"{generator.path} makes images of several sizes", hint=EXPORT_HINT)
+        levels = np.rint((images + np.float32(1)) * np.float32(HALF_RANGE)).clip(0, 255).astype(np.uint8)
+        return np.ascontiguousarray(levels.transpose(0, 2, 3, 1))
+
+
+def load_onnx_generator(path: Path) -> OnnxGenerator:
+    """Read and check an ONNX generator.
+
+    Raises:
+        CheckpointError: the file is unreadable, too large, unsafe to run, or not a generator.
+    """
+    try:
+        if path.stat().st_size > MAX_ONNX_BYTES:
+            raise CheckpointError(f"{path} is too large; the limit is {MAX_ONNX_BYTES >> 20} MiB")
+        content = path.read_bytes()
+        check_onnx(content)
+        network = OnnxNetwork(content, threads=1)
+    except OSError as error:
+        raise CheckpointError(f"cannot read the generator {path}: {error.strerror}") from error
+    except OnnxRefused as error:
+        raise CheckpointError(f"{path} {error}") from error
+    except ValueError as error:
+        raise CheckpointError(f"ONNX Runtime cannot load {path}: {error!s:.300}", hint=EXPORT_HINT) from error
+    dimension, about = _latent_dimension(network, path), _about(network)
+    is_portraits = about.get("format") == portrait_code.FORMAT
+    if is_portraits and dimension != portrait_code.DIMENSION:
+        raise CheckpointError(f"{path} is no portrait generator: its input has {dimension} numbers")
+    if "format" in about and not is_portraits:
+        raise CheckpointError(
+            f"{path} has the format {about['format']!r:.80}, which this release of facechain does not know"
+        )
+    height, width = _trial_size(network, path, dimension, is_portraits=is_portraits)
+    return OnnxGenerator(
+        network=network,
+        digest=hashlib.sha256(content).digest(),
+        path=path,
+        width=width,
+        height=height,
+        is_portraits=is_portraits,
+        people=_people(about),
+    )
+
+
+def _latent_dimension(network: OnnxNetwork, path: Path) -> int:
+    """Return D of the network's one input, which has the shape (N, D), or (N, D, 1, 1) as in a DCGAN."""
+    inputs = network.inputs
+    if len(inputs) == 1 and inputs[0].type == "tensor(float)" and len(shape := inputs[0].shape) >= 2:
+        has_dimension = isinstance(shape[1], int) and 1 <= shape[1] <= MAX_LATENT_DIMENSION
+        if (
+            has_dimension
+            and set(shape[2:]) <= {1}
+            and (not isinstance(shape[0], int) or 1 <= shape[0] <= MAX_FIXED_BATCH)
+        ):
+            return int(shape[1])
+    found = "; ".join(f"{item.name!r}, a {item.type} of shape {item.shape}" for item in inputs) or "none"
+    raise CheckpointError(
+        f"{path} must have one float32 input of shape (N, D), with a fixed D, but it has {found:.300}",
+        hint=EXPORT_HINT,
+    )
+
+
+def _about(network: OnnxNetwork) -> dict[str, Any]:
+    with suppress(ValueError, RecursionError):
+        about = json.loads(network.metadata.get(METADATA_KEY, "{}"))
+        if isinstance(about, dict):
+            return about
+    return {}
+
+
+def _people(about: dict[str, Any]) -> PeopleRule:
+    with suppress(KeyError, TypeError, ValueError):
+        return PeopleRule(about["config"]["people"])
+    return PeopleRule.TABLES_OR_GUESS
+
+
+def _trial_latents(count: int, dimension: int, *, is_portraits: bool) -> Floats:
+    seed, indices = bytes(32), range(count)
+    if is_portraits:
+        return portrait_codes(seed, indices, PortraitOptions())[0]
+    return latent_batch(seed, indices, dimension)
+
+
+def _trial_size(network: OnnxNetwork, path: Path, dimension: int, *, is_portraits: bool) -> tuple[int, int]:
+    """Generate one image, and return its height and width. Exported files often do not declare them."""
+    (image,) = _run(network, _trial_latents(1, dimension, is_portraits=is_portraits), path)
+    if image.min() >= 0 and image.max() > LEVELS_NOT_UNITS:
+        raise CheckpointError(
+            f"{path} gives values up to {image.max():.0f}, but they must be in [-1, 1]", hint=EXPORT_HINT
+        )
+    return image.shape[1], image.shape[2]
+
+
+def _run(network: OnnxNetwork, latents: Floats, path: Path, *, one_by_one: bool = False) -> Floats:
+    """Return the network's images (N, 3, H, W). If the file fixes N, it is called as often as needed."""
+    (latent,) = network.inputs
+    group = latent.shape[0] if isinstance(latent.shape[0], int) else 1 if one_by_one else len(latents)
+    padded = np.pad(latents, ((0, -len(latents) % group), (0, 0)), mode="edge")
+    parts = []
+    for part in padded.reshape(-1, group, *latent.shape[1:]):
+        try:
+            outputs = network.outputs(**{latent.name: part})
+        except ValueError as error:
+            raise CheckpointError(
+                f"{path} fails on {group} latent vectors: {error!s:.300}",
+                hint="if it was exported for one image at a time, use --micro-batch 1",
+            ) from error
+        except MemoryError as error:
+            raise ConfigError(
+                f"there is not enough memory to generate {group} images at once with {path}",
+                hint="lower --micro-batch",
+            ) from error
+        parts.append(_checked_images(outputs, group, path))
+    return np.concatenate(parts)[: len(latents)]
+
+
+def _checked_images(outputs: list[Any], count: int, path: Path) -> Floats:
+    images = outputs[0] if len(outputs) == 1 else None
+    if not (
+        isinstance(images, np.ndarray)
+        and images.dtype.kind == "f"
+        and images.ndim == 4
+        and images.shape[:2] == (count, 3)
+        and all(1 <= side <= MAX_SIDE for side in images.shape[2:])
+    ):
+        found = "; ".join(
+            f"{getattr(item, 'dtype', 'a list')} {getattr(item, 'shape', '')}" for item in outputs
+        )
+        raise CheckpointError(
+            f"{path} must give one float output of shape ({count}, 3, H, W), with at most {MAX_SIDE} pixels a "
+            f"side, but it gives {found:.300}",
+            hint=EXPORT_HINT,
+        )
+    if not np.isfinite(images).all():
+        raise CheckpointError(f"{path} gives values that are not finite numbers", hint="export it in float32")
+    return images.astype(np.float32, copy=False)
+
+
+def _on_gpu(generator: OnnxGenerator, micro_batch: int) -> OnnxNetwork:
+    """Return the generator's network on a GPU, without TF32, or raise ValueError.
+
+    A portrait's sums are exact unless cuDNN picks a Winograd or FFT algorithm, which `DEFAULT` avoids but does not
+    rule out. It picks by the shapes, so a whole micro-batch is tried and compared with the CPU's result.
+    """
+    search = (
+        "DEFAULT" if generator.is_portraits else "HEURISTIC"
+    )  # both choose without timing, so they repeat
+    network = generator.network.on_cuda({"use_tf32": "0", "cudnn_conv_algo_search": search})
+    latents = _trial_latents(micro_batch, generator.latent_dimension, is_portraits=generator.is_portraits)
+    images = _run(network, latents, generator.path)[:TRIAL_IMAGES]
+    if generator.is_portraits and not np.array_equal(
+        images, _run(generator.network, latents[:TRIAL_IMAGES], generator.path)
+    ):
+        raise ValueError("its portraits differ from those of a CPU")
+    return network

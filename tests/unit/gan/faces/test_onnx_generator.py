@@ -1,0 +1,195 @@
+import json
+import pickle
+from importlib.metadata import distributions
+
+import numpy as np
+import onnx
+import pytest
+from onnx import TensorProto, helper, numpy_helper
+from onnx.reference import ReferenceEvaluator
+from safetensors.numpy import save_file
+
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.errors import CheckpointError, ConfigError
+from facechain.gan.faces import onnx_generator
+from facechain.gan.faces.generation import Renderer, default_micro_batch
+from facechain.gan.faces.load_generator import file_digest, open_any_generator
+from facechain.gan.faces.portrait_options import PortraitOptions
+from facechain.gan.faces.regenerate_image import OtherModelError, RegisteredImage, regenerate
+from facechain.gan.model.latents import latent_batch
+from facechain.gan.provenance_records import make_record, write_stages
+from support.onnx_generators import write_generator, write_portraits
+
+SEED = bytes(range(32))
+
+
+def rendered(path, indices=range(6), **options):
+    renderer = Renderer(
+        open_any_generator(path)[0], seed=SEED, **{"device": "cpu", "micro_batch": 4, **options}
+    )
+    return np.stack([pixels for _, pixels in renderer.render(indices)])
+
+
+def refusal(path):
+    with pytest.raises(CheckpointError) as caught:
+        open_any_generator(path)
+    return caught.value.diagnostics()
+
+
+@pytest.mark.parametrize("batch", ["N", 1, 3])
+def test_images_are_the_files_output_for_the_protocols_latents(tmp_path, batch):
+    path = write_generator(tmp_path / "g.onnx", batch=batch)
+    (expected,) = ReferenceEvaluator(str(path)).run(None, {"code": latent_batch(SEED, range(6), 16)})
+    assert np.abs(rendered(path) - (expected.transpose(0, 2, 3, 1) + 1) * 127.5).max() <= 0.501
+    assert np.array_equal(rendered(path, [1, 5]), rendered(path)[[1, 5]])
+
+
+def test_portraits_follow_their_options_and_other_generators_refuse_them(tmp_path):
+    path, women = write_portraits(tmp_path / "p.onnx"), PortraitOptions.parse(["sex=female"])
+    assert np.array_equal(rendered(path, micro_batch=1), rendered(path, micro_batch=64))
+    assert not np.array_equal(rendered(path), rendered(path, portraits=women))
+    with pytest.raises(ConfigError, match="only a portrait generator"):
+        rendered(write_generator(tmp_path / "g.onnx"), portraits=women)
+
+
+def adding(*nodes):
+    return lambda model: model.graph.node.extend(nodes)
+
+
+def noise():
+    return helper.make_node("RandomNormalLike", ["flat"], ["noise"])
+
+
+def branch(node):
+    graph = helper.make_graph([node], "branch", [], [])
+    return helper.make_node("If", ["flag"], ["chosen"], then_branch=graph, else_branch=graph)
+
+
+def in_function(model):
+    model.functions.append(
+        helper.make_function("own", "f", ["flat"], ["noise"], [noise()], model.opset_import)
+    )
+
+
+def elsewhere(tensor):
+    tensor.data_location = TensorProto.EXTERNAL
+    tensor.external_data.add(key="location", value="weights.bin")
+    return tensor
+
+
+def ending_with(operator, *inputs, **attributes):
+    def change(model):
+        model.graph.node[-1].output[0] = "before"
+        model.graph.node.append(helper.make_node(operator, ["before", *inputs], ["images"], **attributes))
+
+    return change
+
+
+def second_input(model):
+    model.graph.input.append(helper.make_tensor_value_info("label", TensorProto.FLOAT, ["N", 10]))
+
+
+CONSTANT = elsewhere(numpy_helper.from_array(np.ones(2, np.float32)))
+
+
+@pytest.mark.parametrize(
+    "change, words",
+    [
+        (adding(noise()), "random operator RandomNormalLike"),
+        (adding(branch(branch(noise()))), "random operator RandomNormalLike"),
+        (in_function, "random operator RandomNormalLike"),
+        (adding(helper.make_node("Dropout", ["flat", "", "flag"], ["d"])), "random operator Dropout"),
+        (adding(helper.make_node("Loop", [], ["l"])), "Loop"),
+        (
+            adding(helper.make_node("Gelu", ["flat"], ["g"], domain="com.microsoft")),
+            "not in the ONNX standard",
+        ),
+        (lambda model: elsewhere(model.graph.initializer[0]), "external data"),
+        (adding(branch(helper.make_node("Constant", [], ["c"], value=CONSTANT))), "external data"),
+        (second_input, "one float32 input"),
+        (ending_with("Transpose", perm=[0, 2, 3, 1]), "it gives float32 (1, 32, 32, 3)"),
+        (ending_with("Log"), "not finite"),
+        (lambda model: helper.set_model_props(model, {"facechain": '{"format": "x-9"}'}), "format 'x-9'"),
+    ],
+)
+def test_a_file_that_is_no_repeatable_generator_is_refused(tmp_path, change, words):
+    assert words in refusal(write_generator(tmp_path / "g.onnx", change))
+
+
+def test_a_files_own_functions_and_a_dropout_that_is_off_are_run(tmp_path):
+    def change(model):
+        same = helper.make_node("Dropout", ["x"], ["y"])
+        model.functions.append(helper.make_function("own", "f", ["x"], ["y"], [same], model.opset_import))
+        model.opset_import.append(helper.make_opsetid("own", 1))
+        ending_with("f", domain="own")(model)
+
+    plain, wrapped = write_generator(tmp_path / "a.onnx"), write_generator(tmp_path / "b.onnx", change)
+    assert np.array_equal(rendered(wrapped), rendered(plain))
+
+
+def test_other_files_get_a_message_that_names_the_cause(tmp_path, monkeypatch):
+    path = write_generator(tmp_path / "g.onnx")
+    assert "must be in [-1, 1]" in refusal(write_generator(tmp_path / "levels.onnx", offset=128))
+    onnx.save(onnx.load(path), tmp_path / "split.onnx", save_as_external_data=True)
+    assert "external data" in refusal(tmp_path / "split.onnx")
+    files = {
+        "half.onnx": (path.read_bytes()[:5_000], "is incomplete"),
+        "page.onnx": (b"<!DOCTYPE html>", "not an ONNX file"),
+        "empty.onnx": (b"", "cannot load"),
+        "network.pkl": (pickle.dumps({"G_ema": None}), "loads no pickles"),
+    }
+    for name, (content, words) in files.items():
+        (tmp_path / name).write_bytes(content)
+        assert words in refusal(tmp_path / name)
+    assert "one of celeba-32, portraits" in refusal("portrait")
+    assert "has neither" in refusal(tmp_path)
+    monkeypatch.setattr(onnx_generator, "MAX_ONNX_BYTES", 1_000)
+    assert "too large" in refusal(path)
+
+
+def test_a_portrait_run_is_used_through_its_onnx_file_and_only_its_own_stages_count(tmp_path):
+    path = write_portraits(tmp_path / "generator.onnx")
+    about = json.dumps({"config": {"generator": {"family": "portrait"}}})
+    save_file({"w": np.zeros(1)}, tmp_path / "generator.safetensors", metadata={"facechain": about})
+    assert str(path) in refusal(tmp_path / "generator.safetensors")
+    for artifact, name in ((file_digest(path), "mine"), (bytes(32), "generator")):
+        write_stages(tmp_path, [make_record(StageType.TRAINING, "mine", {}, source=None, artifact=artifact)])
+        loaded, (training,) = open_any_generator(tmp_path)
+        assert (loaded.path, training.name, training.artifact) == (path, name, loaded.digest)
+
+
+def test_a_file_that_is_not_the_registered_one_is_not_opened(tmp_path):
+    image = RegisteredImage(pixel_hash=bytes(32), model=bytes(32), seed=SEED, index=0, micro_batch=1)
+    with pytest.raises(OtherModelError):
+        regenerate(image, generator=write_generator(tmp_path / "g.onnx", adding(noise())))
+
+
+def test_micro_batches_of_large_images_are_bounded(tmp_path):
+    assert [default_micro_batch(side, side) for side in (32, 128, 256, 1024, 4096)] == [64, 64, 16, 1, 1]
+    with pytest.raises(ConfigError, match="from 1 to 64, not 4096"):
+        rendered(write_generator(tmp_path / "g.onnx", side=1024), micro_batch=4_096)
+
+
+@pytest.mark.skipif(any(distributions(name="onnxruntime-gpu")), reason="it may have a GPU")
+def test_without_a_gpu_auto_uses_the_cpu_and_cuda_is_refused(tmp_path):
+    loaded, _ = open_any_generator(write_generator(tmp_path / "g.onnx"))
+    assert Renderer(loaded, seed=SEED, device="auto").facts["device"] == "cpu"
+    with pytest.raises(ConfigError, match="no CUDA support"):
+        Renderer(loaded, seed=SEED, device="cuda")
+
+
+@pytest.mark.parametrize("error, device", [(0, "cuda"), (1e-6, "cpu")])
+def test_a_gpu_draws_portraits_only_if_they_equal_the_cpus(tmp_path, monkeypatch, error, device):
+    """No card is at hand, so its session is the CPU's, with an error added."""
+    loaded, _ = open_any_generator(write_portraits(tmp_path / "p.onnx"))
+
+    class Card:
+        inputs = loaded.network.inputs
+
+        def outputs(self, code):
+            return [np.concatenate([loaded.network(code=row[None]) for row in code]) + np.float32(error)]
+
+    asked = []
+    monkeypatch.setattr(loaded.network, "on_cuda", lambda settings: asked.append(settings) or Card())
+    assert Renderer(loaded, seed=SEED, device="auto", micro_batch=4).facts["device"] == device
+    assert asked == [{"use_tf32": "0", "cudnn_conv_algo_search": "DEFAULT"}]
