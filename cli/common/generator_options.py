@@ -3,18 +3,17 @@
 Importing this module does not import torch.
 """
 
-from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import click
 
-from .options import add_options, bundle_options, file_option, path_option
+from .clustering_options import clustering_options as clustering_options  # noqa: PLC0414 - released under this path
+from .options import file_option, path_option
 from .output import emit, facts, plain, say
 from .progress import progress_bar
 
 if TYPE_CHECKING:
-    from ...gan.clusters.clustering import ClusteringOptions
     from ...gan.data.datasets import FaceSet
     from ...gan.data.identities import PeopleRule
     from ...gan.data.ingest_statistics import IngestStatistics
@@ -50,7 +49,8 @@ micro_batch_option = click.option(
     "--micro-batch",
     type=click.IntRange(1),
     default=64,
-    help="Images per call of the generator. It affects rounding, so it is recorded on the chain.",
+    help="Images per call of the generator. It affects rounding, so it is recorded on the chain. The default is "
+    "lowered for images of more than 128 pixels a side.",
 )
 training_holdout_option = click.option(
     "--holdout-share",
@@ -73,51 +73,6 @@ folders_are_people_option = click.option(
 checkpoint_images_option = click.option(
     "--checkpoint-images", type=click.IntRange(1), default=50_000, help="Images between two checkpoints."
 )
-
-
-def clustering_options(command: Callable[..., object]) -> Callable[..., object]:
-    """Add the options for sorting faces into clusters. The command receives them as `clustering: ClusteringOptions`."""
-    return add_options(
-        bundle_options("clustering", _clustering)(command),
-        click.option(
-            "--clusters",
-            type=click.IntRange(0),
-            default=125,
-            help="Number of clusters. With 0, the number is chosen from the data.",
-        ),
-        click.option(
-            "--k-min-cluster-size",
-            type=click.IntRange(1),
-            default=1,
-            help="Minimum number of images in a cluster. This does not give k-anonymity.",
-        ),
-        click.option(
-            "--small-clusters",
-            type=click.Choice(("merge", "withhold")),
-            default="merge",
-            help="Whether a cluster that is too small is merged with the nearest one, or its images are withheld.",
-        ),
-        click.option(
-            "--cluster-backend",
-            type=click.Choice(("sklearn", "faiss")),
-            default="sklearn",
-            help="faiss needs the extra 'faiss'.",
-        ),
-    )
-
-
-def _clustering(
-    *, clusters: int, k_min_cluster_size: int, small_clusters: str, cluster_backend: str
-) -> "ClusteringOptions":
-    from ...gan.clusters.clustering import ClusteringOptions, SmallClusters
-    from ...gan.clusters.kmeans import KMeansBackend
-
-    return ClusteringOptions(
-        clusters=clusters,
-        k_min_cluster_size=k_min_cluster_size,
-        small=SmallClusters(small_clusters),
-        backend=KMeansBackend(cluster_backend),
-    )
 
 
 def batch_seed(given: str | None) -> bytes:

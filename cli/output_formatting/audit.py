@@ -8,12 +8,15 @@ from typing import TYPE_CHECKING, Any, Final
 
 from ...consensus.audit.anonymization_review_claims import declared_review, describe_review, is_review_list
 from ...consensus.audit.declared_image_kind import (
+    COVERED_FACES,
     REPLACED_FACES,
     STAND_INS,
     STAND_INS_SOURCE,
     claimed_as,
+    has_covered_faces,
     has_replaced_faces,
 )
+from ...consensus.audit.model_terms import DECLARED_ORIGIN, TERMS, has_declared_origin, registered_terms
 from ...consensus.audit.privacy_claims import epsilon_warning
 from ...media.verdict.sentence_formatting import sentence, short, short_hashes
 from ...node.client.auditing.audit import Audit, AuditedRegistration, Result
@@ -42,7 +45,7 @@ HEADLINES: Final = {
 """The default one-line summary for each result of an audit, used when the audit has no more detailed one."""
 
 _VERIFIED: Final = re.compile(
-    f"(?P<claim>claimed (?P<partly>partly )?synthetic|{REPLACED_FACES})(?P<reproduced> and reproduced [^:]+)?: registered, verified"
+    f"(?P<claim>claimed (?P<partly>partly )?synthetic|{REPLACED_FACES}|{COVERED_FACES})(?P<reproduced> and reproduced [^:]+)?: registered, verified"
 )
 
 
@@ -62,7 +65,9 @@ def plain_headline(text: str) -> str:
     if match is None:
         return text
     claim = claimed_as(
-        has_replaced_faces=match["claim"] == REPLACED_FACES, is_composite=bool(match["partly"])
+        has_replaced_faces=match["claim"] == REPLACED_FACES,
+        has_covered_faces=match["claim"] == COVERED_FACES,
+        is_composite=bool(match["partly"]),
     )
     return f"registered as {claim}{match['reproduced'] or ''}{text[match.end() :]}"
 
@@ -185,6 +190,8 @@ def provenance_json(story: Provenance) -> dict[str, Any]:
         "checkpoint": story.checkpoint_height,
         "covered_by_checkpoint": _is_covered(story),
         "model": _stage_json(story.model),
+        "terms": registered_terms(story),
+        "origin_declared": has_declared_origin(story),
         "filter": NONE if story.filter is None else _stage_json(story.filter),
         "stages": [_stage_json(fact) for fact in story.stages],
         "retracted_height": story.retracted_height or None,
@@ -361,7 +368,6 @@ def _trust_anchor_row(claim: AuditedRegistration) -> Iterator[tuple[str, object]
 
 def _provenance_rows(story: Provenance, *, trust: str) -> Iterator[tuple[str, object]]:
     from ...consensus.audit.not_found_reliability import format_iso_time
-    from ...consensus.enums_and_permissions import StageType
     from ...consensus.image_records import NO_CLUSTER
 
     record, header = story.record, story.header
@@ -376,21 +382,7 @@ def _provenance_rows(story: Provenance, *, trust: str) -> Iterator[tuple[str, ob
     yield "position", f"record {story.record_index} of {header.record_count} in batch {story.batch.hex()}"
     yield "image", f"{header.width} x {header.height}, pixel hash {record.pixel_hash.hex()}"
     yield "cluster", NONE if record.cluster == NO_CLUSTER else record.cluster
-    yield "model", _stage_line(story.model, story.author)
-    if story.model is not None and STAND_INS in dict(story.model.stage.details):
-        yield "new faces", _stand_ins_line(story.model.stage)
-    if story.model is not None and story.has_replaced_faces:
-        yield "review", describe_review(story.model.stage.details, record.pixel_hash)
-    for name, kind in (("training data", StageType.DATASET), ("privacy", StageType.PRIVACY)):
-        stages = story.of_type(kind)
-        for fact in stages:
-            yield name, _stage_line(fact, story.author)
-        if not stages:
-            yield name, "no record"
-    yield (
-        "release filter",
-        NONE if story.filter is None else _stage_line(story.filter, story.author),
-    )
+    yield from _model_rows(story)
     yield "block", f"{story.height} ({short(story.block_hash.hex())})"
     yield "confirmations", f"{story.confirmations}, as of block {story.tip_height}"
     covered = (
@@ -403,6 +395,29 @@ def _provenance_rows(story: Provenance, *, trust: str) -> Iterator[tuple[str, ob
     yield "key disputed", "no" if story.disputed_since is None else f"from height {story.disputed_since}"
     yield "reproduced", _attested(story)
     yield "network", f"{story.network_name} {story.network_id.hex()} ({trust})"
+
+
+def _model_rows(story: Provenance) -> Iterator[tuple[str, object]]:
+    """Yield the rows on the image's model: its name, terms of use, training data, privacy and release filter."""
+    from ...consensus.enums_and_permissions import StageType
+
+    yield "edited with" if story.has_covered_faces else "model", _stage_line(story.model, story.author)
+    if has_declared_origin(story):
+        yield DECLARED_ORIGIN
+    if terms := registered_terms(story):
+        yield "terms", terms
+    if story.model is not None and STAND_INS in dict(story.model.stage.details):
+        yield "new faces", _stand_ins_line(story.model.stage)
+    if story.model is not None and story.has_replaced_faces:
+        yield "review", describe_review(story.model.stage.details, story.record.pixel_hash)
+    for name, kind in (("training data", StageType.DATASET), ("privacy", StageType.PRIVACY)):
+        stages = story.of_type(kind)
+        for fact in stages:
+            yield name, _stage_line(fact, story.author)
+        if not stages and not story.has_covered_faces:
+            yield name, "no record"
+    if story.filter is not None or not story.has_covered_faces:
+        yield "release filter", _stage_line(story.filter, story.author)
 
 
 def _stand_ins_line(stage: Stage) -> str:
@@ -435,10 +450,13 @@ def _stage_summary(stage: Stage) -> str:
     if stage.stage_type is StageType.PRIVACY:
         return privacy_line(stage)
     name = model_label(stage.name, version_in(stage))
+    hidden = {VERSION_DETAIL, TERMS}
+    if has_covered_faces(stage.details):
+        hidden.add("content")  # it says "replaced", only so that earlier releases see a photograph
     details = [
         f"{key.replace('_', ' ')} {short_hashes(value)}"
         for key, value in stage.details
-        if key != VERSION_DETAIL and not (has_replaced_faces(stage.details) and is_review_list(key))
+        if key not in hidden and not (has_replaced_faces(stage.details) and is_review_list(key))
     ]
     if stage.stage_type is StageType.TRAINING and len(details) > _TRAINING_DETAILS_MAX:
         details = ["--json shows its training settings"]

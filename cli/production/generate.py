@@ -4,32 +4,24 @@ from pathlib import Path
 
 import click
 
-from ..common.generator_options import (
-    batch_seed,
-    checkpoint_option,
-    device_option,
-    micro_batch_option,
-    seed_option,
-    show,
-    warn_if_unfinished,
-)
+from ..common.generator_choice import GeneratorChoice, generator_choice_options
+from ..common.generator_options import batch_seed, seed_option, show
 from ..common.options import examples, json_option, path_option
 from ..common.progress import progress_bar
 
 
 @click.command(
     epilog=examples(
-        "facechain generate --count 64 --out faces/",
-        "facechain generate --count 1000 --seed 7 --checkpoint run/ --out faces/",
+        "facechain generate --generator portraits --count 64 --out faces/",
+        "facechain generate --generator portraits --count 40 --per-person 4 --with sex=female --out faces/",
+        "facechain generate --generator stylegan2.onnx --count 1000 --seed 7 --out faces/",
     )
 )
 @click.option("--count", type=click.IntRange(1), required=True, help="Number of images.")
 @path_option("--out", required=True, help="Folder for the images.")
 @click.option("--first", type=click.IntRange(0), default=0, help="Generator index of the first image.")
 @seed_option
-@checkpoint_option
-@micro_batch_option
-@device_option
+@generator_choice_options
 @json_option
 def generate(
     *,
@@ -37,32 +29,27 @@ def generate(
     out: Path,
     first: int,
     seed: str | None,
-    checkpoint: Path | None,
-    micro_batch: int,
-    device: str,
+    choice: GeneratorChoice,
     as_json: bool,
 ) -> None:
     """Generate synthetic faces as PNG files.
 
-    On the same machine, the same generator, seed and index always give the same file. The faces are not
+    On the same machine, the same generator, seed, options and index always give the same file. The faces are not
     filtered, so use `produce` for images that you will publish.
     """
     from ...gan.batch.provenance import generation_only
-    from ...gan.device import open_device
     from ...gan.faces.generation import Renderer, write_images
-    from ...gan.faces.load_generator import open_generator
     from ...gan.provenance_records import write_stages
 
     value = batch_seed(seed)
-    loaded, stages = open_generator(checkpoint)
-    warn_if_unfinished(loaded, checkpoint)
-    where = open_device(device, bf16=False)
-    renderer = Renderer(loaded, seed=value, device=where, micro_batch=micro_batch)
+    loaded, stages = choice.open()
+    micro_batch = choice.micro_batch_for(loaded.width, loaded.height)
+    renderer = Renderer(
+        loaded, seed=value, device=choice.device, micro_batch=micro_batch, portraits=choice.portraits()
+    )
     with progress_bar(count, "generate") as advance:
         written = write_images(renderer, out, count=count, first=first, on_image=lambda: advance(1))
-    write_stages(
-        out, generation_only(stages, written=written, loaded=loaded, renderer=renderer, device=where)
-    )
+    write_stages(out, generation_only(stages, written=written, loaded=loaded, renderer=renderer))
     show(
         {
             "out": str(out),

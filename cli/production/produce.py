@@ -1,4 +1,4 @@
-"""`facechain produce` generates, filters, clusters, stores and registers a batch of faces."""
+"""`facechain produce` generates or reads, filters, clusters, stores and registers a batch of faces."""
 
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
@@ -11,17 +11,10 @@ import click
 from ...media.system.resources import usable_cores
 from ...node.interpreter_tuning import tuned_interpreter
 from ..common.certificate_options import mark_signer_options, open_marker
-from ..common.generator_options import (
-    batch_seed,
-    checkpoint_option,
-    clustering_options,
-    device_option,
-    evaluation_holdout_option,
-    load_faces,
-    micro_batch_option,
-    seed_option,
-    warn_if_unfinished,
-)
+from ..common.clustering_options import clustering_options, fit_default_clusters
+from ..common.declared_model_options import model_options
+from ..common.generator_choice import generator_choice_options
+from ..common.generator_options import batch_seed, evaluation_holdout_option, load_faces, seed_option
 from ..common.key_files_and_passphrases import ledger_key_info
 from ..common.options import (
     LongNameOption,
@@ -41,6 +34,7 @@ from ..common.submit_image_batch import SubmissionTarget, submit_batch_folder, t
 from ..common.watermark_options import WatermarkCommand, watermark_options
 from ..errors import UsageError
 from ..output_formatting.submission import receipt_lines
+from .image_source import ImageSource, SourceOptions
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -51,10 +45,8 @@ if TYPE_CHECKING:
     from ...gan.batch.produce import ProducedBatch
     from ...gan.batch.provenance import ProduceOptions
     from ...gan.batch.ray_engine import RayWork
-    from ...gan.batch.release_filter import ReleaseFilter
+    from ...gan.batch.release_filter import ReferenceFilter
     from ...gan.clusters.clustering import ClusteringOptions
-    from ...gan.device import Device
-    from ...gan.model.checkpoints import LoadedGenerator
     from ...media.marks.marker import Marker
     from ...media.watermark.interface import Watermarks
     from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
@@ -63,6 +55,8 @@ if TYPE_CHECKING:
     from ..common.watermark_options import WatermarkChoice
 
 STORE_FOLDER = "images"
+CLUSTERING_SEED = "0"
+"""Seeds the clustering of a batch that has no seed of its own, as it does by default in `facechain cluster`."""
 GUESSABLE_SEED = (
     "this --seed can be guessed. The chain shows a hash of the seed, so anyone can test guesses, and then "
     "generate all images of this private batch if they have the generator. Leave out --seed to get a random one"
@@ -94,20 +88,20 @@ class _BatchOptions:
 
     count: int
     seed: str | None
-    micro_batch: int
     clustering: "ClusteringOptions"
     private: bool
     encrypt: bool
     model_statement: str | None
 
-    def options(self) -> "ProduceOptions":
-        """Convert these options to `ProduceOptions`, drawing a random seed if none was given."""
+    def options(self, source: ImageSource, *, has_seed: bool) -> "ProduceOptions":
+        """Convert these options to `ProduceOptions`. If the batch has a seed and none was given, a random one is drawn."""
         from ...gan.batch.provenance import ProduceOptions
 
         return ProduceOptions(
-            count=self.count,
-            seed=batch_seed(self.seed),
-            micro_batch=self.micro_batch,
+            count=source.count(self.count),
+            seed=batch_seed(CLUSTERING_SEED if self.seed is None and not has_seed else self.seed),
+            micro_batch=source.micro_batch,
+            portraits=source.portraits,
             clustering=self.clustering,
             public=not (self.private or self.encrypt),
             model_statement=self.model_statement,
@@ -126,14 +120,31 @@ class _BatchOptions:
 @click.command(
     cls=WatermarkCommand,
     epilog=examples(
-        "facechain produce --count 1000 --out batch/ --key alice --wait 1",
-        "facechain produce --checkpoint run/ --reference faces.zip --out batch/ --key alice",
-        "facechain produce --count 100 --out batch/ --no-submit",
-        "facechain produce --count 100 --out batch/ --mark --key alice",
+        "facechain produce --generator portraits --count 1000 --out batch/ --key alice --wait 1",
+        "facechain produce --generator portraits --per-person 4 --with sex=female --out batch/ --no-submit",
+        "facechain produce --generator run/ --reference faces.zip --out batch/ --key alice",
+        "facechain produce --images faces/ --model my-model --mark --out batch/ --key alice",
     ),
 )
-@click.option("--count", type=click.IntRange(1), default=1_000, help="Number of images in the batch.")
+@click.option(
+    "--count",
+    type=click.IntRange(1),
+    default=1_000,
+    help="Number of images in the batch. With --images, the default is all of them.",
+)
 @path_option("--out", required=True, help="Batch folder to write.")
+@generator_choice_options
+@path_option(
+    "--images",
+    exists=True,
+    default=None,
+    help="Instead of generating, take the faces of this folder or zip archive, which --model made. They must have "
+    "one size.",
+)
+@model_options
+@click.option(
+    "--terms", metavar="TEXT", help="Terms of use of your own model's images. They go on the chain."
+)
 @clustering_options
 @path_option(
     "--reference",
@@ -180,11 +191,11 @@ class _BatchOptions:
     help="Add Content Credentials to each image before it is registered. Needs the extra 'c2pa'.",
 )
 @watermark_options(
-    "Add an invisible watermark that leads to the registration: facechain's own, or Adobe's with 'trustmark'. Needs a "
-    "generator of 256 pixels."
+    "Add an invisible watermark that leads to the registration: facechain's own, or Adobe's with 'trustmark'. Needs "
+    "images of 256 pixels."
 )
 @mark_signer_options
-@engine_options("Ray workers. [default: one per processor]", note=" The result is the same.")
+@engine_options("Ray workers. [default: one per processor]", note=" They use GPUs only with --device cuda.")
 @click.option(
     "--private",
     is_flag=True,
@@ -208,12 +219,10 @@ class _BatchOptions:
 @wait_options
 @data_dir_option
 @seed_option
-@checkpoint_option
-@micro_batch_option
-@device_option
 @json_option
 @bundle_options("asked", _BatchOptions)
 @bundle_options("reference", _FilterOptions)
+@bundle_options("origin", SourceOptions)
 @target_options
 @tuned_interpreter()  # tunes the interpreter for torch's and scikit-learn's many objects, and for two threads
 def produce(
@@ -231,54 +240,57 @@ def produce(
     key: str | None,
     target: SubmissionTarget,
     wait: int,
-    checkpoint: Path | None,
-    device: str,
+    origin: SourceOptions,
     as_json: bool,
 ) -> None:
     """Generate, filter, cluster and register a batch of faces.
 
-    The batch is first written to a folder. If the node is down, send it later with `facechain submit --batch`.
+    The faces come from a generator, or with --images from another program. The batch is first written to a
+    folder. If the node is down, send it later with `facechain submit --batch`.
     """
     from ...gan.batch.imagestore import ImageStore
     from ...gan.batch.produce import produce as make_batch
-    from ...gan.device import open_device
-    from ...gan.faces.load_generator import open_generator
 
     _check_options(model_statement=asked.model_statement, submit=submit, key=key, data_dir=target.data_dir)
-    options, warnings = asked.options(), asked.warn_of_seed()
     watermarks = watermark.open()
-    loaded, stages = open_generator(checkpoint)
-    warn_if_unfinished(loaded, checkpoint)
-    where = open_device(device, bf16=False)
     store = ImageStore(store_url or str(target.data_dir.root / STORE_FOLDER))
-    work = _ray_work(loaded, options, store, reference) if cluster.engine == "ray" else None
-    marking = _marker(mark_signer, loaded, target.data_dir, key, watermarks) if is_marked else nullcontext()
+    source = origin.open(is_model_registered=asked.model_statement is not None)
+    has_seed = source.generator is not None or watermarks is not None
+    options, warnings = asked.options(source, has_seed=has_seed), asked.warn_of_seed() if has_seed else []
+    marking = _marker(mark_signer, source, target.data_dir, key, watermarks) if is_marked else nullcontext()
     with marking as mark:
-        release_filter = _release_filter(reference, loaded, warnings)
+        release_filter = _release_filter(reference, source, warnings)
+        work = (
+            _ray_work(source, options, store, reference, release_filter) if cluster.engine == "ray" else None
+        )
         with bars() as report, _engine(work, cluster) as engine:
             batch = make_batch(
                 out,
-                loaded=loaded,
-                model_stages=stages,
+                loaded=source.loaded,
+                model_stages=source.stages,
                 options=options,
-                device=where,
+                device=source.device,
                 release_filter=release_filter,
                 store=store,
                 engine=engine,
                 on_progress=report,
-                annotate=_annotator(where) if expression else lambda _: None,
+                annotate=_annotator(source.device if work is None else "cpu")
+                if expression
+                else lambda _: None,
                 mark=mark,
                 watermarks=watermarks,
+                fit_clusters=fit_default_clusters,
             )
     receipt = None
     if submit and key:
         receipt = submit_batch_folder(out, key=key, target=target, wait=wait, encrypt=asked.encrypt)
-    _report(batch, options.seed, receipt, warnings, has_watermarks=bool(watermarks), as_json=as_json)
+    seed = options.seed if has_seed else None
+    _report(batch, seed, receipt, warnings, has_watermarks=bool(watermarks), as_json=as_json)
 
 
 def _marker(
     signer: "MarkSigner",
-    loaded: "LoadedGenerator",
+    source: ImageSource,
     data_dir: "DataDir",
     key: str | None,
     watermarks: "Watermarks | None",
@@ -291,25 +303,27 @@ def _marker(
     from ...node.client.submitting.statement_signing import known_network
 
     author = None if key is None else ledger_key_info(data_dir, key).public
-    origin = Origin(network=known_network(data_dir), author=author, generator=loaded.digest)
+    weights = None if source.generator is None else source.generator.digest
+    origin = Origin(network=known_network(data_dir), author=author, generator=weights, model=source.model)
     return open_marker(signer, origin, data_dir, watermarks)
 
 
-def _annotator(device: "Device") -> "Callable[[Path], object]":
+def _annotator(device: str) -> "Callable[[Path], object]":
     """Return a function that predicts the facial expression of each image in a batch folder, and saves them there.
 
     The classifier is loaded now, so that a failure to load it comes before any image is generated.
     """
+    from ...gan.device import open_device
     from ...gan.expression.annotate_batch_folder import annotate_batch
     from ...gan.expression.checkpoints import load_classifier
 
-    classifier = load_classifier(None)
-    return lambda folder: annotate_batch(folder, classifier, device)
+    classifier, where = load_classifier(None), open_device(device, bf16=False)
+    return lambda folder: annotate_batch(folder, classifier, where)
 
 
 def _report(
     batch: "ProducedBatch",
-    seed: bytes,
+    seed: bytes | None,
     receipt: "SubmissionReceipt | None",
     warnings: list[str],
     *,
@@ -327,18 +341,18 @@ def _report(
         "duplicates_removed": batch.duplicates,
         "withheld": batch.withheld,
         "without_watermark": batch.without_watermark,
-        "seed": seed.hex(),
+        "seed": None if seed is None else seed.hex(),
     }
     labels = {"batch": "folder", "filter": "release filter"}
     lines = facts(
         (labels.get(name, name.replace("_", " ")), text)
         for name, text in result.items()
-        if has_watermarks or name != "without_watermark"
+        if text is not None and (has_watermarks or name != "without_watermark")
     )
     if receipt is not None:
         result["receipt"] = receipt.to_json()
         lines += ["", *receipt_lines(receipt)]
-    emit({**result, "warnings": warnings}, as_json=as_json, lines=lines)
+    emit({**result, "terms": batch.terms, "warnings": warnings}, as_json=as_json, lines=lines)
 
 
 def _check_options(
@@ -356,8 +370,8 @@ def _check_options(
 
 
 def _release_filter(
-    reference: _FilterOptions, loaded: "LoadedGenerator", warnings: list[str]
-) -> "ReleaseFilter | None":
+    reference: _FilterOptions, source: ImageSource, warnings: list[str]
+) -> "ReferenceFilter | None":
     """Build the filter that rejects generated faces which resemble a real training face.
 
     Returns None if the user gave no training faces. Any warning about the filter is printed and appended to
@@ -370,15 +384,17 @@ def _release_filter(
         )
         return None
     from ...consensus.audit.privacy_claims import UNNAMED
-    from ...gan.batch.build_release_filter import calibrate_filter
+    from ...gan.batch.build_release_filter import calibrate_filter, reference_resolution
 
-    faces = load_faces(reference.faces, loaded.config.generator.resolution, people=loaded.config.people)
+    loaded = source.loaded
+    resolution = reference_resolution(min(loaded.width, loaded.height), reference.filter_kind)
+    faces = load_faces(reference.faces, resolution, people=loaded.people)
     release_filter = calibrate_filter(
         faces,
         holdout_share=reference.holdout_share,
         false_match_rate=reference.false_match_rate,
         kind=reference.filter_kind,
-        people=loaded.config.people,
+        people=loaded.people,
     )
     if caveat := release_filter.facts().get(UNNAMED):
         warnings.append(f"release filter: {caveat}")
@@ -387,7 +403,11 @@ def _release_filter(
 
 
 def _ray_work(
-    loaded: "LoadedGenerator", options: "ProduceOptions", store: "ImageStore", reference: _FilterOptions
+    source: ImageSource,
+    options: "ProduceOptions",
+    store: "ImageStore",
+    reference: _FilterOptions,
+    release_filter: "ReferenceFilter | None",
 ) -> "RayWork":
     """Return the job description that the workers of a Ray cluster need to generate a batch of images.
 
@@ -396,16 +416,18 @@ def _ray_work(
     from ...gan.batch.build_release_filter import open_reference_filter
     from ...gan.batch.ray_engine import RayWork
 
-    make_filter = None
+    loaded, make_filter = source.generator, None
+    if loaded is None:
+        raise UsageError("--engine ray runs a generator, and --images has none", advice="leave out --engine")
     if reference.faces is not None:
         make_filter = partial(
             open_reference_filter,
             reference.faces.resolve(),
-            resolution=loaded.config.generator.resolution,
+            resolution=min(loaded.width, loaded.height),
             holdout_share=reference.holdout_share,
             false_match_rate=reference.false_match_rate,
             kind=reference.filter_kind,
-            people=loaded.config.people,
+            people=loaded.people,
         )
     return RayWork(
         generator=loaded.path.resolve(),
@@ -414,6 +436,9 @@ def _ray_work(
         micro_batch=options.micro_batch,
         make_filter=make_filter,
         store_url=store.url if "://" in store.url else str(Path(store.url).resolve()),
+        reference_digest=None if release_filter is None else release_filter.reference_digest,
+        device="cuda" if source.device == "cuda" else "cpu",
+        portraits=options.portraits,
     )
 
 

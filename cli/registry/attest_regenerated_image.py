@@ -9,7 +9,12 @@ import click
 
 from ..common.audit_one_image import run_audit
 from ..common.options import LongNameOption, examples
-from ..common.regeneration import regenerates_identically, regeneration_options
+from ..common.regeneration import (
+    describe_regeneration,
+    explain_difference,
+    regenerate_registered,
+    regeneration_options,
+)
 from ..common.submit_statement import Signing, statement_options
 from ..errors import CheckFailedError
 
@@ -20,7 +25,7 @@ if TYPE_CHECKING:
 @click.command(
     epilog=examples(
         "facechain attest face.png --key alice --wait 1",
-        "facechain attest face.png --checkpoint run/ --note 'torch 2.5, cpu' --key alice",
+        "facechain attest face.png --generator run/ --note 'torch 2.5, cpu' --key alice",
     ),
 )
 @click.argument("image", type=click.Path(path_type=Path, dir_okay=False, exists=True))
@@ -39,20 +44,18 @@ def attest(*, image: Path, claim: int, note: str, means: RegenerationOptions, si
     """Generate an image again, and confirm the match on the chain.
 
     The command audits IMAGE to learn its model, seed and index, and generates it from those. You need the
-    model for that. An attestation with the key that registered the batch proves nothing new, and audits say
-    so.
+    model for that, unless it is built in. Only an exact match is attested. An attestation with the key that
+    registered the batch proves nothing new, and audits say so.
     """
     from ...consensus.enums_and_permissions import Kind
     from ...node.client.auditing.attest_reproduction import draft_attestation
 
     audit = run_audit(str(image), trust_network=None, api=signing.api, data_dir=signing.data_dir)
     provenance, payload = draft_attestation(audit, claim=claim, note=note)
-    if not regenerates_identically(provenance, means, api=signing.api, data_dir=signing.data_dir):
+    found = regenerate_registered(provenance, audit.image, means, api=signing.api, data_dir=signing.data_dir)
+    if not found.is_exact:
         raise CheckFailedError(
-            "generating the image again did not give the registered pixels",
-            advice=(
-                "rounding differs between devices and versions of torch, so try those that its "
-                "generation stage names"
-            ),
+            f"generating the image again did not give the registered pixels, and only an exact match is attested. "
+            f"It gave {describe_regeneration(found)}. {explain_difference(found, provenance)}"
         )
     signing.submit("attestation", Kind.ATTESTATION, payload)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 import click
 
@@ -19,7 +19,12 @@ from ..common.options import (
     network_option,
 )
 from ..common.output import emit_report
-from ..common.regeneration import regenerates_identically, regeneration_options
+from ..common.regeneration import (
+    describe_regeneration,
+    explain_difference,
+    regenerate_registered,
+    regeneration_options,
+)
 from ..common.saved_proof import write_proof
 from ..common.trusted_network import trusted_network
 from ..errors import ExitCode, UsageError
@@ -28,17 +33,13 @@ from .audit_many import audit_many, is_many
 from .verify import verify
 
 if TYPE_CHECKING:
+    from ...consensus.audit.extract_provenance import Provenance
+    from ...gan.faces.regenerate_image import Regeneration
     from ...node.settings.data_dir import DataDir
     from ..common.regeneration import RegenerationOptions
 
 __all__ = ("audit", "run_audit", "trusted_network", "verify")
 """This module's exported names. All but `audit` are defined elsewhere, and stay importable here for old programs."""
-
-_RENDERED: Final = {
-    True: "exactly the registered pixels",
-    False: "other pixels",
-    None: "nothing, because there is no valid registration",
-}
 
 
 @click.command(
@@ -66,7 +67,8 @@ _RENDERED: Final = {
 @click.option(
     "--regenerate",
     is_flag=True,
-    help="Generate the image again and compare the pixels. Needs the extra 'producer'.",
+    help="Generate the image again and compare the pixels. A generator that is not an ONNX file needs the "
+    "extra 'producer'.",
 )
 @regeneration_options
 @network_option("--trust-network", "--network", "trust_network", cls=LongNameOption)
@@ -115,12 +117,29 @@ def audit(
     if proof is not None:
         write_proof(result, proof, trust_network=trust_network, api=api, data_dir=data_dir)
     content, lines = audit_json(result), audit_lines(result)
-    provenance = None if result.primary is None else result.primary.story
-    is_same = None
+    found = None
     if regenerate:
+        provenance = None if result.primary is None else result.primary.story
         if provenance is not None:
-            is_same = regenerates_identically(provenance, means, api=api, data_dir=data_dir)
-        content["regenerated"] = is_same
-        lines.insert(1, f"Generated again: {_RENDERED[is_same]}")
+            found = regenerate_registered(provenance, result.image, means, api=api, data_dir=data_dir)
+        content |= _regeneration_json(found)
+        lines[1:1] = _regeneration_lines(found, provenance)
     emit_report(content, as_json=as_json, lines=lines)
-    return result.result.exit_code or (ExitCode.FAILED if is_same is False else ExitCode.OK)
+    return result.result.exit_code or (
+        ExitCode.OK if found is None or found.is_within_rounding else ExitCode.FAILED
+    )
+
+
+def _regeneration_json(found: Regeneration | None) -> dict[str, object]:
+    return {
+        "regenerated": None if found is None else found.is_within_rounding,
+        "exact": None if found is None else found.is_exact,
+        "difference_levels": None if found is None else found.difference_levels,
+    }
+
+
+def _regeneration_lines(found: Regeneration | None, provenance: Provenance | None) -> list[str]:
+    if found is None or provenance is None:
+        return ["Generated again: nothing, because there is no valid registration"]
+    explanation = [] if found.is_exact else [explain_difference(found, provenance)]
+    return [f"Generated again: {describe_regeneration(found)}", *explanation]

@@ -1,4 +1,4 @@
-"""Reads what a registration says about the terms of use of its images, and about an origin that was only declared.
+"""Reads what a registration says about the terms of use of its images, and about how they were generated.
 
 Both are details of provenance stages. They are the author's claims, and no consensus rule checks them.
 """
@@ -6,7 +6,12 @@ Both are details of provenance stages. They are the author's claims, and no cons
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+from ..enums_and_permissions import StageType
+
+if TYPE_CHECKING:
+    from .extract_provenance import Provenance
 
 TERMS: Final = "terms"
 """The detail of a training stage that states on which terms the model and its images may be used."""
@@ -32,3 +37,19 @@ def model_terms(weights: str | None, details: Mapping[str, str]) -> str | None:
     """
     is_from_celeba = not CELEBA_GENERATORS.isdisjoint({weights, details.get("start_sha256")})
     return details.get(TERMS) or (CELEBA_TERMS if is_from_celeba else None)
+
+
+def registered_terms(story: Provenance) -> str | None:
+    """Return the terms of use of a registered image, or None if its registration leaves them open."""
+    model = story.model
+    return None if model is None else model_terms(model.stage.artifact.hex(), dict(model.stage.details))
+
+
+def generation_details(story: Provenance) -> dict[str, str]:
+    """Return the details of the stage that generated a registered image. They are empty if there is no such stage."""
+    return next((dict(fact.stage.details) for fact in story.of_type(StageType.GENERATION)), {})
+
+
+def has_declared_origin(story: Provenance) -> bool:
+    """Return whether a registered image was made by another program, so that its origin rests on the author's word."""
+    return DECLARED_ORIGIN in generation_details(story).items()

@@ -8,17 +8,18 @@ bytes. Steps that need all images at once, such as removing duplicates and clust
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Protocol
 
 import numpy as np
 from numpy.typing import NDArray
-from threadpoolctl import threadpool_limits
 
+from ...media.system.resources import usable_cores
 from ..data.datasets import Pixels
 from ..faces.generation import Renderer
 from .folder import EncodedImages, Mark, encode_images
+from .image_folder import FolderReader
 from .imagestore import ImageStore
 from .release_filter import ReleaseFilter
 
@@ -38,6 +39,8 @@ class Candidates:
     """The rendered images, with shape (micro-batch size, H, W, 3)."""
     accepted: NDArray[np.bool_]
     """One flag per image: false if the image was rejected for resembling a training face."""
+    computed_by: Mapping[str, str] = field(default_factory=dict)
+    """The kind of device that generated the images, and the version of its library."""
 
 
 class Engine(Protocol):
@@ -58,10 +61,14 @@ class Engine(Protocol):
 
 
 class LocalEngine:
-    """Generates, filters and encodes a batch's images in this process, on all CPU cores."""
+    """Generates or reads a batch's images, and filters and encodes them, in this process, on all CPU cores."""
 
     def __init__(
-        self, renderer: Renderer, *, release_filter: ReleaseFilter | None, store: ImageStore | None
+        self,
+        renderer: Renderer | FolderReader,
+        *,
+        release_filter: ReleaseFilter | None,
+        store: ImageStore | None,
     ) -> None:
         self._renderer = renderer
         self._filter = release_filter
@@ -69,14 +76,15 @@ class LocalEngine:
 
     def candidates(self, blocks: range) -> Iterator[Candidates]:
         for block, images in zip(blocks, self._renderer.render_micro_batches(blocks), strict=True):
-            yield Candidates(block=block, images=images, accepted=apply_release_filter(self._filter, images))
+            accepted = apply_release_filter(self._filter, images)
+            yield Candidates(block=block, images=images, accepted=accepted, computed_by=self._renderer.facts)
 
     def encode(self, indices: Sequence[int], images: Pixels, on_done: OnDone) -> EncodedImages:
-        encoded = encode_images(indices, images)
+        encoded = encode_images(indices, images, threads=usable_cores())
         if self._store is not None:
             for data in encoded.files:
                 self._store.put(data)
-                on_done(1)
+        on_done(len(indices))
         return encoded
 
 
@@ -99,7 +107,9 @@ class MarkingEngine:
 
         If this engine was given an image store, the files are also saved there.
         """
-        encoded = encode_images(indices, images, on_image=lambda: on_done(1), mark=self._mark)
+        encoded = encode_images(
+            indices, images, on_image=lambda: on_done(1), mark=self._mark, threads=usable_cores()
+        )
         if self._store is not None:
             for data in encoded.files:
                 self._store.put(data)
@@ -114,5 +124,7 @@ def apply_release_filter(release_filter: ReleaseFilter | None, images: Pixels) -
     """
     if release_filter is None:
         return np.ones(len(images), dtype=np.bool_)
+    from threadpoolctl import threadpool_limits
+
     with threadpool_limits(limits=1):  # sums split by thread would differ in the last bits
         return release_filter.check(images).accepted

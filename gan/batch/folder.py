@@ -8,7 +8,9 @@ from __future__ import annotations
 import hashlib
 import itertools
 import shutil
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -36,6 +38,8 @@ BATCH_FILE = "batch.json"
 RECORDS_FILE = "records.bin"
 PERCEPTUAL_FILE = "perceptual.bin"
 IMAGES = "images"
+THREADED_PIXELS = 128 * 128
+"""Smaller images are encoded on one thread, because they take less time than handing them to another."""
 
 Mark = Callable[[bytes], bytes]
 """A function that adds provenance metadata to a PNG file without changing its pixels."""
@@ -46,7 +50,7 @@ class EncodedImages:
     """Generated images as PNG files, with their file, pixel and perceptual hashes.
 
     The images are sorted by generator index: the number that, with the batch's seed, determines an image's
-    latent vector.
+    latent vector. `files` is empty once they have been written.
     """
 
     indices: tuple[int, ...]
@@ -78,8 +82,9 @@ class BatchFacts:
     """The settings and provenance of a batch of generated images, such as its seed, to be saved in `batch.json`."""
 
     public: bool
-    seed: bytes
+    seed: bytes | None
     micro_batch: int
+    """0 if the images cannot be generated again."""
     stages: tuple[StageRecord, ...]
     model: str | None
     clustering: str | None
@@ -93,6 +98,7 @@ def encode_images(
     *,
     on_image: Callable[[], object] = lambda: None,
     mark: Mark | None = None,
+    threads: int = 1,
 ) -> EncodedImages:
     """Encode uint8 images (N, H, W, 3) as PNG files, and return them with their file, pixel and perceptual hashes.
 
@@ -101,8 +107,10 @@ def encode_images(
     files: list[bytes] = []
     hashes: list[bytes] = []
     height, width = images.shape[1:3]
-    for pixels in images:
-        data = encode_png(pixels)
+    with ThreadPoolExecutor(threads, thread_name_prefix="encode") as pool:
+        is_threaded = threads > 1 and height * width >= THREADED_PIXELS
+        plain = list(pool.map(encode_png, images) if is_threaded else map(encode_png, images))
+    for pixels, data in zip(images, plain, strict=True):
         files.append(data if mark is None else mark(data))
         hashes.append(
             pixel_hash(
@@ -155,33 +163,54 @@ def write_batch(
     Raises:
         BatchFolderError: `path` exists already, or the batch is empty.
     """
-    check_new(path)
     if not encoded.files:
         raise BatchFolderError(f"cannot write an empty batch to {path}")
+    with building_folder(path) as folder:
+        write_image_files(folder, encoded)
+        write_records(folder, encoded, labels=labels, facts=facts)
+        fill(folder)
+    return path
+
+
+@contextmanager
+def building_folder(path: Path) -> Iterator[Path]:
+    """Provide a folder in which to build a batch. It is renamed to `path` at the end, or removed after an error."""
+    check_new(path)
     building = path.with_name(f".{path.name}.building")
     shutil.rmtree(building, ignore_errors=True)
     (building / IMAGES).mkdir(parents=True)
+    try:
+        yield building
+        building.rename(path)
+    except BaseException:
+        shutil.rmtree(building, ignore_errors=True)
+        raise
+
+
+def write_image_files(folder: Path, encoded: EncodedImages) -> None:
+    """Add the files of some images to a batch folder that is being built."""
     for index, data in zip(encoded.indices, encoded.files, strict=True):
-        write_file(f"{building}/{IMAGES}/{image_name(index)}", data, durability=Durability.NONE)
+        write_file(f"{folder}/{IMAGES}/{image_name(index)}", data, durability=Durability.NONE)
+
+
+def write_records(folder: Path, encoded: EncodedImages, *, labels: Sequence[int], facts: BatchFacts) -> None:
+    """Write the files that describe all images of a batch, from which `facechain submit` registers it."""
     manifest = encoded.manifest()
-    (building / MANIFEST_FILE).write_bytes(manifest)
-    (building / RECORDS_FILE).write_bytes(encoded.records(labels).packed)
+    (folder / MANIFEST_FILE).write_bytes(manifest)
+    (folder / RECORDS_FILE).write_bytes(encoded.records(labels).packed)
     if facts.public:
-        (building / PERCEPTUAL_FILE).write_bytes(b"".join(encoded.perceptual))
-    (building / BATCH_FILE).write_bytes(canonical_json(_describe(encoded, manifest, facts)))
-    fill(building)
-    building.rename(path)
-    return path
+        (folder / PERCEPTUAL_FILE).write_bytes(b"".join(encoded.perceptual))
+    (folder / BATCH_FILE).write_bytes(canonical_json(_describe(encoded, manifest, facts)))
 
 
 def _describe(encoded: EncodedImages, manifest: bytes, facts: BatchFacts) -> dict[str, object]:
     return {
         "format": FORMAT,
-        "count": len(encoded.files),
+        "count": len(encoded.indices),
         "width": encoded.width,
         "height": encoded.height,
         "public": facts.public,
-        "seed": facts.seed.hex() if facts.public else None,
+        "seed": facts.seed.hex() if facts.public and facts.seed else None,
         "micro_batch": facts.micro_batch,
         "manifest_sha256": hashlib.sha256(manifest).hexdigest(),
         "stages": [record.to_json() for record in extend(facts.stages)],

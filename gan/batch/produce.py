@@ -1,37 +1,59 @@
 """Run the whole pipeline for one batch: generate, filter and cluster images, and write the batch folder.
 
-The images can also be uploaded to an image store. No node is contacted. The caller submits the folder
-afterwards.
+The images come from a generator, or from a folder that another program filled. They wait in a temporary file
+beside the batch folder, and each step works on a few at a time. They can also be uploaded to an image store. No
+node is contacted. The caller submits the folder afterwards.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from concurrent.futures import Future
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from threading import Thread
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
+
+import numpy as np
 
 from ...consensus.enums_and_permissions import StageType
 from ...media.errors import MarkError
 from ...media.watermark.interface import Watermarks, embed_in
 from ...media.watermark.registration_code import watermark_code
-from ..clusters.clustering import WITHHELD, Clustering, SmallClusters, cluster_images
+from ..clusters.clustering import WITHHELD, Clustering, ClusteringOptions, SmallClusters, cluster_features
 from ..clusters.files import write_clustering
-from ..device import Device
-from ..faces.generation import Renderer, image_name
-from ..model.checkpoints import LoadedGenerator
+from ..clusters.image_features import ClusterBy, open_features
+from ..data.datasets import Pixels
+from ..data.face_framing import SAMPLE_IMAGES
+from ..faces.generation import AnyGenerator, Renderer, image_name, portrait_options_for
 from ..provenance_records import StageRecord, find_label
+from .data_card import terms_of, write_data_set
 from .engine import Engine, LocalEngine, MarkingEngine
-from .folder import BatchFacts, EncodedImages, Mark, check_new, write_batch
+from .folder import (
+    BatchFacts,
+    EncodedImages,
+    Mark,
+    building_folder,
+    check_new,
+    join_encoded,
+    write_image_files,
+    write_records,
+)
+from .image_folder import FolderReader, ImageFolder
+from .image_spool import ImageSpool, chunks, open_spool
 from .imagestore import ImageStore
-from .provenance import ProduceOptions, describe_batch
+from .provenance import ProduceOptions, describe_batch, training_record
 from .release_filter import ReleaseFilter
 from .selection import Progress, Selection, select_images
 
+if TYPE_CHECKING:
+    from ..device import Device
+
 ResultT = TypeVar("ResultT")
+FitClusters = Callable[[ClusteringOptions, int], ClusteringOptions]
+"""A function that returns the clustering options to use for a given number of images."""
 
 NO_FILTER = "none"
 CLUSTERING_FOLDER = "clustering"
@@ -50,15 +72,17 @@ class ProducedBatch:
     filter: str
     clusters: int
     without_watermark: int = 0
+    terms: str | None = None
+    """The terms of use of the images, if the model's record states them."""
 
 
 def produce(
     out: Path,
     *,
-    loaded: LoadedGenerator,
+    loaded: AnyGenerator | ImageFolder,
     model_stages: tuple[StageRecord, ...],
     options: ProduceOptions,
-    device: Device,
+    device: Device | str = "auto",
     release_filter: ReleaseFilter | None = None,
     store: ImageStore | None = None,
     engine: Engine | None = None,
@@ -66,150 +90,208 @@ def produce(
     annotate: Callable[[Path], object] = lambda _: None,
     mark: Mark | None = None,
     watermarks: Watermarks | None = None,
+    fit_clusters: FitClusters = lambda options, _: options,
 ) -> ProducedBatch:
-    """Generate a batch of images in the folder `out`, without those that `release_filter` (if given) rejects.
+    """Make a batch in the folder `out` from the images of `loaded`, without those that `release_filter` rejects.
 
     If given, `engine` renders, filters and stores the images instead of this process. `annotate` may add
     off-chain files before the folder gets its final name. `watermarks` embeds a watermark in each image.
     `mark` then adds signed metadata to each file before it is hashed, so the same seed gives different files.
+    `fit_clusters` may lower the number of clusters, once the number of images is known.
     """
-    _check(out, loaded, options, store, watermarks)
-    renderer = Renderer(loaded, seed=options.seed, device=device, micro_batch=options.micro_batch)
-    chosen = engine or LocalEngine(renderer, release_filter=release_filter, store=store)
-    if mark is not None:
-        chosen = MarkingEngine(chosen, mark=mark, store=store)
-    selection = select_images(
-        chosen,
-        count=options.count,
-        micro_batch=options.micro_batch,
-        duplicate_rms=options.duplicate_rms,
-        on_progress=on_progress,
-    )
-    clustering, encoded = _cluster(chosen, selection, options, on_progress, is_final=watermarks is None)
-    selection, clustering = _drop_withheld(selection, clustering)
-    without_watermark = len(selection.indices)
-    if watermarks is not None:
-        selection, without_watermark = _embed_watermarks(selection, options.seed, watermarks, on_progress)
-    if encoded is None:
-        encoded = _encode(chosen, selection, on_progress)
-    stages = describe_batch(
-        encoded=encoded,
-        selection=selection,
-        clustering=clustering,
+    options = _with_defaults(options, loaded)
+    job = _Job(
         loaded=loaded,
         model_stages=model_stages,
         options=options,
         device=device,
         release_filter=release_filter,
+        store=store,
+        on_progress=on_progress,
+        watermarks=watermarks,
     )
-    names = [image_name(index) for index in selection.indices]
+    job.check(out, fit_clusters)
+    engine = engine or job.local_engine()
+    if mark is not None:
+        engine = MarkingEngine(engine, mark=mark, store=store)
+    with open_spool(out.parent) as spool:
+        selection = job.select(engine, spool, fit_clusters)
+        with building_folder(out) as folder:
+            batch = job.write(folder, engine, selection)
+            annotate(folder)
+    return replace(batch, path=out)
 
-    def fill(folder: Path) -> None:
+
+def _with_defaults(options: ProduceOptions, loaded: AnyGenerator | ImageFolder) -> ProduceOptions:
+    """Return the options with the defaults of a portrait generator, if that makes the images."""
+    portraits = portrait_options_for(loaded, options.portraits)
+    clustering = options.clustering if portraits is None else options.clustering.for_portraits()
+    return replace(options, portraits=portraits, clustering=clustering)
+
+
+@dataclass(slots=True, kw_only=True)
+class _Job:
+    """The steps of one call of `produce`, with its arguments."""
+
+    loaded: AnyGenerator | ImageFolder
+    model_stages: tuple[StageRecord, ...]
+    options: ProduceOptions
+    device: Device | str
+    release_filter: ReleaseFilter | None
+    store: ImageStore | None
+    on_progress: Progress
+    watermarks: Watermarks | None
+    without_watermark: int = 0
+
+    @property
+    def declared(self) -> ImageFolder | None:
+        """The folder that the images are taken from, or None if they are generated."""
+        return self.loaded if isinstance(self.loaded, ImageFolder) else None
+
+    def check(self, out: Path, fit_clusters: FitClusters) -> None:
+        """Check the output path, the options and the image store, before any time is spent on the images."""
+        check_new(out)
+        if self.declared is None:
+            self._fit(fit_clusters, self.options.count)
+        if self.watermarks is not None:
+            self.watermarks.check_size(self.loaded.width, self.loaded.height)
+        if self.store is not None:
+            self.store.check()
+        out.parent.mkdir(parents=True, exist_ok=True)
+
+    def _fit(self, fit_clusters: FitClusters, count: int) -> None:
+        self.options = replace(self.options, clustering=fit_clusters(self.options.clustering, count))
+        self.options.clustering.check_count(count)
+
+    def local_engine(self) -> Engine:
+        loaded, options = self.loaded, self.options
+        source = (
+            FolderReader(loaded, micro_batch=options.micro_batch)
+            if isinstance(loaded, ImageFolder)
+            else Renderer(
+                loaded,
+                seed=options.seed,
+                device=self.device,
+                micro_batch=options.micro_batch,
+                portraits=options.portraits,
+            )
+        )
+        return LocalEngine(source, release_filter=self.release_filter, store=self.store)
+
+    def select(
+        self,
+        engine: Engine,
+        spool: ImageSpool,
+        fit_clusters: FitClusters,
+    ) -> Selection:
+        options = self.options
+        selection = select_images(
+            engine,
+            count=options.count,
+            micro_batch=options.micro_batch,
+            duplicate_rms=options.duplicate_rms,
+            on_progress=self.on_progress,
+            per_person=1 if options.portraits is None else options.portraits.per_person,
+            available=None if self.declared is None else len(self.declared.names),
+            spool=spool,
+            # If the clustering needs a face detector that cannot be loaded, that shows at once.
+            on_first=lambda images: open_features(options.clustering, sample=images),
+        )
+        if self.declared is not None:
+            self._fit(fit_clusters, len(selection.indices))
+        return selection
+
+    def write(self, folder: Path, engine: Engine, selection: Selection) -> ProducedBatch:
+        """Cluster the images, and write all files of the batch into `folder`.
+
+        To save time, the images are encoded while they are clustered, unless small clusters may be withheld.
+        """
+        options = self.options
+        self.on_progress("cluster", 0, 1)
+        clusters = _in_thread(partial(_cluster, selection.images, options))
+        is_final = options.clustering.small is SmallClusters.MERGE
+        encoded = self._write_images(folder, engine, selection) if is_final else None
+        clustering = clusters.result()
+        self.on_progress("cluster", 1, 1)
+        withheld = clustering.labels == WITHHELD
+        selection, clustering = selection.without(withheld), clustering.without(withheld)
+        encoded = encoded or self._write_images(folder, engine, selection)
+        labels, training = clustering.labels.tolist(), training_record(self.model_stages)
+        write_records(folder, encoded, labels=labels, facts=self._facts(encoded, selection, clustering))
+        names = [image_name(index) for index in selection.indices]
         write_clustering(clustering, names, selection.images, folder / CLUSTERING_FOLDER)
-        annotate(folder)
+        write_data_set(
+            folder, encoded, labels=labels, options=options, training=training, declared=self.declared
+        )
+        return ProducedBatch(
+            path=folder,
+            count=len(selection.indices),
+            candidates=selection.candidates,
+            rejected=selection.rejected,
+            duplicates=selection.duplicates,
+            withheld=selection.withheld,
+            filter=NO_FILTER if self.release_filter is None else self.release_filter.name,
+            clusters=len(clustering.centroids),
+            without_watermark=self.without_watermark,
+            terms=terms_of(training),
+        )
 
-    facts = _facts(options, stages, store)
-    write_batch(out, encoded, labels=clustering.labels.tolist(), facts=facts, fill=fill)
-    return _summary(out, selection, len(clustering.centroids), release_filter, without_watermark)
+    def _write_images(self, folder: Path, engine: Engine, selection: Selection) -> EncodedImages:
+        """Watermark, encode, store and write the images, a few at a time. Return their hashes without the files."""
+        parts, done = [], 0
 
+        def advance(count: int) -> None:
+            nonlocal done
+            done += count
+            self.on_progress("store", done, len(selection.indices))
 
-def _check(
-    out: Path,
-    loaded: LoadedGenerator,
-    options: ProduceOptions,
-    store: ImageStore | None,
-    watermarks: Watermarks | None,
-) -> None:
-    """Check the output path, the options and access to the image store, before any time is spent on rendering."""
-    check_new(out)
-    options.clustering.check_count(options.count)
-    if watermarks is not None:
-        watermarks.check_size(loaded.config.generator.resolution, loaded.config.generator.resolution)
-    if store is not None:
-        store.check()
+        for chunk in chunks(selection.images):
+            indices = selection.indices[chunk]
+            encoded = engine.encode(indices, self._watermarked(indices, selection.images[chunk]), advance)
+            write_image_files(folder, encoded)
+            parts.append(replace(encoded, files=()))
+        return join_encoded(parts)
 
+    def _watermarked(self, indices: tuple[int, ...], images: Pixels) -> Pixels:
+        """Embed a watermark in each of the images that can carry one, and count the others."""
+        self.without_watermark += len(images)
+        if self.watermarks is not None:
+            for image, index in zip(images, indices, strict=True):
+                with suppress(MarkError):
+                    image[:] = embed_in(image, watermark_code(self.options.seed, index), self.watermarks)
+                    self.without_watermark -= 1
+        return images
 
-def _cluster(
-    engine: Engine, selection: Selection, options: ProduceOptions, on_progress: Progress, *, is_final: bool
-) -> tuple[Clustering, EncodedImages | None]:
-    """Group the batch's similar images into clusters and, to save time, encode them as PNG meanwhile.
-
-    Returns (clustering, encoded images). The second item is None if it is too early to encode. That is the
-    case if the pixels will still change (`is_final` is false), or if small clusters may be dropped.
-    """
-    on_progress("cluster", 0, 1)
-    clusters = _in_thread(
-        partial(cluster_images, selection.images, options=options.clustering, seed=options.seed)
-    )
-    encoded = None
-    if is_final and options.clustering.small is SmallClusters.MERGE:
-        encoded = _encode(engine, selection, on_progress)
-    clustering = clusters.result()
-    on_progress("cluster", 1, 1)
-    return clustering, encoded
-
-
-def _drop_withheld(selection: Selection, clustering: Clustering) -> tuple[Selection, Clustering]:
-    withheld = clustering.labels == WITHHELD
-    return selection.without(withheld), clustering.without(withheld)
-
-
-def _embed_watermarks(
-    selection: Selection, seed: bytes, watermarks: Watermarks, on_progress: Progress
-) -> tuple[Selection, int]:
-    """Embed a watermark in each image that was selected for the batch.
-
-    Returns a copy of `selection` with the watermarked pixels, and the number of images in which embedding
-    failed.
-    """
-    images, failed = selection.images.copy(), 0
-    for number, index in enumerate(selection.indices):
-        try:
-            images[number] = embed_in(images[number], watermark_code(seed, index), watermarks)
-        except MarkError:
-            failed += 1
-        on_progress("watermark", number + 1, len(images))
-    return replace(selection, images=images), failed
-
-
-def _facts(options: ProduceOptions, stages: tuple[StageRecord, ...], store: ImageStore | None) -> BatchFacts:
-    return BatchFacts(
-        public=options.public,
-        seed=options.seed,
-        micro_batch=options.micro_batch,
-        stages=stages,
-        model=options.model_statement or find_label(stages, StageType.TRAINING),
-        clustering=find_label(stages, StageType.CLUSTERING),
-        filter=find_label(stages, StageType.FILTER),
-        store=store.url if store is not None else None,
-    )
+    def _facts(self, encoded: EncodedImages, selection: Selection, clustering: Clustering) -> BatchFacts:
+        options, has_watermarks = self.options, self.watermarks is not None
+        stages = describe_batch(
+            encoded=encoded,
+            selection=selection,
+            clustering=clustering,
+            loaded=self.loaded,
+            model_stages=self.model_stages,
+            options=options,
+            device=self.device,
+            release_filter=self.release_filter,
+            has_watermarks=has_watermarks,
+        )
+        return BatchFacts(
+            public=options.public,
+            seed=options.seed if self.declared is None or has_watermarks else None,
+            micro_batch=options.micro_batch if self.declared is None else 0,
+            stages=stages,
+            model=options.model_statement or find_label(stages, StageType.TRAINING),
+            clustering=find_label(stages, StageType.CLUSTERING),
+            filter=find_label(stages, StageType.FILTER),
+            store=self.store.url if self.store is not None else None,
+        )
 
 
-def _summary(
-    path: Path, selection: Selection, clusters: int, release_filter: ReleaseFilter | None, unmarked: int
-) -> ProducedBatch:
-    return ProducedBatch(
-        path=path,
-        count=len(selection.indices),
-        candidates=selection.candidates,
-        rejected=selection.rejected,
-        duplicates=selection.duplicates,
-        withheld=selection.withheld,
-        filter=NO_FILTER if release_filter is None else release_filter.name,
-        clusters=clusters,
-        without_watermark=unmarked,
-    )
-
-
-def _encode(engine: Engine, selection: Selection, on_progress: Progress) -> EncodedImages:
-    done = 0
-
-    def advance(count: int) -> None:
-        nonlocal done
-        done += count
-        on_progress("store", done, len(selection.indices))
-
-    return engine.encode(selection.indices, selection.images, advance)
+def _cluster(images: Pixels | ImageSpool, options: ProduceOptions) -> Clustering:
+    step = -(-len(images) // SAMPLE_IMAGES) if options.clustering.by is ClusterBy.FACE else len(images)
+    features = open_features(options.clustering, sample=images[::step])
+    rows = np.concatenate([features(images[chunk]) for chunk in chunks(images)])
+    return cluster_features(rows, features, options=options.clustering, seed=options.seed)
 
 
 def _in_thread(work: Callable[[], ResultT]) -> Future[ResultT]:

@@ -3,27 +3,31 @@
 from __future__ import annotations
 
 import hashlib
-from dataclasses import dataclass, field
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING
 
-import numpy as np
-import torch
-from numpy.typing import NDArray
-
+from ...consensus.audit.model_terms import DECLARED_ORIGIN, TERMS
 from ...consensus.enums_and_permissions import StageType
 from ...consensus.payloads import MAX_VALUE_BYTES
 from ...consensus.statement import seed_commitment
-from ..clusters.clustering import FEATURE_SPACE, Clustering, ClusteringOptions
-from ..clusters.quality import measure_quality
+from ...media.marks.generator_model import VERSION_DETAIL, Model
+from ..clusters.clustering import Clustering, ClusteringOptions
+from ..clusters.stage_record import HISTOGRAM_BINS as HISTOGRAM_BINS  # noqa: PLC0414 - released under this path
+from ..clusters.stage_record import clustering_record as clustering_record  # noqa: PLC0414 - same
+from ..clusters.stage_record import histogram as histogram  # noqa: PLC0414 - same
 from ..data.generated_duplicates import DEFAULT_RMS_LEVELS
-from ..device import Device
-from ..faces.generation import DEFAULT_MICRO_BATCH, Renderer, WrittenImages
-from ..model.checkpoints import LoadedGenerator
-from ..provenance_records import StageRecord, extend, find_label, make_record
+from ..errors import ConfigError
+from ..faces.generation import DEFAULT_MICRO_BATCH, AnyGenerator, Renderer, WrittenImages
+from ..faces.portrait_options import PortraitOptions
+from ..provenance_records import StageRecord, extend, find_label, make_details, make_record
 from .folder import EncodedImages
+from .image_folder import ImageFolder
 from .release_filter import ReleaseFilter
 from .selection import Selection
 
-HISTOGRAM_BINS = 32
+if TYPE_CHECKING:
+    from ..device import Device
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,6 +36,7 @@ class ProduceOptions:
 
     count: int
     seed: bytes
+    """For the images of a folder, it only seeds the clustering and the watermarks."""
     micro_batch: int = DEFAULT_MICRO_BATCH
     clustering: ClusteringOptions = field(default_factory=ClusteringOptions)
     duplicate_rms: float = DEFAULT_RMS_LEVELS
@@ -41,6 +46,8 @@ class ProduceOptions:
 
     The new batch of images then refers to it, and the generator's provenance is not submitted again.
     """
+    portraits: PortraitOptions | None = None
+    """The people and attributes to draw. Only a portrait generator takes these options."""
 
 
 def describe_batch(
@@ -48,20 +55,30 @@ def describe_batch(
     encoded: EncodedImages,
     selection: Selection,
     clustering: Clustering,
-    loaded: LoadedGenerator,
+    loaded: AnyGenerator | ImageFolder,
     model_stages: tuple[StageRecord, ...],
     options: ProduceOptions,
-    device: Device,
+    device: Device | str,
     release_filter: ReleaseFilter | None,
+    has_watermarks: bool = False,
 ) -> tuple[StageRecord, ...]:
     """Return the provenance records that say how a batch was made, in the order in which they must be submitted.
 
     The records of the generator come first, unless they are already on the chain. Those of generating,
-    filtering and clustering the images follow.
+    filtering and clustering the images follow. `device` is recorded only if the engine did not say what computed.
     """
     known = () if options.model_statement else model_stages
-    facts = {
-        **_rendering_facts(loaded, options.seed, options.micro_batch, device),
+    facts: dict[str, object]
+    if isinstance(loaded, ImageFolder):
+        facts = dict([DECLARED_ORIGIN])
+        if has_watermarks:
+            facts["seed_commitment"] = seed_commitment(options.seed).hex()
+    else:
+        computed_by = selection.computed_by or {
+            "device": device if isinstance(device, str) else device.torch_device.type
+        }
+        facts = _rendering_facts(loaded, options.seed, options.micro_batch, options.portraits, computed_by)
+    facts |= {
         "candidates": selection.candidates,
         "kept": len(selection.indices),
         "duplicates_removed": selection.duplicates,
@@ -82,12 +99,12 @@ def generation_only(
     model_stages: tuple[StageRecord, ...],
     *,
     written: WrittenImages,
-    loaded: LoadedGenerator,
+    loaded: AnyGenerator,
     renderer: Renderer,
-    device: Device,
+    device: Device | None = None,  # noqa: ARG001 - released; the renderer knows what computed
 ) -> tuple[StageRecord, ...]:
     """Return the provenance records of images that were only generated, and neither filtered nor clustered."""
-    facts = _rendering_facts(loaded, renderer.seed, renderer.micro_batch, device)
+    facts = _rendering_facts(loaded, renderer.seed, renderer.micro_batch, renderer.portraits, renderer.facts)
     facts |= {"count": written.count, "first_index": written.first}
     name, model = f"{written.count} images", find_label(model_stages, StageType.TRAINING)
     record = make_record(StageType.GENERATION, name, facts, source=model, artifact=written.manifest_digest)
@@ -95,54 +112,52 @@ def generation_only(
 
 
 def _rendering_facts(
-    loaded: LoadedGenerator, seed: bytes, micro_batch: int, device: Device
+    loaded: AnyGenerator,
+    seed: bytes,
+    micro_batch: int,
+    portraits: PortraitOptions | None,
+    computed_by: Mapping[str, str],
 ) -> dict[str, object]:
     return {
         "checkpoint_sha256": loaded.digest.hex(),
         "seed_commitment": seed_commitment(seed).hex(),
         "micro_batch": micro_batch,
-        "device": device.torch_device.type,
-        "torch": torch.__version__,
+        **computed_by,
+        **({} if portraits is None else portraits.details()),
     }
 
 
-def clustering_record(clustering: Clustering, options: ClusteringOptions, source: str | None) -> StageRecord:
-    """Return the provenance record that describes how a batch's images were clustered.
+def training_record(stages: tuple[StageRecord, ...]) -> StageRecord | None:
+    """Return the record that describes the model, or None if `stages` has none."""
+    return next((record for record in reversed(stages) if record.stage_type is StageType.TRAINING), None)
 
-    `source` is the label of the record for the earlier step that produced the images, or None if there is
-    none.
+
+def declare_model(
+    stages: tuple[StageRecord, ...], *, model: Model | None, terms: str | None, weights: bytes | None
+) -> tuple[StageRecord, ...]:
+    """Return a model's records with the name and the terms of use that the user declares.
+
+    `weights` is the hash of the generator's file, if facechain runs one. A training record is added if there is none.
+
+    Raises:
+        ConfigError: the terms do not fit a record, there is no model to state them for, or the hashes differ.
     """
-    sizes, model = clustering.sizes, hashlib.sha256(clustering.encode()).digest()
-    facts = {
-        "feature_space": FEATURE_SPACE,
-        "components": clustering.basis.shape[0],
-        "variance_kept": clustering.explained,
-        "clusters_asked": options.clusters,
-        "clusters": len(sizes),
-        "k_min_cluster_size": options.k_min_cluster_size,
-        "small_clusters": options.small,
-        "backend": options.backend,
-        "images": int(sizes.sum()),
-        "centroids_sha256": hashlib.sha256(clustering.centroids.tobytes()).hexdigest(),
-        "sizes": histogram(sizes),
-        "smallest": int(sizes.min()),
-        "largest": int(sizes.max()),
-        **measure_quality(clustering, seed=model).to_json(),
-    }
-    return make_record(StageType.CLUSTERING, "mini-batch k-means", facts, source=source, artifact=model)
-
-
-def histogram(sizes: NDArray[np.int64]) -> str:
-    """Summarise how many clusters have each size, as text such as `3:10 4:7` (ten clusters of 3 images, seven of 4).
-
-    If that text is too long for a provenance record, ranges of sizes are counted instead.
-    """
-    values, counts = np.unique(sizes, return_counts=True)
-    text = " ".join(f"{size}:{count}" for size, count in zip(values.tolist(), counts.tolist(), strict=True))
-    if len(text) <= MAX_VALUE_BYTES:
-        return text
-    edges = np.unique(np.quantile(sizes, np.linspace(0, 1, HISTOGRAM_BINS + 1)).astype(np.int64))
-    counts, edges = np.histogram(sizes, bins=edges)
-    return " ".join(
-        f"{edge}-:{count}" for edge, count in zip(edges[:-1].tolist(), counts.tolist(), strict=True)
-    )
+    if terms is not None and not (
+        terms.strip() and terms.isprintable() and len(terms.encode()) <= MAX_VALUE_BYTES
+    ):
+        raise ConfigError(f"the terms must be one line of text with at most {MAX_VALUE_BYTES} bytes")
+    if model is not None and weights is not None and model.weights not in {None, weights}:
+        raise ConfigError("--model-weights is not the hash of the generator", hint="leave it out")
+    recorded = training_record(stages)
+    if model is None and terms is None:
+        return stages
+    if recorded is None:
+        if model is None:
+            raise ConfigError("the terms belong to a model, and none is recorded", hint="add --model NAME")
+        artifact = weights or model.stage().artifact
+        recorded = make_record(StageType.TRAINING, model.name, {}, source=None, artifact=artifact)
+        stages = extend(stages, recorded)
+    given = {TERMS: terms, VERSION_DETAIL: None if model is None else model.version}
+    details = make_details({**dict(recorded.details), **{key: text for key, text in given.items() if text}})
+    declared = replace(recorded, name=recorded.name if model is None else model.name, details=details)
+    return tuple(declared if record is recorded else record for record in stages)

@@ -1,20 +1,23 @@
 """Generate images in index order, and select those that are fit for a batch.
 
-Duplicates are dropped. So are images that resemble a training face, which the release filter detects.
+Duplicates are dropped. So are images that resemble a training face, which the release filter detects. If a
+person has several images and one of them is dropped, all of them are.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Mapping
+from contextlib import nullcontext
+from dataclasses import dataclass, field, replace
 
 import numpy as np
 from numpy.typing import NDArray
 
 from ..data.datasets import Pixels
-from ..data.generated_duplicates import DEFAULT_RMS_LEVELS, unique_images
+from ..data.generated_duplicates import DEFAULT_RMS_LEVELS, DuplicateFinder
 from ..errors import FilterError
-from .engine import Engine
+from .engine import Candidates, Engine
+from .image_spool import ImageSpool, open_spool
 
 MAX_CANDIDATES_PER_IMAGE = 10
 """Selecting a batch fails if more than this many images must be generated for each image requested."""
@@ -29,22 +32,25 @@ class Selection:
     """The images chosen for a batch, with counts of the candidates that were dropped."""
 
     indices: tuple[int, ...]
-    images: Pixels
+    images: Pixels | ImageSpool
     candidates: int
     rejected: int
     duplicates: int
     withheld: int = 0
     """Number of images that were dropped after k-means clustering, because their cluster had too few members."""
+    computed_by: Mapping[str, str] = field(default_factory=dict)
+    """The kinds of device that generated the images, and the versions of their libraries."""
 
     def without(self, gone: NDArray[np.bool_]) -> Selection:
         """Return a copy without the images for which `gone` (N,) is true.
 
         They are counted in `withheld`, the number of images dropped because their cluster was too small.
         """
+        images, staying = self.images, np.flatnonzero(~gone)
         return replace(
             self,
             indices=tuple(np.asarray(self.indices, dtype=np.int64)[~gone].tolist()),
-            images=self.images[~gone],
+            images=images.select(staying.tolist()) if isinstance(images, ImageSpool) else images[staying],
             withheld=self.withheld + int(gone.sum()),
         )
 
@@ -56,45 +62,99 @@ def select_images(
     micro_batch: int,
     duplicate_rms: float = DEFAULT_RMS_LEVELS,
     on_progress: Progress = lambda *_: None,
+    per_person: int = 1,
+    available: int | None = None,
+    spool: ImageSpool | None = None,
+    on_first: Callable[[Pixels], object] = lambda _: None,
 ) -> Selection:
-    """Generate images number 0, 1, 2 and so on with `engine`, until `count` acceptable ones have been collected.
+    """Take images number 0, 1, 2 and so on from `engine`, until `count` acceptable ones have been collected.
 
-    An image is dropped if it resembles a training face or repeats an earlier image.
+    An image is dropped if it resembles a training face or repeats an earlier image, and with it the others of its
+    `per_person` consecutive ones. If the engine has only `available` images, the selection may be smaller than
+    `count`. The images are collected in `spool`, or else in an array. `on_first` gets the first micro-batch.
 
     Raises:
         FilterError: so few images pass that the generator may have memorised its training set.
     """
-    images: Pixels | None = None
-    indices = np.empty(0, dtype=np.int64)
-    candidates = rejected = duplicates = 0
-    block = 0
-    while len(indices) < count:
-        if candidates > MAX_CANDIDATES_PER_IMAGE * count + micro_batch:
-            raise FilterError(
-                f"the release filter rejects too many faces: only {len(indices)} of {candidates} candidates "
-                "remain",
-                hint="the generator may have memorised its training set: do not release it",
-            )
-        blocks = range(block, block + -(-(count - len(indices)) // micro_batch))
-        block = blocks.stop
-        fresh = [] if images is None else [images]
-        numbers = [indices]
-        for rendered in engine.candidates(blocks):
-            candidates += len(rendered.images)
-            rejected += int((~rendered.accepted).sum())
-            fresh.append(rendered.images[rendered.accepted])
-            numbers.append(rendered.block * micro_batch + np.flatnonzero(rendered.accepted))
-            on_progress("generate", min(sum(map(len, fresh)), count), count)
-        images, indices = np.concatenate(fresh), np.concatenate(numbers)
-        single = unique_images(images, rms_levels=duplicate_rms)
-        duplicates += int((~single).sum())
-        images, indices = images[single], indices[single]
-    if images is None:
+    if count < 1:
         raise FilterError(f"a batch needs at least 1 image, not {count}")
-    return Selection(
-        indices=tuple(indices[:count].tolist()),
-        images=images[:count],
-        candidates=candidates,
-        rejected=rejected,
-        duplicates=duplicates,
-    )
+    with open_spool() if spool is None else nullcontext(spool) as images:
+        found = _Collector(images, per_person=per_person, duplicate_rms=duplicate_rms)
+        needed, block = _round_up(count, per_person), 0
+        while len(images) < needed and found.candidates != available:
+            if available is None and found.candidates > MAX_CANDIDATES_PER_IMAGE * needed + micro_batch:
+                raise found.too_few()
+            wanted = needed - len(images) - found.waiting
+            if available is not None:
+                wanted = min(wanted, available - found.candidates)
+            blocks = range(block, block + _round_up(wanted, micro_batch) // micro_batch)
+            block = blocks.stop
+            for rendered in engine.candidates(blocks):
+                if not rendered.block:
+                    on_first(rendered.images)
+                found.add(rendered)
+                on_progress("generate" if available is None else "read", min(len(images), count), count)
+        if not len(images):
+            raise found.too_few()
+        chosen = images.select(range(min(count, len(images))))
+        return Selection(
+            indices=tuple(found.indices[:count]),
+            images=chosen[:] if spool is None else chosen,
+            candidates=found.candidates,
+            rejected=found.rejected,
+            duplicates=found.duplicates,
+            computed_by={name: ", ".join(sorted(values)) for name, values in found.computed_by.items()},
+        )
+
+
+class _Collector:
+    """Receives the micro-batches in order, stores the acceptable images, and counts the others."""
+
+    def __init__(self, images: ImageSpool, *, per_person: int, duplicate_rms: float) -> None:
+        self.indices: list[int] = []
+        self.candidates = self.rejected = self.duplicates = 0
+        self.computed_by: dict[str, set[str]] = {}
+        self._images = images
+        self._per_person = per_person
+        self._finder = DuplicateFinder(images.__getitem__, rms_levels=duplicate_rms)
+        self._incomplete: tuple[Pixels, NDArray[np.bool_]] | None = None
+
+    @property
+    def waiting(self) -> int:
+        """The number of images whose person has more of them in the next micro-batch."""
+        return self.candidates % self._per_person
+
+    def add(self, rendered: Candidates) -> None:
+        images, accepted, first = rendered.images, rendered.accepted, self.candidates - self.waiting
+        if self._incomplete is not None:
+            images = np.concatenate([self._incomplete[0], images])
+            accepted = np.concatenate([self._incomplete[1], accepted])
+        self.candidates += len(rendered.images)
+        for name, value in rendered.computed_by.items():
+            self.computed_by.setdefault(name, set()).add(value)
+        whole = len(images) - self.waiting
+        self._incomplete = (images[whole:], accepted[whole:]) if self.waiting else None
+        passed = np.flatnonzero(
+            accepted[:whole].reshape(-1, self._per_person).all(axis=1).repeat(self._per_person)
+        )
+        kept = passed[self._finder.add(images[passed], group=self._per_person)]
+        self.rejected += whole - len(passed)
+        self.duplicates += len(passed) - len(kept)
+        self._images.append(images[kept])
+        self.indices += (first + kept).tolist()
+
+    def too_few(self) -> FilterError:
+        remain = f"only {len(self.indices)} of {self.candidates} candidates remain"
+        if self.duplicates > self.rejected:
+            return FilterError(
+                f"the generator repeats itself: {remain} without duplicates",
+                hint="check that its images depend on its input, or train it further",
+            )
+        hint = "the generator may have memorised its training set: do not release it"
+        if self._per_person > 1:
+            hint = f"one rejected image drops its person, so try a lower --per-person. Otherwise {hint}"
+        return FilterError(f"the release filter rejects too many faces: {remain}", hint=hint)
+
+
+def _round_up(number: int, step: int) -> int:
+    return -(-number // step) * step

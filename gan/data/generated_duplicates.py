@@ -1,6 +1,13 @@
-"""Find exact and near duplicates among generated images. The one with the lowest index is kept."""
+"""Find exact and near duplicates among generated images. The one with the lowest index is kept.
+
+Two images are duplicates if the root mean square difference of their pixels is small. To find such pairs quickly,
+coarse grids of mean colours are compared first. That misses no pair, because averaging pixels never increases the
+difference (Jensen's inequality). Only these grids stay in memory.
+"""
 
 from __future__ import annotations
+
+from collections.abc import Callable
 
 import numpy as np
 from numpy.typing import NDArray
@@ -10,7 +17,11 @@ from .datasets import Pixels
 DEFAULT_RMS_LEVELS = 4.0
 """Two images are duplicates if their root mean square pixel difference, on a scale of 0 to 255, is at most this."""
 POOLED_SIDE = 2
+"""Cells a side of the grid by which all pairs are compared."""
+FINE_SIDE = 8
+"""Cells a side of the grid by which the remaining pairs are compared, before their pixels are read."""
 BLOCK = 512
+PAIRS_AT_ONCE = BLOCK * BLOCK
 ROUNDING = 1e-5
 """Relative tolerance on squared distances, so that float rounding cannot hide a pair of duplicates."""
 
@@ -18,58 +29,97 @@ Floats = NDArray[np.float32]
 
 
 def unique_images(images: Pixels, *, rms_levels: float = DEFAULT_RMS_LEVELS) -> NDArray[np.bool_]:
-    """Return a mask (N,) that is true for the images to keep, and false for near duplicates of an earlier one.
-
-    Two images are duplicates if their root mean square pixel difference is at most `rms_levels` (of 255). For
-    speed, small copies are compared first. That misses no pair, because averaging pixels never increases the
-    difference (Jensen's inequality).
-    """
+    """Return a mask (N,) that is true for the images to keep, and false for near duplicates of an earlier one."""
     keep = np.ones(len(images), dtype=np.bool_)
-    pooled = _pool(images)
+    kept: list[int] = []
+    finder = DuplicateFinder(lambda number: images[kept[number]], rms_levels=rms_levels)
     for start in range(0, len(images), BLOCK):
-        rows = np.arange(start, min(start + BLOCK, len(images)))
-        staying = np.flatnonzero(keep[: rows[-1] + 1])
-        near = [
-            _near_pairs(pooled, rows, staying[first : first + BLOCK], rms_levels)
-            for first in range(0, len(staying), BLOCK)
-        ]
-        for row, column in np.concatenate(near).tolist():
-            if column < row and keep[row] and keep[column]:
-                keep[row] = _rms(images[row], images[column]) > rms_levels
+        keep[start : start + BLOCK] = mask = finder.add(images[start : start + BLOCK])
+        kept += (start + np.flatnonzero(mask)).tolist()
     return keep
 
 
-def _near_pairs(
-    pooled: Floats, rows: NDArray[np.int64], columns: NDArray[np.int64], rms_levels: float
-) -> NDArray[np.int64]:
-    """Find pairs of images that may be duplicates, by comparing their downsampled copies in `pooled`.
+class DuplicateFinder:
+    """Checks images, a few at a time, against those that it has kept so far.
 
-    Each image index in `rows` is compared with each in `columns`. Returns the pairs of indices whose root
-    mean square pixel difference is at most `rms_levels`.
+    The caller stores the kept images. `read_kept(n)` returns the n-th of them, counted from 0.
     """
-    left, right = pooled[rows], pooled[columns]
-    squares, others = (left**2).sum(axis=1), (right**2).sum(axis=1)
-    # one product gives |a|² - 2ab + |b|² for all pairs
-    distances = np.column_stack([-2 * left, squares, np.ones_like(squares)]) @ np.vstack(
-        [right.T, np.ones_like(others), others]
-    )
-    limit = rms_levels**2 * pooled.shape[1] + ROUNDING * (squares.max() + others.max())
-    near, other = np.divmod(np.flatnonzero(distances <= limit), len(columns))
-    return np.stack([rows[near], columns[other]], axis=1)
+
+    def __init__(self, read_kept: Callable[[int], Pixels], *, rms_levels: float = DEFAULT_RMS_LEVELS) -> None:
+        self._read_kept = read_kept
+        self._rms_levels = rms_levels
+        self._count = 0
+        self._fine = np.empty((0, FINE_SIDE**2 * 3), dtype=np.uint8)
+        self._coarse = np.empty((0, POOLED_SIDE**2 * 3 + 2), dtype=np.float32)
+        """A row b of mean colours is stored as (b, 1, |b|²), so that one product gives |a - b|² for all pairs."""
+
+    def add(self, images: Pixels, *, group: int = 1) -> NDArray[np.bool_]:
+        """Return a mask that is true for those of the images (N, H, W, 3) that are kept.
+
+        Each `group` consecutive images are kept or dropped together.
+        """
+        keep = np.ones(len(images), dtype=np.bool_)
+        if not len(images):
+            return keep
+        start, covered = self._count, self._store_grids(images)
+        limit = self._rms_levels / np.sqrt(covered)
+        for row, near in self._near_rows(start, start + len(images), limit):
+            if not keep[row - start]:
+                continue
+            columns = near[(near < start) | keep[np.maximum(near - start, 0)]]
+            distances = np.square(self._fine[columns].astype(np.float32) - self._fine[row]).mean(axis=1)
+            close = columns[distances <= (limit + 1) ** 2].tolist()  # each grid was rounded to whole levels
+            others = (self._read_kept(other) if other < start else images[other - start] for other in close)
+            if any(_rms(images[row - start], other) <= self._rms_levels for other in others):
+                first = (row - start) // group * group
+                keep[first : first + group] = False
+        self._count += int(keep.sum())
+        for grids in (self._fine, self._coarse):
+            grids[start : self._count] = grids[start : start + len(images)][keep]
+        return keep
+
+    def _store_grids(self, images: Pixels) -> float:
+        """Store the grids of `images` after those of the kept ones. Return the share of the pixels that they cover."""
+        rows = slice(self._count, self._count + len(images))
+        if rows.stop > len(self._fine):
+            spare = ((0, rows.stop), (0, 0))
+            self._fine, self._coarse = np.pad(self._fine, spare), np.pad(self._coarse, spare)
+        if min(images.shape[1:3]) < FINE_SIDE:
+            images = images.repeat(FINE_SIDE, axis=1).repeat(FINE_SIDE, axis=2)
+        height, width = (side // FINE_SIDE * FINE_SIDE for side in images.shape[1:3])
+        fine = _pool(images[:, :height, :width], FINE_SIDE)
+        coarse = _pool(fine, POOLED_SIDE).reshape(len(images), -1)
+        self._fine[rows] = np.rint(fine).reshape(len(images), -1)
+        self._coarse[rows] = np.column_stack([coarse, np.ones(len(coarse)), (coarse**2).sum(axis=1)])
+        return float(height * width / (images.shape[1] * images.shape[2]))
+
+    def _near_rows(self, start: int, stop: int, rms_levels: float) -> list[tuple[int, NDArray[np.int64]]]:
+        """Return each row from `start` to `stop` that has earlier rows with a near coarse grid, with those rows."""
+        new = self._coarse[start:stop]
+        left = np.column_stack([-2 * new[:, :-2], new[:, -1], new[:, -2]])
+        values = new.shape[1] - 2
+        limit = np.float32(values * (rms_levels**2 + ROUNDING * 2 * 255**2))
+        step, pairs = max(1, PAIRS_AT_ONCE // len(new)), []
+        for first in range(0, stop, step):
+            right = self._coarse[first : min(first + step, stop)]
+            rows, columns = np.divmod(np.flatnonzero(left @ right.T <= limit), len(right))
+            is_earlier = columns + first < rows + start
+            pairs.append(np.stack([rows[is_earlier] + start, columns[is_earlier] + first]))
+        rows, columns = np.concatenate(pairs, axis=1)
+        order = np.argsort(rows, kind="stable")
+        found, firsts = np.unique(rows[order], return_index=True)
+        return list(zip(found.tolist(), np.split(columns[order], firsts)[1:], strict=True))
 
 
 def _rms(left: Pixels, right: Pixels) -> float:
-    difference = left.astype(np.float64) - right.astype(np.float64)
-    return float(np.sqrt((difference**2).mean()))
+    difference = np.abs(left.astype(np.int16) - right).astype(np.uint16)
+    return float(np.sqrt((difference * difference).mean(dtype=np.float64)))
 
 
-def _pool(images: Pixels) -> Floats:
+def _pool(images: Pixels | Floats, side: int) -> Floats:
+    """Return the mean colours (N, side, side, 3) of a grid of equal cells."""
     count, height, width, channels = images.shape
-    if not count or height % POOLED_SIDE or width % POOLED_SIDE:
-        return images.reshape(count, height * width * channels).astype(np.float32)
-    cells = images.reshape(
-        count, POOLED_SIDE, height // POOLED_SIDE, POOLED_SIDE, width // POOLED_SIDE, channels
-    )
     # whole rows first: numpy is slow where it runs along three channels
-    pooled: Floats = cells.mean(axis=2, dtype=np.float32).mean(axis=3).reshape(count, -1)
+    bands = images.reshape(count, side, height // side, width, channels).mean(axis=2, dtype=np.float32)
+    pooled: Floats = bands.reshape(count, side, side, width // side, channels).mean(axis=3)
     return pooled

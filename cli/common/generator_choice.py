@@ -1,0 +1,130 @@
+"""The options that choose a generator and what it draws, which `generate` and `produce` share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import click
+from click.core import ParameterSource
+
+from ..errors import UsageError
+from .generator_options import device_option, micro_batch_option, warn_if_unfinished
+from .options import LongNameOption, add_options, bundle_options, path_option
+from .output import say
+
+if TYPE_CHECKING:
+    from ...gan.faces.generation import AnyGenerator
+    from ...gan.faces.portrait_options import PortraitOptions
+    from ...gan.provenance_records import StageRecord
+
+CELEBA_NOTICE: Final = (
+    "the generator celeba-32 is for non-commercial research only; --generator portraits makes larger faces that "
+    "may be used commercially"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GeneratorChoice:
+    """The values of the options that `generator_choice_options` adds."""
+
+    generator: str | None
+    checkpoint: Path | None
+    per_person: int
+    restrictions: tuple[str, ...]
+    micro_batch: int
+    device: str
+
+    @property
+    def source(self) -> str | Path | None:
+        """The generator that the user named, or None for the default."""
+        return named_generator(self.generator, self.checkpoint)
+
+    def portraits(self) -> PortraitOptions:
+        from ...gan.faces.portrait_options import PortraitOptions
+
+        return PortraitOptions.parse(self.restrictions, per_person=self.per_person)
+
+    def open(self) -> tuple[AnyGenerator, tuple[StageRecord, ...]]:
+        """Load the generator and its records, and say if it is non-commercial or unfinished."""
+        from ...consensus.audit.model_terms import CELEBA_GENERATORS
+        from ...gan.faces.generation import portrait_options_for
+        from ...gan.faces.load_generator import DEFAULT_GENERATOR, open_any_generator
+        from ...gan.faces.onnx_generator import OnnxGenerator
+
+        source, portraits = self.source, self.portraits()
+        try:
+            loaded, stages = open_any_generator(source or DEFAULT_GENERATOR)
+        except ModuleNotFoundError as error:
+            if error.name == "torch":
+                say("this generator needs PyTorch; --generator portraits does not")
+            raise
+        portrait_options_for(loaded, portraits)
+        if loaded.digest.hex() in CELEBA_GENERATORS:
+            say(CELEBA_NOTICE)
+        elif not isinstance(loaded, OnnxGenerator):
+            warn_if_unfinished(loaded, None if source is None else Path(source))
+        return loaded, stages
+
+    def micro_batch_for(self, width: int, height: int, *, quiet: bool = False) -> int:
+        """Return the micro-batch for images of this size. If the user gave none, it is lowered for large ones."""
+        from ...gan.faces.generation import default_micro_batch
+
+        lowered = default_micro_batch(width, height)
+        if is_given("micro_batch") or lowered >= self.micro_batch:
+            return self.micro_batch
+        if not quiet:
+            say(f"using --micro-batch {lowered}, because images of {width}x{height} pixels need much memory")
+        return lowered
+
+
+def is_given(parameter: str) -> bool:
+    """Return whether the user gave an option of the running command, on the command line or in the environment."""
+    return click.get_current_context().get_parameter_source(parameter) is not ParameterSource.DEFAULT
+
+
+def named_generator(generator: str | None, checkpoint: Path | None) -> str | Path | None:
+    """Return the value of `--generator` or `--checkpoint`, whichever was given."""
+    if generator is not None and checkpoint is not None:
+        raise UsageError("--generator and --checkpoint both name a generator", advice="give only --generator")
+    return checkpoint if generator is None else generator
+
+
+def generator_name_options(default: str) -> tuple[Callable[..., object], ...]:
+    """Return `--generator` and `--checkpoint`. `default` says in the help what is used without them."""
+    return (
+        click.option(
+            "--generator",
+            metavar="NAME|PATH",
+            help="The generator: portraits, celeba-32, an ONNX or safetensors file, or the folder of a training "
+            f"run. [default: {default}]",
+        ),
+        path_option("--checkpoint", exists=True, default=None, help="As --generator, for a file or folder."),
+    )
+
+
+def generator_choice_options(command: Callable[..., object]) -> Callable[..., object]:
+    """Add the options that choose a generator. The command receives them as `choice: GeneratorChoice`."""
+    return add_options(
+        bundle_options("choice", GeneratorChoice)(command),
+        *generator_name_options("celeba-32"),
+        click.option(
+            "--per-person",
+            type=click.IntRange(1),
+            default=1,
+            help="Number of images of each person, for portraits. --count still counts images.",
+        ),
+        click.option(
+            "--with",
+            "restrictions",
+            cls=LongNameOption,
+            multiple=True,
+            metavar="NAME=VALUE,...",
+            help="Draw only portraits with one of these values of age, sex, skin, yaw, smile or glasses, such as "
+            "age=20-29,30-49. Repeat it for several attributes. [default: balanced in age, sex and skin]",
+        ),
+        micro_batch_option,
+        device_option,
+    )
