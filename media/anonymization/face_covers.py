@@ -7,14 +7,14 @@ hides a face under a plain grey oval, and continues the surrounding colours into
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
 import cv2
 import numpy as np
 
-from .alignment import Array, Box, clipped, union, within
+from .alignment import Array, Box, clipped, within
 
 FILL: Final = 96
 """The grey level (0 to 255) that hides a face when there are no surrounding pixels to take a colour from."""
@@ -82,7 +82,7 @@ class CoverArea:
     def of(cls, image: Array, box: Box, cover: Cover, *, is_oval: bool, size: float = OVAL_SIZE) -> CoverArea:
         """Prepare to hide the rectangle `box` of an RGB image, or with `is_oval` an oval around the face in that box."""
         box = clipped(box, image)
-        size = size if box[3] - box[1] >= SMALLER_OVAL_PIXELS_MIN else OVAL_SIZE
+        size = size if box[3] - box[1] >= SMALLER_OVAL_PIXELS_MIN else max(size, OVAL_SIZE)
         rim = NARROW_RIM if size < OVAL_SIZE or cover is Cover.FILL else SOFT_RIM
         fill = _shades() if is_oval else None
         outer, weight = _oval(box, image, size, rim) if is_oval else _rectangle(box, image, cover)
@@ -97,15 +97,6 @@ class CoverArea:
             colours=fill if cover is Cover.FILL else _mean_colours(within(image, outer)),
         )
 
-    def including(self, box: Box, mask: Array) -> CoverArea:
-        """Return a cover that is also opaque wherever `mask`, which lies at `box` in the image, is True."""
-        outer = union(self.outer, box)
-        weight = np.zeros((outer[3] - outer[1], outer[2] - outer[0]), np.float32)
-        for (left, top, right, bottom), opacity in ((self.outer, self.weight), (box, mask)):
-            part = weight[top - outer[1] : bottom - outer[1], left - outer[0] : right - outer[0]]
-            np.maximum(part, opacity, out=part)
-        return replace(self, box=union(self.box, box), outer=outer, weight=weight)
-
     def erase(self, image: Array, kept: Array) -> None:
         """Set the pixels that are to be hidden to 0, both in `image` and in `kept`, the mask of untouched pixels."""
         hidden = self.weight == 1
@@ -118,6 +109,13 @@ class CoverArea:
         interpolation = cv2.INTER_NEAREST_EXACT if self.cover is Cover.MOSAIC else cv2.INTER_CUBIC
         new = cv2.resize(colours, part.shape[1::-1], interpolation=interpolation)
         part[:] = cv2.blendLinear(new, part, self.weight, 1 - self.weight)
+
+
+def oval_size_around(box: Box, points: Array) -> float:
+    """Return the size, as a multiple of `box`, at which its oval is opaque at all `points`, given as rows of x and y."""
+    low, high = np.array(box[:2]), np.array(box[2:])
+    offsets = np.abs(2 * points - (low + high - 1)) / np.maximum(high - low, 1)
+    return 0.001 + float((offsets**OVAL_EXPONENT).sum(axis=1).max(initial=0) ** (1 / OVAL_EXPONENT))
 
 
 def _oval(box: Box, image: Array, size: float, rim: float) -> tuple[Box, Array]:

@@ -21,12 +21,12 @@ from typing import TYPE_CHECKING, Final
 import cv2
 import numpy as np
 
-from .alignment import Array, Box, Placement, clipped, within
+from .alignment import Array, Box, Placement, clipped, union, within
 from .background_fill import filler
 from .cover_reasons import FillReason
 from .crop_geometry_and_attributes import CROP, DETAIL, MARGIN, PADDED_SIDE, SIDE, SKIN, enlarged, padded
 from .detection import Face
-from .face_covers import DOUBTFUL_OVAL_SIZE, FITTED_OVAL_SIZE, OVAL_SIZE, Cover, CoverArea
+from .face_covers import DOUBTFUL_OVAL_SIZE, FITTED_OVAL_SIZE, OVAL_SIZE, Cover, CoverArea, oval_size_around
 from .face_covers import FILL as FILL  # noqa: PLC0414 - released under this path
 from .new_face_checks import Network, find_flaw, looks_blurred
 from .painter import FacePainter
@@ -120,9 +120,10 @@ class _Patch:
         outside = (~mask).astype(np.uint8)
         distance = wide.spread(cv2.distanceTransform(outside, cv2.DIST_L2, cv2.DIST_MASK_PRECISE), box)
         weight = np.clip(1 - (distance - RIM) / FEATHER, 0, 1)
-        left, top, right, bottom = erased = _erased_box(box, weight)
-        is_erased = weight[top - box[1] : bottom - box[1], left - box[0] : right - box[0]] == 1
-        fallback = _cover_area(image, face, cover).including(erased, is_erased)
+        whole = union(face.box, _erased_box(box, weight))
+        erased = np.argwhere(weight == 1)[:, ::-1] + box[:2]
+        size = max(_oval_size(face, cover), oval_size_around(whole, erased))
+        fallback = CoverArea.of(image, whole, cover, is_oval=True, size=size)
         return cls(aligned=placement, placement=wide, box=box, weight=weight, fallback=fallback)
 
     def erase(self, image: Array, kept: Array) -> None:
@@ -342,10 +343,15 @@ def _draw(
 
 def _cover_area(image: Array, target: Face | Box, cover: Cover) -> CoverArea:
     if isinstance(target, Face):
-        size = FITTED_OVAL_SIZE if target.placement and cover is Cover.FILL else OVAL_SIZE
-        size = DOUBTFUL_OVAL_SIZE if target.is_doubtful else size
+        size = _oval_size(target, cover)
         return CoverArea.of(image, target.box, cover, is_oval=not target.is_distorted, size=size)
     return CoverArea.of(image, target, cover, is_oval=False)
+
+
+def _oval_size(face: Face, cover: Cover) -> float:
+    if face.is_doubtful:
+        return DOUBTFUL_OVAL_SIZE
+    return FITTED_OVAL_SIZE if face.placement and cover is Cover.FILL else OVAL_SIZE
 
 
 def _surroundings(image: Array, kept: Array, placement: Placement) -> Callable[[Array | int], Array]:
